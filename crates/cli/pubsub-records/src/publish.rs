@@ -30,6 +30,8 @@ pub struct LineOptions {
     pub is_raw: bool,
     pub is_csv: bool,
     pub csv_separator: Option<u8>,
+    /// Whether to say which row of CSV is taken as the header.
+    pub shows_header: bool,
     pub fields: FieldNames,
 }
 

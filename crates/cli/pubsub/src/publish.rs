@@ -12,7 +12,8 @@ mod delayed;
 mod mqtt;
 
 use std::fs::File;
-use std::io::{IsTerminal as _, Read, stdin};
+use std::io::{IsTerminal as _, Read as _, stderr, stdin};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -129,13 +130,13 @@ fn warn_if_file(message: &str) {
 }
 
 /// Opens a file, or standard input if there is none or its name is `-`.
-fn open(path: Option<&Path>) -> Outcome<Box<dyn Read + Send>> {
-    Ok(match path.filter(|path| *path != "-") {
-        None => Box::new(stdin()),
-        Some(path) => {
-            Box::new(File::open(path).while_doing(format_args!("read {}", path.display()))?)
+fn open(path: Option<&Path>) -> Outcome<File> {
+    match path.filter(|path| *path != "-") {
+        None => {
+            (stdin().as_fd().try_clone_to_owned().map(File::from)).while_doing("read the input")
         }
-    })
+        Some(path) => File::open(path).while_doing(format_args!("read {}", path.display())),
+    }
 }
 
 fn read_whole(path: &Path) -> Outcome<Bytes> {
@@ -203,6 +204,7 @@ fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {
         headers: headers(args),
         is_raw: args.raw,
         is_csv: args.csv,
+        shows_header: stderr().is_terminal(),
         csv_separator: args.csv_separator,
         fields: args.fields(),
     })

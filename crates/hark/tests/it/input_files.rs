@@ -66,6 +66,21 @@ fn rows_from_a_pipe_are_published_as_they_arrive() {
 }
 
 #[test]
+fn a_file_with_a_wrong_encoding_is_refused_before_its_first_row() {
+    let (data, node) = node();
+    node.ok("topic create t");
+    let path = data.path().join("names.csv");
+    let rows = "name\n".to_owned() + &"Jos\u{e9}\n".repeat(50_000);
+    fs::write(&path, [rows.as_bytes(), b"Ren\xe9\n"].concat()).unwrap();
+    let named = run(command(&node, "pub t --csv --file").arg(&path));
+    named.exits(5).warns("line 50002");
+    let mut redirected = command(&node, "pub t --csv");
+    let redirected = run(redirected.stdin(fs::File::open(&path).unwrap()));
+    redirected.exits(5).warns("line 50002");
+    assert_eq!(stored(&node, "t --until end"), "");
+}
+
+#[test]
 fn options_that_conflict_with_csv_are_refused() {
     let (_data, node) = node();
     for (options, code, cause) in [

@@ -12,6 +12,7 @@ use std::io::Read;
 use memchr::memchr2;
 use model::limits::BATCH_BYTES_MAX;
 use terminal::exit::{Failure, Outcome};
+use terminal::text::escaped;
 
 use self::columns::Columns;
 use self::encoding::Encoding;
@@ -80,9 +81,7 @@ impl CsvReader {
     /// Adds rows to `chunk` until it is full or more input must be awaited. Returns false at the end of the input.
     pub(super) fn step(&mut self, chunk: &mut Chunk) -> Outcome<bool> {
         if self.consumed == self.block.len() && !self.ended {
-            self.block.clear();
-            self.consumed = 0;
-            self.ended = !read_more(&mut self.input, &mut self.block)?;
+            self.read_block()?;
         }
         let mut rest = self.block.get(self.consumed..).unwrap_or_default();
         let mut bytes = 0;
@@ -95,7 +94,11 @@ impl CsvReader {
             let row = converted.as_ref().unwrap_or(row);
             let Some(columns) = &mut self.columns else {
                 let columns = Columns::new(row, &self.line_options.fields)?;
-                self.warnings.extend(about_header(&columns));
+                let shown = self
+                    .line_options
+                    .shows_header
+                    .then(|| shown_header(&columns));
+                self.warnings.extend(about_header(&columns).or(shown));
                 self.columns = Some(columns);
                 continue;
             };
@@ -113,6 +116,37 @@ impl CsvReader {
         self.consumed = self.block.len() - rest.len();
         Ok(true)
     }
+
+    /// Reads all rows, and fails at the first with a wrong encoding. Stops at any other invalid row.
+    pub(super) fn check_encoding(mut self) -> Outcome {
+        loop {
+            let mut rest = self.block.as_slice();
+            loop {
+                match self.splitter.next(&mut rest, self.ended) {
+                    Ok(Some(row)) => drop(self.encoding.convert(row, &mut self.warnings)?),
+                    Ok(None) if !self.ended => break,
+                    Ok(None) | Err(_) => return Ok(()),
+                }
+            }
+            self.read_block()?;
+        }
+    }
+
+    fn read_block(&mut self) -> Outcome {
+        self.block.clear();
+        self.consumed = 0;
+        self.ended = !read_more(&mut self.input, &mut self.block)?;
+        Ok(())
+    }
+}
+
+/// Lets the user notice a missing header that [`about_header`] cannot detect.
+fn shown_header(columns: &Columns) -> String {
+    let first = columns.names().first().map_or("", String::as_str);
+    format!(
+        "the first row, which begins with '{}', names the columns and is not published",
+        escaped(first)
+    )
 }
 
 fn about_header(columns: &Columns) -> Option<String> {

@@ -3,7 +3,8 @@
 //! Standard input is read on its own thread, because reading blocks. The user is warned about any input other than
 //! plain UTF-8 lines. `--raw` disables the detection.
 
-use std::io::{ErrorKind, Read};
+use std::fs::File;
+use std::io::{ErrorKind, Read, Seek as _, SeekFrom};
 use std::mem::take;
 
 use files::text::{LineEndReader, LineEnds, Utf8Reader};
@@ -26,14 +27,12 @@ const JSON_WARNING: &str = "the input is JSON over several lines: each element o
      message and counts as a line. --raw publishes each line";
 
 /// Starts the reader thread. If reading fails, the error is the last item in the channel.
-pub fn read(
-    input: Box<dyn Read + Send>,
-    line_options: LineOptions,
-) -> mpsc::Receiver<Outcome<Chunk>> {
+pub fn read(input: File, line_options: LineOptions) -> mpsc::Receiver<Outcome<Chunk>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
     // The thread is not joined, because it may be blocked on a terminal when the command exits.
     std::thread::spawn(move || {
-        let mut reader = match Reader::open(input, line_options) {
+        let checked = check_encoding(&input, &line_options);
+        let mut reader = match checked.and_then(|()| Reader::open(input, line_options)) {
             Ok(reader) => reader,
             Err(failure) => {
                 // Sending fails only if the receiver has already stopped.
@@ -147,6 +146,19 @@ impl JsonReader {
         let read = self.splitter.read(&block, self.ended, &mut self.values);
         read.map_err(|why| input_error(&self.splitter, &why))
     }
+}
+
+/// Reads a CSV file to its end and rewinds it, so that a wrong encoding is refused before any row is published.
+fn check_encoding(mut file: &File, line_options: &LineOptions) -> Outcome {
+    if !line_options.is_csv || !file.metadata().is_ok_and(|it| it.is_file()) {
+        return Ok(());
+    }
+    let start = file.stream_position().while_doing("read the input")?;
+    let text = file.try_clone().and_then(Utf8Reader::new);
+    let text = Box::new(text.while_doing("read the input")?);
+    CsvReader::open(text, line_options.clone())?.check_encoding()?;
+    let rewound = file.seek(SeekFrom::Start(start));
+    rewound.map(drop).while_doing("read the input")
 }
 
 fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<FormatReader> {
