@@ -75,7 +75,7 @@ impl Retention {
     pub fn warn_if_unclear(self, name: &str) {
         if let Some(unit) = self.unclear_unit.filter(|_| !self.span.0.is_zero()) {
             note(&format!(
-                "hark: warning: the {name} is in {unit}, and so is {}; write s, m, h or d after the number",
+                "hark: warning: the {name} is {}, because its number is in {unit}; write s, m, h or d after it",
                 self.span
             ));
         }
