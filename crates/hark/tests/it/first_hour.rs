@@ -157,12 +157,12 @@ fn each_mistake_names_its_way_out() {
         ("topic config news --retention 1M", 0, "in minutes"),
         ("topic config news --retention 700", 0, "in seconds"),
         (
-            "serve --check --port 2 --config month.toml",
+            "serve --check --port 0 --config month.toml",
             0,
             "in minutes",
         ),
         (
-            "serve --check --port 2 --commit-retention 7",
+            "serve --check --port 0 --commit-retention 7",
             0,
             "in seconds",
         ),
