@@ -64,9 +64,13 @@ impl Sources {
         }
     }
 
-    /// Adds a line for each setting that the message refers to, and that was not typed.
+    /// Adds a line for each setting that the message refers to, and that was not typed. Does not blame `--http` for its two parts.
     pub(crate) fn explain(&self, failure: Failure) -> Failure {
         let mut message = failure.message.clone();
+        let is_typed = |name: &str| self.typed.iter().any(|it| it == name);
+        if message.starts_with("--http ") && (is_typed("host") || is_typed("port")) {
+            message.replace_range(.."--http".len(), "the client address");
+        }
         for (name, source) in self.untyped() {
             if !self.is_mentioned(&name, &failure.message) {
                 continue;

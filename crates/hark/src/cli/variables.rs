@@ -7,17 +7,24 @@ use clap::Command;
 use super::all_arguments;
 
 /// Names that other programs use, each with Hark's variable.
-const USUAL_VARIABLES: [(&str, &str); 4] = [
+const USUAL_VARIABLES: [(&str, &str); 5] = [
     ("HARK_URL", "HARK_SERVER"),
     ("HARK_BROKER", "HARK_SERVER"),
     ("HARK_BROKERS", "HARK_SERVER"),
     ("HARK_DATA_DIR", "HARK_DATA"),
+    (
+        "HARK_PORT",
+        "HARK_SERVER, or HARK_HTTP for a node, and takes HOST:PORT",
+    ),
 ];
 /// The variables that have no option.
 const SECRET_VARIABLES: [&str; 3] = ["HARK_PASSWORD", "HARK_TOKEN", "HARK_STORAGE_KEY"];
 
 pub(super) fn mistyped(command: &Command) -> Vec<String> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+    // Kubernetes sets `HARK_PORT` to a URL.
+    let set = set
+        .filter(|(name, value)| name != "HARK_PORT" || !value.as_encoded_bytes().contains(&b'/'));
     let names = set.filter_map(|(name, _)| name.into_string().ok());
     let names = names.filter(|it| it.starts_with("HARK_"));
     let known = LazyCell::new(|| known_variables(command));

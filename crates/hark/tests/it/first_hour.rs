@@ -190,6 +190,11 @@ fn each_mistake_names_its_way_out() {
         ),
         ("serve --peers peers.json", 78, "--peers-file peers.json"),
         ("serve --check --port 0", 0, "--config hark.toml"),
+        (
+            "serve --host 192.0.2.1 --port 0",
+            78,
+            "the client address 192.0.2.1:0",
+        ),
         ("serve --config bare.toml", 78, "needs quotes"),
         ("serve --config space.toml", 78, "no-break space"),
         ("serve --config port.toml", 78, "write http ="),
@@ -208,9 +213,12 @@ fn a_mistyped_variable_is_named() {
     for (name, meant) in [
         ("HARK_SERVR", "HARK_SERVER"),
         ("HARK_DATA_DIR", "HARK_DATA"),
+        ("HARK_PORT", "HARK_SERVER"),
     ] {
         run(node.hark("status").env(name, "x")).warns(&format!("is called {meant}"));
     }
+    let in_pod = run(node.hark("status").env("HARK_PORT", "tcp://192.0.2.1:7070"));
+    assert!(!in_pod.stderr.contains("HARK_PORT"), "{}", in_pod.stderr);
 }
 
 #[test]
@@ -242,5 +250,17 @@ fn a_lone_node_names_a_forgotten_directory_and_a_peer_of_another_cluster() {
             &directory.path().join("hark-data-0/logs"),
             "belongs to another cluster",
         )
+    });
+}
+
+#[test]
+fn a_node_warns_if_its_peer_has_other_defaults() {
+    let directory = test_support::memory_dir().unwrap();
+    let start = |data: &str, options: &str| Node::start(&directory.path().join(data), options);
+    let first = start("first", "--default-mode gossip --default-partitions 1");
+    let _second = start("second", &format!("--peers {}", first.address()));
+    until("the node warns", || {
+        let logs = directory.path().join("second/logs");
+        holds(&logs, "and node 0 differ in --default-mode, so")
     });
 }

@@ -317,5 +317,6 @@ fn an_invited_node_says_what_it_waits_for_and_founds_no_cluster() {
     );
     first.stop();
     let words = first_words(2, "--bootstrap");
-    assert!(words.contains("needs a hub"), "{words}");
+    let advice = "--bootstrap has no effect on an invited node, so check that a hub runs";
+    assert!(words.contains(advice), "{words}");
 }

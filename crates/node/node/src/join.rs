@@ -2,6 +2,7 @@
 
 mod checks;
 mod client;
+mod defaults;
 mod formation;
 pub(crate) mod id_offer;
 pub(crate) mod messages;
@@ -24,6 +25,7 @@ use system::SystemClock;
 use tokio::time::Instant;
 
 use self::client::{JoinClient, ask_for_id};
+use self::defaults::TopicDefaults;
 use self::formation::FormationRules;
 use self::id_offer::{IdOffer, IdRequest};
 use self::messages::{Candidate, ProbeRequest};
@@ -32,12 +34,14 @@ pub(crate) use self::search::SharedFormation;
 use self::search::{Search, SearchOutcome};
 use self::sources::PeerSources;
 use crate::error::Result;
-use crate::plan::ClusterPlan;
+use crate::plan::NodePlan;
 use crate::ports::NodeAddresses;
 use crate::{PeerAddress, discovery, encryption};
 
 /// Interval at which a restarted member announces its address to peers until it is registered.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a running node asks its peers again, as long as it has a question.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Time after which a registered node reports that it still lacks the catalog.
 const CATALOG_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The fewest voters that tolerate a failure.
@@ -66,6 +70,7 @@ pub(crate) struct Join {
     pub progress: JoinProgress,
     pub sources: PeerSources,
     ports: PeerPorts,
+    defaults: TopicDefaults,
     introduction: JoinSettings,
     /// The node's name in the peers file, if the cluster may choose its id.
     name: Option<String>,
@@ -79,13 +84,14 @@ pub(crate) struct Join {
 
 impl Join {
     pub(crate) fn new(
-        plan: &ClusterPlan,
+        node: &NodePlan,
         own: &NodeAddresses,
         control: &Control,
         links: &Links,
         clock: SystemClock,
         on_wait: fn(&str),
     ) -> Self {
+        let plan = &node.cluster;
         let discovery = |service| discovery::Client::new(service, &own.addresses);
         let sources = PeerSources {
             list: plan.peers.clone(),
@@ -103,6 +109,7 @@ impl Join {
             progress: JoinProgress::new((!plan.is_edge).then(|| own.peer.clone())),
             sources,
             ports: PeerPorts::default(),
+            defaults: TopicDefaults::of(&node.broker),
             introduction: JoinSettings {
                 id: plan.wanted,
                 site: plan.site,

@@ -96,7 +96,7 @@ impl Node {
 
         // The store recovers while the node joins its cluster.
         let store = PendingStore::begin(plan, disk).await?;
-        let join = Join::new(&plan.cluster, &own, &control, &links, clock, on_wait);
+        let join = Join::new(plan, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join.with_certified_id(security.node()));
         let (listener, socket) = ports.peer.unzip();
         let responder = Box::new(JoinResponder::new(&join));
@@ -243,6 +243,8 @@ fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join:
     }
     tasks.spawn(notices::run(cluster));
     tasks.spawn(membership::follow_member_list(control, links));
+    let comparing = Arc::clone(&join);
+    tasks.spawn(async move { comparing.warn_of_other_defaults().await });
     tasks.spawn(async move {
         join.warn_of_other_cluster().await;
         join.announce_to_fenced().await;

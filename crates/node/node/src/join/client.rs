@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Refusal, Registration};
+use catalog::{Node, Refusal, Registration};
 use control::{JoinFailure, JoinResult};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use peer::{CallError, Peers, Rejection, RejectionCode, Service, Target};
 use redact::escape::escaped;
 
+use super::defaults;
 use super::id_offer::{IdOffer, IdRequest};
 use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
 use super::peer_ports::PeerPorts;
@@ -96,6 +97,12 @@ pub(crate) async fn ask_for_id(
     )
     .await?;
     Ok(IdOffer::decode(&response)?)
+}
+
+pub(super) async fn ask_for_defaults(peers: &Peers, hub: &Node) -> Option<Bytes> {
+    let (address, request) = (hub.addresses.peer.parse().ok()?, defaults::REQUEST.into());
+    let response = call(peers, &address, Service::Discover, request, PROBE_TIMEOUT);
+    response.await.ok()
 }
 
 impl JoinTransport for JoinClient {

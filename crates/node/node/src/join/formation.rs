@@ -241,6 +241,9 @@ impl Formation {
             return "";
         }
         match (self.cluster_may_exist(), self.rules) {
+            (false, rules) if rules.joins_only && rules.bootstrap => {
+                "; --bootstrap has no effect on an invited node, so check that a hub runs and that its port is open"
+            }
             (false, rules) if rules.joins_only => {
                 "; a first start needs a hub, so check that one runs and that its port is open"
             }

@@ -13,12 +13,10 @@ use tokio::time::Instant;
 use super::checks::{Duplicate, check_accepted, ignored_refusals, missed_recovery};
 use super::client::{ProbeError, probe};
 use super::messages::{ProbeResponse, Stage};
-use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, Join};
+use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, Join, PROBE_INTERVAL};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
-/// Interval at which a running node probes its peers while it is alone, or any node is fenced.
-const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
 /// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);

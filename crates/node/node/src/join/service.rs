@@ -11,6 +11,7 @@ use node_net::transport::Links;
 use node_net::transport::services::{JoinService, PendingBroker};
 use peer::{Caller, Release};
 
+use super::defaults::{self, TopicDefaults};
 use super::id_offer::IdRequest;
 use super::messages::{Candidate, ProbeRequest, ProbeResponse, Stage, decode_join, encode_joined};
 use super::{Join, SharedFormation};
@@ -18,6 +19,7 @@ use super::{Join, SharedFormation};
 pub(crate) struct JoinResponder {
     control: Control,
     links: Links,
+    defaults: TopicDefaults,
     /// Responds to probes until this node is a member.
     formation: Option<Arc<SharedFormation>>,
 }
@@ -32,6 +34,7 @@ impl JoinService for JoinResponder {
         Box::pin(async move {
             match IdRequest::decode(&body) {
                 Ok(request) => self.offer_id(&request, broker).await,
+                Err(_) if body == defaults::REQUEST => self.defaults.encode(),
                 Err(_) => self.discover(&from, &body),
             }
         })
@@ -47,6 +50,7 @@ impl JoinResponder {
         Self {
             control: join.control.clone(),
             links: join.links.clone(),
+            defaults: join.defaults,
             formation: join.formation.clone(),
         }
     }

@@ -1,0 +1,108 @@
+//! Compares a hub's defaults for topics with those of another hub.
+//!
+//! Each node applies its own, so with different defaults a topic depends on the node that creates or leads it.
+
+use broker::BrokerOptions;
+use broker::settings::effective;
+use bytes::Bytes;
+use catalog::TopicSettings;
+use model::Mode;
+
+use super::client::ask_for_defaults;
+use super::{Join, PROBE_INTERVAL};
+
+/// The whole request, which shares the service `Discover` with probes. Releases before 0.4.0 take it for an unknown version of
+/// a probe, and respond with no bytes.
+pub(super) const REQUEST: &[u8] = &[3];
+
+/// The value of each option. The response is these values as big-endian numbers, so add new ones at the end.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TopicDefaults([(&'static str, u64); 7]);
+
+impl TopicDefaults {
+    pub(super) fn of(options: &BrokerOptions) -> Self {
+        let topic = effective(&TopicSettings::default(), &options.topic_defaults);
+        let retention = topic.retention.map_or(u64::MAX, |it| it.as_secs());
+        let is_gossip = options.default_mode == Mode::Gossip;
+        Self([
+            ("--default-mode", is_gossip.into()),
+            ("--default-partitions", options.default_partitions.into()),
+            (
+                "--default-replication-factor",
+                options.default_copies.into(),
+            ),
+            ("--no-auto-create-topics", options.auto_create_topics.into()),
+            ("--retention", retention),
+            (
+                "--retention-bytes",
+                topic.retention_bytes.unwrap_or(u64::MAX),
+            ),
+            ("--max-message-bytes", topic.max_message_bytes as u64),
+        ])
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        self.0.iter().flat_map(|it| it.1.to_be_bytes()).collect()
+    }
+
+    /// Returns the options that have another value in the response. Options that it lacks count as equal.
+    fn differences(&self, response: &[u8]) -> Vec<&'static str> {
+        let pairs = self.0.iter().zip(response.as_chunks().0);
+        let differing = pairs.filter(|((_, own), other)| own.to_be_bytes() != **other);
+        differing.map(|((option, _), _)| *option).collect()
+    }
+}
+
+impl Join {
+    /// Warns if the first other hub that responds has other defaults. One is enough, because each hub does so at its start.
+    pub(crate) async fn warn_of_other_defaults(&self) {
+        loop {
+            let (catalog, me) = (self.control.view(), self.control.identity().node());
+            let others = Vec::from_iter(catalog.hubs().filter(|it| Some(it.id) != me));
+            if others.is_empty() {
+                return;
+            }
+            for hub in others.into_iter().filter(|it| !it.fenced) {
+                let Some(response) = ask_for_defaults(self.links.peers(), hub).await else {
+                    continue;
+                };
+                let options = self.defaults.differences(&response).join(", ");
+                if !options.is_empty() {
+                    tracing::warn!(
+                        "this node and node {} differ in {options}, so a topic depends on the node that creates or leads \
+                         it; start all nodes with the same values",
+                        hub.id
+                    );
+                }
+                return;
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use model::limits::BATCH_BYTES_DEFAULT;
+
+    use super::*;
+
+    #[test]
+    fn only_values_that_both_nodes_have_and_that_differ_are_named() {
+        let own = TopicDefaults::of(&BrokerOptions::default());
+        let mut options = BrokerOptions {
+            default_mode: Mode::Gossip,
+            ..BrokerOptions::default()
+        };
+        options.topic_defaults.retention = Some(Duration::from_secs(60));
+        options.topic_defaults.max_message_bytes = Some(BATCH_BYTES_DEFAULT);
+        let other = TopicDefaults::of(&options).encode();
+        assert_eq!(own.differences(&other), ["--default-mode", "--retention"]);
+        assert_eq!(own.differences(&other[..11]), ["--default-mode"]);
+        for response in [&[][..], &own.encode(), &own.encode().repeat(2)] {
+            assert!(own.differences(response).is_empty());
+        }
+    }
+}
