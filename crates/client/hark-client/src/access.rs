@@ -93,7 +93,11 @@ pub fn plain_http() -> ClientBuilder {
 #[expect(clippy::disallowed_methods, reason = "its callers configure TLS")]
 fn builder() -> ClientBuilder {
     // Ignores proxy environment variables, because a forward proxy would delay long polls.
-    reqwest::Client::builder().no_proxy()
+    let builder = reqwest::Client::builder().no_proxy();
+    // Without `/etc/hosts`, the system would ask DNS, and secrets for `localhost` could leave the machine. The error of the last
+    // address is the one reported, and IPv6 may be off.
+    let loopback: [IpAddr; 2] = [Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
+    builder.resolve_to_addrs("localhost", &loopback.map(|ip| (ip, 0).into()))
 }
 
 /// Returns whether a secret sent to `url` is protected by TLS or stays on this machine.

@@ -39,9 +39,6 @@ fn named(address: &Value) -> String {
 
 #[test]
 fn every_address_may_have_a_host_name() {
-    if !test_support::resolves_localhost() {
-        return;
-    }
     for source in [Source::Options, Source::Environment, Source::File] {
         let dir = test_support::memory_dir().unwrap();
         let command = |args: &str, table, settings: &[(&str, &str)]| {

@@ -192,7 +192,7 @@ fn each_mistake_names_its_way_out() {
         ("serve --check --port 0", 0, "--config hark.toml"),
         (
             "serve --host 192.0.2.1 --port 0",
-            78,
+            6,
             "the client address 192.0.2.1:0",
         ),
         ("serve --config bare.toml", 78, "needs quotes"),

@@ -29,9 +29,6 @@ fn check(directory: &Path, settings: &str, code: i32, says: &str) {
 
 #[test]
 fn ports_that_collide_are_refused() {
-    if !test_support::resolves_localhost() {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let port = free_address().port().to_string();
     let filled = |text: &str| text.replace("PORT", &port);

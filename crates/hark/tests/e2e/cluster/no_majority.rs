@@ -11,9 +11,6 @@ const FIRST: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_majority_serves_reads_and_only_gossip_writes() {
-    if !test_support::resolves_localhost() {
-        return;
-    }
     let mut cluster = Cluster::form(3).await;
     create_unreplicated_topic(cluster.node(FIRST), "t", 12).await;
     let led = leaders(cluster.node(FIRST), "t").await;

@@ -128,9 +128,6 @@ async fn readers_continue_with_renewed_login_files() {
 
 #[tokio::test]
 async fn a_reader_with_several_addresses_reports_a_refused_certificate() {
-    if !test_support::resolves_localhost() {
-        return;
-    }
     let mut it = Secured::start(&[]).await;
     it.hark("pub t first").ok();
     let own = format!("https://localhost:{}", it.node.http.port());
