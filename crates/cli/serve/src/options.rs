@@ -165,10 +165,10 @@ pub struct ServeOptions {
     /// Copies of each partition of a new topic, unless set; at most one on each node [default: 3].
     #[arg(help_heading = TOPICS, long, env = "HARK_DEFAULT_REPLICATION_FACTOR", value_name = "N")]
     pub default_replication_factor: Option<u16>,
-    /// Time to keep records, unless the topic sets it [default: forever].
+    /// Time to keep records, unless the topic sets it [default: no limit].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION", value_name = "DURATION")]
     pub retention: Option<Retention>,
-    /// Bytes to keep in each partition, unless the topic sets it [default: all].
+    /// Bytes to keep in each partition, unless the topic sets it [default: no limit].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_BYTES", value_name = "SIZE")]
     pub retention_bytes: Option<Size>,
     /// Size of a segment file, unless the topic sets it [default: 256MiB].

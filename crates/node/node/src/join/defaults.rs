@@ -6,7 +6,7 @@ use broker::BrokerOptions;
 use broker::settings::effective;
 use bytes::Bytes;
 use catalog::TopicSettings;
-use model::Mode;
+use model::{Mode, NodeId};
 
 use super::client::ask_for_defaults;
 use super::{Join, PROBE_INTERVAL};
@@ -45,6 +45,16 @@ impl TopicDefaults {
         self.0.iter().flat_map(|it| it.1.to_be_bytes()).collect()
     }
 
+    fn warn_if_other(&self, node: NodeId, response: &[u8]) {
+        let options = self.differences(response).join(", ");
+        if !options.is_empty() {
+            tracing::warn!(
+                "this node and node {node} differ in {options}, so a topic depends on the node that creates or leads it; \
+                 start all nodes with the same values"
+            );
+        }
+    }
+
     /// Returns the options that have another value in the response. Options that it lacks count as equal.
     fn differences(&self, response: &[u8]) -> Vec<&'static str> {
         let pairs = self.0.iter().zip(response.as_chunks().0);
@@ -54,26 +64,19 @@ impl TopicDefaults {
 }
 
 impl Join {
-    /// Warns if the first other hub that responds has other defaults. One is enough, because each hub does so at its start.
+    /// Warns if the first other hub that reports its defaults has different ones. One is enough, because each hub asks at its start.
     pub(crate) async fn warn_of_other_defaults(&self) {
         loop {
             let (catalog, me) = (self.control.view(), self.control.identity().node());
-            let others = Vec::from_iter(catalog.hubs().filter(|it| Some(it.id) != me));
-            if others.is_empty() {
-                return;
-            }
-            for hub in others.into_iter().filter(|it| !it.fenced) {
-                let Some(response) = ask_for_defaults(self.links.peers(), hub).await else {
-                    continue;
-                };
-                let options = self.defaults.differences(&response).join(", ");
-                if !options.is_empty() {
-                    tracing::warn!(
-                        "this node and node {} differ in {options}, so a topic depends on the node that creates or leads \
-                         it; start all nodes with the same values",
-                        hub.id
-                    );
+            let mut is_any_silent = false;
+            for hub in catalog.hubs().filter(|it| Some(it.id) != me) {
+                match ask_for_defaults(self.links.peers(), hub).await {
+                    None => is_any_silent = true,
+                    Some(response) if response.is_empty() => {}
+                    Some(response) => return self.defaults.warn_if_other(hub.id, &response),
                 }
+            }
+            if !is_any_silent {
                 return;
             }
             tokio::time::sleep(PROBE_INTERVAL).await;

@@ -40,9 +40,10 @@ impl Encoding {
                 return Ok(None);
             }
             Self::Utf8 => "it is not UTF-8, although earlier lines are",
-            Self::Windows1252 if is_utf_8 && !values().any(is_utf_8_by_chance) => {
-                "it is UTF-8, although earlier lines are Windows-1252"
+            Self::Windows1252 if values().any(is_clearly_utf_8) => {
+                "it has UTF-8, although earlier lines are Windows-1252"
             }
+            _ if values().any(is_clearly_utf_8) => "it mixes UTF-8 with another encoding",
             _ if !values().all(is_western) => "it is neither UTF-8 nor Windows-1252",
             _ => {
                 if std::mem::replace(self, Self::Windows1252) == Self::Undecided {
@@ -72,9 +73,16 @@ fn is_western(value: &[u8]) -> bool {
     words.all(|it| it.len() < FOREIGN_RUN) && value.iter().all(|it| character(*it) != UNUSED)
 }
 
-/// Returns true for text such as `CAFÉ®`, whose last two bytes happen to be a rare character in UTF-8.
-fn is_utf_8_by_chance(value: &[u8]) -> bool {
-    value
-        .iter()
-        .any(|it| matches!(character(*it), 'Æ'..='Í' | 'Ô'..='Ö' | 'Ü'..='ß'))
+/// Returns false for ASCII, and for text such as `CAFÉ®` or `Spaß…`, whose last two bytes happen to be a rare character in UTF-8.
+fn is_clearly_utf_8(value: &[u8]) -> bool {
+    let before = std::iter::once(&b' ').chain(value);
+    let mut pairs = before.zip(value.iter().copied().map(character));
+    let is_unlike_western = |(before, it): (&u8, char)| match it {
+        'ß' => !before.is_ascii_alphabetic(),
+        'Æ'..='Þ' => !before.is_ascii_uppercase(),
+        // The other first bytes of a character in UTF-8.
+        'Â'..='ô' => true,
+        _ => false,
+    };
+    std::str::from_utf8(value).is_ok() && pairs.any(is_unlike_western)
 }

@@ -150,9 +150,9 @@ fn a_malformed_row_is_refused_after_the_earlier_rows_are_returned() {
 
 #[test]
 fn windows_1252_is_converted_and_other_encodings_are_refused() {
-    let excel = read(b"Stra\xdfe;b\r\nx;1\r\n\"5 \x80\";CAF\xc9\xae\r\n1;CAF\xc9\xae\r\n");
-    let expected =
-        r#"2:{"Straße":"x","b":"1"} 3:{"Straße":"5 €","b":"CAFÉ®"} 4:{"Straße":"1","b":"CAFÉ®"}"#;
+    let excel =
+        read(b"Stra\xdfe;b\r\nx;1\r\n\"5 \x80\";CAF\xc9\xae\r\nSpa\xdf\x85;PER\xda\xae\r\n");
+    let expected = r#"2:{"Straße":"x","b":"1"} 3:{"Straße":"5 €","b":"CAFÉ®"} 4:{"Straße":"Spaß…","b":"PERÚ®"}"#;
     assert_eq!(
         (excel.shown().as_str(), excel.warnings.len()),
         (expected, 1)
@@ -161,6 +161,16 @@ fn windows_1252_is_converted_and_other_encodings_are_refused() {
         (&b"a\n\xcc\xee\xf1\xea\xe2\xe0\n"[..], "neither"),
         (b"a\n\x81\n", "neither"),
         (b"a\n\xfc\n\xc3\xbc\n", "earlier lines are Windows-1252"),
+        (b"a\n\xfc\nIa\xc8\x99i\n", "earlier lines are Windows-1252"),
+        (
+            b"a\n\xfc\n\xc8\x98tefan\n",
+            "earlier lines are Windows-1252",
+        ),
+        (
+            b"a,b\n\xfc,1\n\xfc,Zo\xc3\xab\n",
+            "earlier lines are Windows-1252",
+        ),
+        (b"a,b\nZo\xc3\xab,K\xf6ln\n", "mixes UTF-8"),
     ] {
         assert!(
             read(input).error.is_some_and(|it| it.contains(why)),
