@@ -233,6 +233,7 @@ impl Join {
         let client = JoinClient {
             peers: self.links.peers().clone(),
             ports: self.ports.clone(),
+            probe_request: self.request(),
             id_request: self
                 .name
                 .clone()

@@ -26,6 +26,7 @@ pub(crate) struct JoinClient {
     pub peers: Peers,
     /// Applied to each call, because new nodes pass each other the addresses as they are configured.
     pub ports: PeerPorts,
+    pub probe_request: ProbeRequest,
     pub registration: Registration,
     /// Set if the id in `registration` is tentative.
     pub id_request: Option<IdRequest>,
@@ -133,10 +134,31 @@ impl JoinClient {
         let Some(request) = &self.id_request else {
             return Ok(self.register(&peer).await);
         };
-        match ask_for_id(&self.peers, &peer, request).await {
+        match self.find_id(&peer, request).await {
             Ok(offer) => self.accept(offer, &peer).await,
             Err(error) => Ok(Err(JoinFailure::NotNow(error.why))),
         }
+    }
+
+    /// Takes a free id only if no member knows this node: one that has just joined may not have the names of the others yet.
+    async fn find_id(
+        &self,
+        peer: &PeerAddress,
+        request: &IdRequest,
+    ) -> Result<IdOffer, ProbeError> {
+        let is_member = |offer: &IdOffer| matches!(offer, IdOffer::Member(_));
+        let offer = ask_for_id(&self.peers, peer, request).await?;
+        if is_member(&offer) {
+            return Ok(offer);
+        }
+        let known = probe(&self.peers, peer, &self.probe_request).await?.known;
+        let others = known.iter().filter(|it| *it != peer);
+        let offers = tasks::join_all(others.map(|it| ask_for_id(&self.peers, it, request))).await;
+        Ok(offers
+            .into_iter()
+            .flatten()
+            .find(is_member)
+            .unwrap_or(offer))
     }
 
     /// Registers with the offered id.

@@ -1,6 +1,6 @@
 //! Finds the id of a node that has an empty data directory and a name from the peers file.
 //!
-//! The position of the name is its id only until the file is edited. So the node asks a member before it registers. The
+//! The position of the name is its id only until the file is edited. So the node asks the members before it registers. An
 //! offer reserves nothing: the catalog decides the registration, and the node asks again if it loses a race.
 
 use bytes::Bytes;
