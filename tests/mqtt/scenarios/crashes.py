@@ -14,7 +14,8 @@ GROUP = "failures/node"
 @scenario(GROUP)
 def sessions_retained_messages_and_wills_survive_a_kill(scene: Scene) -> None:
     server, publisher = scene.own_node(), scene.connect()
-    watcher = scene.offline_subscriber("wills/#")
+    watcher = scene.persistent().subscribe(scene.name("wills/#"))
+    watcher.disconnect()
     sleeper = scene.persistent().subscribe(scene.name("data"))
     publisher.publish(scene.name("data"), "done")
     sleeper.expect_only("done")
@@ -85,7 +86,9 @@ def qos_2_is_exactly_once_across_a_kill(scene: Scene) -> None:
 def expiry_continues_across_a_restart(scene: Scene) -> None:
     """The intervals pass while the node is down. A clean shutdown states its reason."""
     server, publisher = scene.own_node(), scene.connect()
-    short, long = (scene.offline_subscriber(session_expiry=it) for it in (4, 3600))
+    short, long = (scene.persistent(session_expiry=it).subscribe(scene.name("#")) for it in (4, 3600))
+    short.disconnect()
+    long.disconnect()
     publisher.publish(scene.name("short"), "short", retain=True, message_expiry=4)
     publisher.publish(scene.name("long"), "long", retain=True, message_expiry=1000)
     server.node.stop()

@@ -114,7 +114,8 @@ def records_with_a_valid_key_reach_subscribers(scene: Scene) -> None:
 def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
     server, topic, publisher = scene.servers.open, f"{scene.prefix}-commands", scene.connect()
     command, other = scene.name("7/cmd/open"), scene.name("7/temp")
-    connected, offline = scene.subscriber(), scene.offline_subscriber()
+    connected, offline = scene.subscriber(), scene.persistent().subscribe(scene.name("#"))
+    offline.disconnect()
     before = [(command, f"before {n}") for n in range(50)]
     publisher.publish_all(before)
     server.hark("topic", "create", topic, "--mqtt-filter", scene.name("+/cmd/#"))

@@ -107,12 +107,6 @@ class Scene(ExitStack):
     def subscriber(self, levels: str = "#", options: int = 1) -> Device:
         return self.connect().subscribe(self.name(levels), options)
 
-    def offline_subscriber(self, levels: str = "#", **options: Any) -> Device:
-        """Asks for no retained messages: if the disconnect overtook their replay, the session would get later values twice."""
-        device = self.persistent(**options).subscribe(self.name(levels), 1 | packets.NO_RETAINED)
-        device.disconnect()
-        return device
-
     def own_node(self, *options: str, role: str = "node", wrapper: Command = ()) -> SingleNode:
         """Starts a node for this scenario alone. New clients connect to it."""
         server = SingleNode(self.servers.program, self.servers.directory, f"{self._label}-{role}")

@@ -8,8 +8,8 @@ mod incoming;
 mod outgoing;
 mod packet_ids;
 mod protocol;
-mod replayed;
 mod saving;
+mod sent_values;
 mod subscribing;
 
 use alloc::collections::VecDeque;
@@ -28,8 +28,8 @@ pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,
 };
-use self::replayed::ReplayedValues;
 use self::saving::{Saver, Urgency};
+use self::sent_values::SentValues;
 use crate::{Filter, RetainedReplay, SessionProgress, SessionUpdate, StoredSession, Subscription};
 
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,7 @@ pub struct Session {
     subscription_bytes: usize,
     cursors: Vec<(TopicName, Cursor)>,
     replays: VecDeque<RetainedReplay>,
-    replayed: ReplayedValues,
+    sent_values: SentValues,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
     /// True while the messages from the time offline are delivered. Retained ones wait, because they are newer.
@@ -83,8 +83,8 @@ impl Session {
             subscription_bytes: stored.subscriptions.values().map(|it| it.size()).sum(),
             subscriptions: stored.subscriptions,
             cursors: progress.cursors,
+            sent_values: SentValues::new(now, header.connected_at, &progress.replays),
             replays: progress.replays.into(),
-            replayed: ReplayedValues::new(now, header.connected_at),
             is_reading: false,
             is_behind: false,
             is_closing: false,
@@ -107,8 +107,10 @@ impl Session {
             Input::Stored(outcomes) => self.receiver.on_stored(outcomes, &mut self.saver),
             Input::Located(starts) => self.on_located(now, starts),
             Input::Deliver(deliveries) => {
+                let (subscriptions, has_replays) = (&self.subscriptions, self.has_replays());
                 for delivery in deliveries {
-                    if !(self.replayed).supersede(now, &delivery.entry, &self.subscriptions) {
+                    let entry = &delivery.entry;
+                    if (self.sent_values).admit_message(now, entry, subscriptions, has_replays) {
                         self.window.send(delivery, None, &mut self.saver);
                     }
                 }
@@ -137,7 +139,7 @@ impl Session {
             Input::Tick => {
                 self.window.on_tick(&mut self.saver);
                 let is_busy = self.has_replays() || self.room() == 0;
-                self.replayed.expire(now, is_busy);
+                self.sent_values.expire(now, is_busy);
             }
         }
     }
@@ -162,7 +164,7 @@ impl Session {
             self.saver.deadline(),
             self.window.deadline(),
             self.receiver.lingers_until,
-            self.replayed.expires,
+            self.sent_values.expires,
         ];
         deadlines.into_iter().flatten().min()
     }

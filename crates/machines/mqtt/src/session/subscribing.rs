@@ -59,7 +59,7 @@ impl Session {
         &mut self,
         now: Instant,
         replay: &RetainedReplay,
-        entries: Vec<Arc<SharedMessage>>,
+        mut entries: Vec<Arc<SharedMessage>>,
         after: Option<ByteString>,
     ) {
         self.is_reading = false;
@@ -79,7 +79,7 @@ impl Session {
         let Some(subscription) = self.subscriptions.get(&replay.filter) else {
             return;
         };
-        self.replayed.note(now, &replay.filter, &entries);
+        entries.retain(|it| self.sent_values.admit_value(now, it, subscription));
         for entry in entries {
             let grant = DeliveryOptions {
                 retain: true,
@@ -123,10 +123,10 @@ impl Session {
             self.check_limits(&new)?;
             self.subscription_bytes += new.size();
             if sends_retained {
-                self.replayed.on_subscribed(now, filter.clone());
+                self.sent_values.on_subscribed(now, filter.clone());
             }
         } else if sends_retained {
-            self.replayed.exempt(&filter);
+            self.sent_values.exempt(&filter);
             self.replays.retain(|it| it.filter != filter);
         }
         for (topic, start) in without_fallback(&starts).iter().filter(|_| !is_shared) {
@@ -185,7 +185,7 @@ impl Session {
             return false;
         };
         self.subscription_bytes -= old.size();
-        self.replayed.exempt(filter);
+        self.sent_values.exempt(filter);
         self.outputs.push_back(Output::Detach(old));
         true
     }

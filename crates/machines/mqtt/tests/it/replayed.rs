@@ -1,4 +1,4 @@
-//! A new subscription gets no live message that is older than the retained value which it was sent.
+//! A new subscription gets no live message that is older than the retained value which it was sent, and no value twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use mqtt::session::{
     SubscriptionRequest,
 };
 use mqtt::{
-    Delivery, DeliveryOptions, MemoryMeter, Message, PacketId, RetainedCopy, SharedMessage,
-    SubscriptionOptions,
+    Delivery, DeliveryOptions, Filter, MemoryMeter, Message, PacketId, RetainedCopy,
+    RetainedReplay, SharedMessage, StoredSession, Subscription, SubscriptionOptions,
 };
 
 use crate::fixtures::{Host, connect, connection, message, time, topic};
@@ -28,6 +28,30 @@ struct Client {
 
 impl Client {
     fn new() -> Self {
+        Self::resuming(|_| {})
+    }
+
+    /// Resumes a subscription to "a" that began at the offset `start`. Its replay waits for the backlog.
+    fn interrupted(start: usize) -> Self {
+        let mut client = Self::resuming(|stored| {
+            let filter: Filter = "a".parse().unwrap();
+            let subscription = Subscription {
+                filter: filter.clone(),
+                options: SubscriptionOptions::default(),
+                starts: vec![(topic(), Arc::new(cursor(0, [start])))],
+            };
+            (stored.subscriptions).insert(filter.clone(), Arc::new(subscription));
+            stored.progress.replays.push(RetainedReplay {
+                filter,
+                topic: topic(),
+                after: None,
+            });
+        });
+        client.feed(Input::Behind(true));
+        client
+    }
+
+    fn resuming(edit: impl FnOnce(&mut StoredSession)) -> Self {
         let mut host = Host::new(1);
         host.connect(connect(connection(1, 1), 0, None));
         let options = Options {
@@ -35,7 +59,8 @@ impl Client {
             receive_max: None,
             client_bytes: 0,
         };
-        let stored = host.session().unwrap().clone();
+        let mut stored = host.session().unwrap().clone();
+        edit(&mut stored);
         Self {
             session: Session::new(Instant::ZERO, stored, Home::Cluster, options),
             meter: MemoryMeter::new(1 << 20),
@@ -54,6 +79,10 @@ impl Client {
         let packet = InboundPacket::Subscribe(PacketId::MIN, filters.iter().map(request).collect());
         self.now = self.now.after(Duration::from_secs(1));
         self.feed(Input::Packet(packet));
+        self.serve(retained);
+    }
+
+    fn serve(&mut self, retained: Option<Value>) {
         while let Some(output) = self.session.poll() {
             let starts = vec![(topic(), Arc::new(cursor(0, [0])))];
             self.feed(match output {
@@ -131,6 +160,52 @@ fn only_the_predecessors_of_a_replayed_value_are_left_out() {
         client.subscribe(new, Some((0, 5, 9)));
         client.deliver(live);
         assert_eq!(client.received, expected, "{earlier:?} {new:?} {live:?}");
+    }
+}
+
+#[test]
+fn a_value_from_before_the_subscription_stands_for_its_message() {
+    let value = (0, 5, 0);
+    // The earlier filters, the live messages, and all deliveries.
+    let rows: [(&[_], &[_], &[_]); 3] = [
+        (&[], &[(0, 4, 0), value, (0, 6, 0)], &[5, 6]),
+        (&["#"], &[value], &[5, 5]),
+        // The companion was recreated.
+        (&[], &[(0, 5, 1)], &[5, 5]),
+    ];
+    for (earlier, live, expected) in rows {
+        let mut client = Client::new();
+        for filter in earlier {
+            client.subscribe(&[*filter], None);
+        }
+        client.subscribe(&["a"], Some(value));
+        client.deliver(live);
+        assert_eq!(client.received, expected, "{earlier:?} {live:?}");
+    }
+}
+
+#[test]
+fn an_interrupted_replay_leaves_out_the_values_of_the_backlog() {
+    let value = (0, 5, 9);
+    // The start of the subscription, the backlog, whether the client subscribes again, and all deliveries.
+    let rows: [(_, &[_], _, &[_]); 5] = [
+        (0, &[(0, 4, 9), value], false, &[4, 5]),
+        (0, &[(0, 4, 9)], false, &[4, 5]),
+        (0, &[value], true, &[5, 5]),
+        // Only an older subscription has got the message.
+        (6, &[value], false, &[5, 5]),
+        // A message of another origin log has lost against the value.
+        (0, &[value, (1, 7, 8)], false, &[5, 7, 5]),
+    ];
+    for (start, backlog, subscribes, expected) in rows {
+        let mut client = Client::interrupted(start);
+        client.deliver(backlog);
+        if subscribes {
+            client.subscribe(&["a"], None);
+        }
+        client.feed(Input::Behind(false));
+        client.serve(Some(value));
+        assert_eq!(client.received, expected, "{start} {backlog:?}");
     }
 }
 

@@ -1,0 +1,213 @@
+//! Reconciles the replay of retained messages with the live ones, so that a name's state neither goes backwards nor repeats.
+//!
+//! A publish writes the companion first, and live messages wait during a replay. So the replay can send a value whose message and
+//! predecessors are still to come from the topic. The session remembers the values that it has replayed, and leaves out their
+//! predecessors. It leaves out a value's own message too, if that was published before the subscription. Every message that an
+//! older subscription matches is delivered.
+//!
+//! A replay that a disconnect has interrupted continues after the backlog instead. It leaves out the values that the backlog had.
+
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use bytestring::ByteString;
+use model::{Instant, Timestamp};
+use sorted::{SortedMap, SortedSet};
+
+use crate::fanout::is_before;
+use crate::{
+    Filter, MemoryMeter, Position, RetainedCopy, RetainedReplay, SharedMessage, Subscription,
+};
+
+/// The time by which a message may follow its copy in the companion. A publish waits this long for a new leader.
+const COPY_LEAD_MAX: Duration = Duration::from_secs(30);
+/// The memory up to which old values are remembered too. Their messages can be late in a gossip topic.
+const OLD_VALUES_BYTES_MAX: usize = 64 << 10;
+/// The size of a [`SentValue`] and its key, with the unused part of the map's nodes.
+const VALUE_BYTES: usize = 160;
+
+#[derive(Debug)]
+pub(super) struct SentValues {
+    /// The time of the connect on both clocks.
+    connected_at: (Instant, Timestamp),
+    /// The time at which each recent subscription began.
+    subscribed_at: SortedMap<Filter, Instant>,
+    /// The filters whose replays began in an earlier connection.
+    interrupted: SortedSet<Filter>,
+    values: SortedMap<ByteString, SentValue>,
+    bytes: usize,
+    meter: Option<MemoryMeter>,
+    /// Later messages are not predecessors of any of the values.
+    horizon: Timestamp,
+    pub(super) expires: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct SentValue {
+    copy: RetainedCopy,
+    source: Source,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    /// The replay of the subscription that began at this time.
+    Replay(Instant),
+    /// The message at this position.
+    Backlog(Position),
+}
+
+impl SentValues {
+    pub(super) fn new(now: Instant, time: Timestamp, interrupted: &[RetainedReplay]) -> Self {
+        Self {
+            connected_at: (now, time),
+            subscribed_at: SortedMap::new(),
+            interrupted: interrupted.iter().map(|it| it.filter.clone()).collect(),
+            values: SortedMap::new(),
+            bytes: 0,
+            meter: None,
+            horizon: Timestamp::default(),
+            expires: None,
+        }
+    }
+
+    pub(super) fn on_subscribed(&mut self, now: Instant, filter: Filter) {
+        self.subscribed_at.insert(filter, now);
+        self.prolong(now);
+    }
+
+    /// Lets a subscription with this filter get every message and every value.
+    pub(super) fn exempt(&mut self, filter: &Filter) {
+        self.subscribed_at.remove(filter);
+        self.interrupted.remove(filter);
+    }
+
+    /// Returns false if a replay must leave a value out. Otherwise notes it as sent.
+    pub(super) fn admit_value(
+        &mut self,
+        now: Instant,
+        entry: &SharedMessage,
+        subscription: &Subscription,
+    ) -> bool {
+        let copy = RetainedCopy {
+            partition: entry.position.partition,
+            offset: entry.position.offset,
+            timestamp: entry.timestamp,
+        };
+        if let Some(&subscribed_at) = self.subscribed_at.get(&subscription.filter) {
+            let recent_from = self.time_at(subscribed_at).before(COPY_LEAD_MAX);
+            if entry.timestamp >= recent_from || self.bytes < OLD_VALUES_BYTES_MAX {
+                self.remember(entry, copy, Source::Replay(subscribed_at));
+                self.horizon = self.horizon.max(entry.timestamp.after(COPY_LEAD_MAX));
+            }
+            self.prolong(now);
+            return true;
+        }
+        match self.values.get(&entry.message.name) {
+            Some(&SentValue {
+                copy: sent,
+                source: Source::Backlog(position),
+            }) if sent == copy && self.interrupted.contains(&subscription.filter) => {
+                // Only an older subscription has got a message from before the start.
+                (subscription.starts.iter()).any(|(_, start)| is_before(position, start))
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns false if a live message must be left out. `has_replays` says whether a replay is still to come.
+    pub(super) fn admit_message(
+        &mut self,
+        now: Instant,
+        entry: &SharedMessage,
+        subscriptions: &SortedMap<Filter, Arc<Subscription>>,
+        has_replays: bool,
+    ) -> bool {
+        if !self.values.is_empty() && entry.timestamp <= self.horizon {
+            self.prolong(now);
+        }
+        let Some(copy) = entry.copy else {
+            return true;
+        };
+        if self.is_replaced(entry, copy, subscriptions) {
+            return false;
+        }
+        if has_replays && !self.interrupted.is_empty() {
+            self.remember(entry, copy, Source::Backlog(entry.position));
+            self.prolong(now);
+        }
+        true
+    }
+
+    /// Forgets everything once it has expired. A session that `is_busy` may still have predecessors ahead of it.
+    pub(super) fn expire(&mut self, now: Instant, is_busy: bool) {
+        if self.expires.is_none_or(|at| at > now) {
+            return;
+        }
+        if is_busy && self.meter.as_ref().is_none_or(MemoryMeter::is_ample) {
+            self.prolong(now);
+        } else {
+            *self = Self::new(self.connected_at.0, self.connected_at.1, &[]);
+        }
+    }
+
+    /// Returns true if a replayed value stands for a message in all the subscriptions that match it.
+    fn is_replaced(
+        &self,
+        entry: &SharedMessage,
+        copy: RetainedCopy,
+        subscriptions: &SortedMap<Filter, Arc<Subscription>>,
+    ) -> bool {
+        let name = &entry.message.name;
+        let Some(&SentValue {
+            copy: value,
+            source: Source::Replay(subscribed_at),
+        }) = self.values.get(name)
+        else {
+            return false;
+        };
+        // The copy of a will may be dated long before it.
+        let time = match entry.is_will {
+            true => entry.timestamp,
+            false => copy.timestamp,
+        };
+        // Offsets do not suffice, because the two may be in different companions.
+        let is_replaced = match copy.partition == value.partition {
+            // Clients that ignore retained values must still get what is published after their subscription.
+            _ if copy == value => time < self.time_at(subscribed_at),
+            true => copy.offset < value.offset && time <= value.timestamp,
+            false => time < value.timestamp,
+        };
+        let mut matching = subscriptions.keys().filter(|it| it.matches(name));
+        is_replaced && matching.all(|it| self.subscribed_at.get(it) >= Some(&subscribed_at))
+    }
+
+    /// Remembers a value, as far as the node has ample memory.
+    fn remember(&mut self, entry: &SharedMessage, copy: RetainedCopy, source: Source) {
+        let name = &entry.message.name;
+        if entry.meter.is_ample()
+            && !entry.meter.is_overdraft()
+            && (self.values.insert(name.clone(), SentValue { copy, source })).is_none()
+        {
+            let meter = self.meter.get_or_insert_with(|| entry.meter.clone());
+            meter.add(VALUE_BYTES + name.len());
+            self.bytes += VALUE_BYTES + name.len();
+        }
+    }
+
+    fn time_at(&self, instant: Instant) -> Timestamp {
+        let (connected_at, time) = self.connected_at;
+        time.after(instant.since(connected_at))
+    }
+
+    fn prolong(&mut self, now: Instant) {
+        self.expires = Some(now.after(COPY_LEAD_MAX));
+    }
+}
+
+impl Drop for SentValues {
+    fn drop(&mut self) {
+        if let Some(meter) = &self.meter {
+            meter.remove(self.bytes);
+        }
+    }
+}
