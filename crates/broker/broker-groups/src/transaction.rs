@@ -9,6 +9,7 @@ use broker_api::{ClassicError, ReadMode, ReadPositions, ReadRequest, ReadStart, 
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
 use model::{Delivered, Offset, PartitionId};
+use queue::LeaseError;
 use sorted::SortedSet;
 use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
@@ -71,14 +72,20 @@ impl Groups {
                 };
             }
         };
-        match (input, queue) {
-            (TransactInput::Ack { leases, .. }, Some(it)) => it.stage(transaction, &leases).await,
-            (_, Some(_)) => Err(QueueError::IsQueue.into()),
-            _ if !coordinator.with_machine(|it| it.has_group(&group)) => Err(GroupError::Unknown {
-                group: group.to_string(),
-            }),
-            (TransactInput::Ack { .. }, None) => Err(QueueError::NotQueue.into()),
-            (TransactInput::Commit { from, cursor, .. }, None) => {
+        match input {
+            TransactInput::Ack { leases, .. } => {
+                let queue = coordinator.queue_of(group.as_str(), &leases)?;
+                let queue = queue.ok_or(GroupError::Lease(LeaseError::Foreign))?;
+                queue.stage(transaction, &leases).await
+            }
+            TransactInput::Commit { .. } if queue.is_some() => Err(QueueError::IsQueue.into()),
+            TransactInput::Commit { from, cursor, .. } => {
+                // So far, only a fallback coordinator may have served the group. The member's next poll creates it here.
+                let is_gossip = self.topics.is_or_became_gossip(cursor.topic());
+                match coordinator.check_group_exists(&group) {
+                    Err(GroupError::Unknown { .. }) if is_gossip => Err(GroupError::CommitConflict),
+                    exists => exists,
+                }?;
                 self.stage_cursor(coordinator, group, transaction, (&from, &cursor))
                     .await
             }

@@ -6,9 +6,11 @@ use broker_api::deadline;
 use broker_api::error::{GroupError, QueueError};
 use broker_coordinator::Coordinator as _;
 use broker_partitions::node::budget::ResponseMemory;
+use groups::GroupName;
 use model::limits::TAKE_RECORDS_MAX;
+use queue::LeaseError;
 
-use super::{QueueHost, QueueService};
+use super::{QueueHost, QueueService, is_fallback_lease};
 use crate::coordinator::Coordinator;
 use crate::member::name;
 use crate::message::GroupResponse;
@@ -32,8 +34,11 @@ impl QueueService {
                 QueueResponse::Taken(host.take(&take, id, until, memory).await?)
             }
             QueueRequest::Answer(answer) => {
-                let host = coordinator.queue(&answer.group)?;
-                QueueResponse::Answered(host.answer(&answer.leases, answer.verdict).await?)
+                let leases = &answer.leases;
+                QueueResponse::Answered(match coordinator.queue_of(&answer.group, leases)? {
+                    Some(host) => host.answer(leases, answer.verdict).await?,
+                    None => vec![Err(LeaseError::Foreign); leases.len()],
+                })
             }
             QueueRequest::Create(new) => {
                 let host = Box::pin(self.create_queue(coordinator, new)).await?;
@@ -73,15 +78,34 @@ impl Coordinator {
     pub(crate) fn queue(&self, group: &str) -> Result<Arc<QueueHost>, GroupError> {
         let name = name(group)?;
         self.queues.get(&name).ok_or_else(|| {
-            if self.machine.lock().coordinator.has_group(&name) {
-                QueueError::NotQueue.into()
-            } else if self.is_current() {
-                GroupError::Unknown {
-                    group: group.to_owned(),
-                }
-            } else {
-                crate::error::stopping()
-            }
+            let is_group = self.check_group_exists(&name);
+            is_group.err().unwrap_or(QueueError::NotQueue.into())
         })
+    }
+
+    /// Returns the queue that answers for `leases`. Returns `None` if a fallback coordinator has issued them for a queue that this
+    /// one lacks: only the worker's next take creates it here.
+    pub(crate) fn queue_of(
+        &self,
+        group: &str,
+        leases: &[String],
+    ) -> Result<Option<Arc<QueueHost>>, GroupError> {
+        match self.queue(group) {
+            Err(GroupError::Unknown { .. }) if leases.iter().any(|it| is_fallback_lease(it)) => {
+                Ok(None)
+            }
+            queue => queue.map(Some),
+        }
+    }
+
+    pub(crate) fn check_group_exists(&self, group: &GroupName) -> Result<(), GroupError> {
+        if self.machine.lock().coordinator.has_group(group) {
+            Ok(())
+        } else if self.is_current() {
+            let group = group.to_string();
+            Err(GroupError::Unknown { group })
+        } else {
+            Err(crate::error::stopping())
+        }
     }
 }

@@ -3,18 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, LeaseError, QueueSettingsChange, Verdict};
+use broker::{
+    Broker, LeaseAnswer, LeaseError, LeaseRequest, QueueSettingsChange, TransactInput,
+    TransactRequest, Verdict,
+};
 use model::{Mode, NodeId};
 use parking_lot::Mutex;
 use sorted::SortedSet;
 use test_broker::{eventually, until};
+use wire::Cursor;
 
 use super::{
     HOUR, NACK, ack, answer, answer_to, create, groups_log, request, send, take, text, until_queue,
 };
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{three_replicas, topic, topic_in_mode};
+use crate::fixtures::{assert_code, group_poll, three_replicas, topic, topic_in_mode};
 
 /// Three nodes with the queue "q". The first node is its coordinator.
 pub(super) struct Cluster {
@@ -145,6 +149,56 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     cluster.hub.return_to_majority(id);
     let done = work_until(coordinator, &["d1"]).await;
     assert!(!done.contains("a1") && !done.contains("b1"), "{done:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_clients_of_a_group_that_began_at_a_fallback_coordinator_can_continue() {
+    let cluster = Cluster::new(Mode::Gossip).await;
+    let (id, alone) = cluster.node(1);
+    send(alone, &["a1"]).await;
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    let take = LeaseRequest {
+        group: "new".to_owned(),
+        ..request(1, HOUR)
+    };
+    let leases = vec![
+        alone.take(take.clone()).await.unwrap().records[0]
+            .lease
+            .to_string(),
+    ];
+    let polled = alone.poll_group(group_poll(&topic("t"), "reader")).await;
+    let cursor = polled.polled.cursor;
+    cluster.hub.part([]);
+    cluster.hub.return_to_majority(id);
+
+    let answer = LeaseAnswer {
+        group: take.group.clone(),
+        leases: leases.clone(),
+        verdict: Verdict::Ack,
+    };
+    assert_eq!(
+        alone.answer(answer).await.unwrap(),
+        [Err(LeaseError::Foreign)]
+    );
+    let ack = TransactInput::Ack {
+        group: take.group.clone(),
+        leases,
+    };
+    let commit = TransactInput::Commit {
+        group: "g".to_owned(),
+        from: Cursor::new(cursor.topic(), []),
+        cursor,
+    };
+    for (input, code) in [(ack, "lease_lost"), (commit, "commit_conflict")] {
+        let request = TransactRequest {
+            id: input.group().to_owned(),
+            messages: Vec::new(),
+            input: Some(input),
+        };
+        assert_code!(alone.transact(request).await, code);
+    }
+    assert_eq!(text(&alone.take(take).await.unwrap().records[0]), "a1");
 }
 
 #[tokio::test(start_paused = true)]
