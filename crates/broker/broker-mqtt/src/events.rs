@@ -19,7 +19,7 @@ use mqtt::RefusalReason;
 use mqtt::presence::{Event, RefusalEvent};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::repeats::Unconfirmed;
 use crate::coordinator::Coordinator;
@@ -143,6 +143,7 @@ impl Mqtt {
         if !self.node.options.mqtt_events {
             return;
         }
+        let mut applied = self.topics.applied.watcher();
         let mut last_error = None;
         loop {
             let has_refusals = self.activity.stats().refusals.iter().any(|it| it.2 > 0);
@@ -156,7 +157,7 @@ impl Mqtt {
             }
             let is_done = last_error.is_none() && events_topic(&self.node).is_some();
             let pause = if is_done { CHECK_INTERVAL } else { RETRY_PAUSE };
-            until_catalog_change(&*self.node.cluster, pause).await;
+            let _ = timeout(pause, applied.changed()).await;
         }
     }
 

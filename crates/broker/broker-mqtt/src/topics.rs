@@ -6,10 +6,9 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{PermissionError, TopicError};
 use broker_api::{NewTopic, TopicKind, TopicSettings, UNLIMITED};
-use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::Topic;
 use catalog::Catalog;
-use model::{Mode, PartitionIndex, TopicName};
+use model::{Mode, TopicName};
 use mqtt::{DEFAULT_TOPIC, Refusal, Routes, companion_of};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -26,6 +25,7 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a subscription waits until other nodes know that this one stores a gossip topic.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 const ALIGN_INTERVAL: Duration = Duration::from_secs(30);
+const ALIGN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The routes, with the catalog that they are from.
 #[derive(Debug)]
@@ -140,21 +140,26 @@ impl Mqtt {
         }
     }
 
-    /// Gives each companion the mode of its topic. One node of the cluster does it.
+    /// Gives each companion the mode of its topic, and creates the missing ones once a client has connected. The controller does it.
     pub(crate) async fn align_companions(&self) {
+        let mut applied = self.topics.applied.watcher();
+        let mut pause = ALIGN_INTERVAL;
         loop {
-            until_catalog_change(&*self.node.cluster, ALIGN_INTERVAL).await;
+            let _ = timeout(pause, applied.changed()).await;
             sleep(RETRY_INTERVAL).await;
-            if self.coordinators.get(PartitionIndex(0)).is_none() {
+            pause = ALIGN_INTERVAL;
+            if !self.node.is_controller() {
                 continue;
             }
             let routes = self.routes();
             let claiming = routes.claims.iter().map(|(name, _)| name);
             let names = claiming.chain([&routes.default]);
+            let names = names.filter(|it| self.is_in_use() || self.companion(it).is_some());
             for topic in Vec::from_iter(names.filter_map(|it| self.topics.by_name(it))) {
                 let _creating = self.creating.lock().await;
                 if let Err(error) = self.align_companion(&topic).await {
                     tracing::debug!(topic = %topic.name, %error, "could not adapt the topic for retained MQTT messages");
+                    pause = ALIGN_RETRY_INTERVAL;
                 }
             }
         }

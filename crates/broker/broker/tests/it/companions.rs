@@ -1,10 +1,10 @@
-//! The topic for retained MQTT messages ends with its topic, whatever clients publish meanwhile.
+//! The topic for retained MQTT messages has the mode of its topic, and ends with it, whatever clients publish meanwhile.
 
 use std::time::Duration;
 
-use broker::{MqttPublish, MqttQos};
+use broker::{MqttPublish, MqttQos, NewTopic};
 use futures_util::FutureExt as _;
-use model::TopicId;
+use model::{Mode, TopicId};
 use tokio::time::sleep;
 
 use crate::calls::Calls as _;
@@ -59,4 +59,32 @@ async fn a_companion_that_is_created_during_the_deletion_is_deleted_too() {
 
     nodes[0].add_topic("mqtt", 1).await;
     assert!(retain(&nodes[0]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_companion_follows_a_change_of_mode_that_comes_while_another_does() {
+    for delay_ms in (90..130).step_by(4) {
+        let (hub, nodes, default) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
+        assert!(retain(&nodes[0]).await);
+        let claiming = NewTopic {
+            mqtt_filter: Some("name".parse().unwrap()),
+            ..new_topic("t", 1)
+        };
+        nodes[0].create(claiming).await;
+        assert!(retain(&nodes[0]).await);
+        until_applied(&nodes).await;
+        sleep(Duration::from_secs(1)).await;
+
+        let second = async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            nodes[1].switch(&default, Mode::Gossip, None).await
+        };
+        let claiming = topic("t");
+        tokio::join!(nodes[0].switch(&claiming, Mode::Gossip, None), second);
+        sleep(Duration::from_secs(5)).await;
+        for name in ["t.retained", "mqtt.retained"] {
+            let mode = hub.catalog().topic(&topic(name)).map(|it| it.mode);
+            assert_eq!(mode, Some(Mode::Gossip), "{name} at {delay_ms} ms");
+        }
+    }
 }
