@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use broker::{MqttPublish, MqttQos, NewTopic};
 use futures_util::FutureExt as _;
-use model::{Mode, TopicId};
+use model::{Mode, PartitionId, PartitionIndex, TopicId};
+use test_broker::eventually;
 use tokio::time::sleep;
 
 use crate::calls::Calls as _;
@@ -63,28 +64,33 @@ async fn a_companion_that_is_created_during_the_deletion_is_deleted_too() {
 
 #[tokio::test(start_paused = true)]
 async fn a_companion_follows_a_change_of_mode_that_comes_while_another_does() {
-    for delay_ms in (90..130).step_by(4) {
-        let (hub, nodes, default) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
-        assert!(retain(&nodes[0]).await);
-        let claiming = NewTopic {
-            mqtt_filter: Some("name".parse().unwrap()),
-            ..new_topic("t", 1)
-        };
-        nodes[0].create(claiming).await;
-        assert!(retain(&nodes[0]).await);
-        until_applied(&nodes).await;
-        sleep(Duration::from_secs(1)).await;
+    let (hub, nodes, default) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
+    assert!(retain(&nodes[0]).await);
+    let claiming = NewTopic {
+        mqtt_filter: Some("name".parse().unwrap()),
+        ..new_topic("t", 1)
+    };
+    let claiming = nodes[0].create(claiming).await.name;
+    assert!(retain(&nodes[0]).await);
+    until_applied(&nodes).await;
+    let mode_of = |name| hub.catalog().topic(&topic(name)).unwrap().mode;
 
-        let second = async {
-            sleep(Duration::from_millis(delay_ms)).await;
-            nodes[1].switch(&default, Mode::Gossip, None).await
-        };
-        let claiming = topic("t");
-        tokio::join!(nodes[0].switch(&claiming, Mode::Gossip, None), second);
-        sleep(Duration::from_secs(5)).await;
-        for name in ["t.retained", "mqtt.retained"] {
-            let mode = hub.catalog().topic(&topic(name)).map(|it| it.mode);
-            assert_eq!(mode, Some(Mode::Gossip), "{name} at {delay_ms} ms");
-        }
-    }
+    // The change of the first companion lasts for seconds, because its leader does not learn of it.
+    let catalog = hub.catalog();
+    let first = PartitionId {
+        topic: catalog.topic(&topic("t.retained")).unwrap().id,
+        index: PartitionIndex(0),
+    };
+    let leader = catalog.partition(first).unwrap().leader.unwrap();
+    let other = nodes.iter().find(|it| it.id != leader).unwrap();
+    hub.set_controller(other.id);
+    hub.set_stale(leader, true);
+    let second = async {
+        let has_begun = || mode_of("t.retained") == Mode::Gossip;
+        eventually("the first companion changes", has_begun).await;
+        other.switch(&default, Mode::Gossip, None).await
+    };
+    tokio::join!(other.switch(&claiming, Mode::Gossip, None), second);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(mode_of("mqtt.retained"), Mode::Gossip);
 }
