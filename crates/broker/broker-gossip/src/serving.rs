@@ -105,7 +105,7 @@ impl Gossip {
             return Err("an edge node sends only its own logs of its topics".to_owned());
         }
         if log.synced_end() < start && !self.is_edge && self.node.is_edge_link(from) {
-            Box::pin(self.check_no_hub_has_next(log)).await?;
+            Box::pin(self.check_no_hub_has_next(log, start)).await?;
         }
         self.pace_rebuild(log, &batches).await?;
         let mut batches = self.verified(log, batches).await?;
@@ -157,8 +157,12 @@ impl Gossip {
 
     /// An edge node frees its disk of records that only one hub may have. A hub that lags must get those from there, because
     /// restarting its log after them would also drop all earlier ones.
-    async fn check_no_hub_has_next(&self, log: &Replica) -> Result<(), String> {
-        let Some(topic) = self.topics.gossip_by_id(log.id.topic) else {
+    async fn check_no_hub_has_next(&self, log: &Replica, start: Offset) -> Result<(), String> {
+        // The offsets before a log's first one belong to the topic's predecessors.
+        let first = self.node.catalog().first_offset(log.id);
+        let next = log.synced_end().max(first.unwrap_or_default());
+        let topic = self.topics.gossip_by_id(log.id.topic);
+        let Some(topic) = topic.filter(|_| next < start) else {
             return Ok(());
         };
         let mut hubs = self.topics.assigned_replicas(&topic);
@@ -167,8 +171,7 @@ impl Gossip {
         for hub in hubs {
             let logs = self.logs_on(hub, &topic).await;
             let has_next = |it: &LogExtent| {
-                it.index == log.id.index
-                    && (it.extent.start..it.extent.end).contains(&log.synced_end())
+                it.index == log.id.index && (it.extent.start..it.extent.end).contains(&next)
             };
             if logs.is_none_or(|it| it.iter().any(has_next)) {
                 return Err(format!("node {hub} may have earlier records of this log"));

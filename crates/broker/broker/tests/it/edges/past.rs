@@ -143,3 +143,18 @@ async fn a_reader_on_an_edge_node_passes_logs_whose_records_are_all_deleted() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_continues_a_predecessor_is_uploaded_while_a_hub_is_down() {
+    let it = Sites::new().await;
+    it.publish(EDGE, 1).await;
+    for mode in [Mode::Leader, Mode::Gossip] {
+        it.nodes[0].switch(&it.name, mode, None).await;
+        it.hub.until_switched(&it.nodes).await;
+    }
+    it.hub.set_down(NodeId(2), true);
+    it.publish(EDGE, 1).await;
+    sleep(SETTLE).await;
+    assert_eq!(it.unsent(EDGE), 0);
+    it.until_read(NodeId(0), 2).await;
+}
