@@ -72,7 +72,7 @@ def kafka_offsets(model: Model, admin: AdminClient, records: list[Record]) -> No
         counts = [sum(it.partition == partition for it in records) for partition in range(model.partitions)]
         spans = [end - start for start, end in zip(starts, ends, strict=True)]
         expect(list(map(min, spans, counts)) if model.has_markers else spans, counts, "offsets between start and end")
-        if len(records) == len(model.messages):
+        if len(records) == len(model.messages) and not (model.has_markers and model.may_have_trimmed):
             expect(starts, [0] * model.partitions, "the start offsets")
 
 

@@ -16,11 +16,14 @@ def note_finished(model: Model, readers: Collection[Reader]) -> None:
 def due_for_deletion(model: Model, readers: Collection[Reader]) -> list[Message]:
     """Returns the messages that must go once all groups and queues have caught up.
 
-    A message with an id stays for minutes, and keeps the later ones of its partition.
+    A message with an id stays for minutes, and keeps the later ones of its partition. Each node trims its own replicas, so a group
+    that began after one node had deleted a message keeps it on the others until it commits in that partition.
     """
     if not (model.deletes_consumed and any(it.holds_back() for it in readers)):
         return []
-    return list(itertools.takewhile(lambda it: not it.has_id, model.messages.values()))
+    received = [{it.value for it in reader.records} for reader in readers if reader.commits_only_received]
+    due = itertools.takewhile(lambda it: not it.has_id, model.messages.values())
+    return [it for it in due if all(it.value in values for values in received)]
 
 
 def _finished(model: Model, readers: Collection[Reader]) -> list[Message]:

@@ -15,6 +15,7 @@ from waiting import Failure, NotYet, expect
 class KafkaGroup(Reader):
     keeps_order = False
     group = "kafka"
+    commits_only_received = True
     consumer: Consumer | None = None
 
     def advance(self, node: Node) -> None:

@@ -52,6 +52,8 @@ class Model:
     may_have_jumped: bool = False
     is_compacted: bool = False
     deletes_consumed: bool = False
+    # Retention has been on, by age or by consumption. It also deletes markers and aborted records.
+    may_have_trimmed: bool = False
     was_gossip: bool = False
     # Markers and aborted records take up offsets.
     has_markers: bool = False

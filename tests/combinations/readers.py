@@ -28,6 +28,8 @@ class Reader(ABC):
     is_exactly_once = False
     # The cluster keeps its position, and it must start at the beginning of a recreated topic.
     outlives_topic = False
+    # Its group has a commit only in the partitions from which it has received messages.
+    commits_only_received = False
     # It need not get the messages from before its first step.
     starts_at_end = False
 

@@ -186,6 +186,7 @@ class Run(Fixture):
         node = self.cluster.nodes[0]
         eventually(lambda: checks.stored(self.model, self.cluster, node))
         eventually(lambda: call(node, ADMIN, {"retention_ms": 1}, "PATCH"))
+        self.model.may_have_trimmed = True
         for message in self.model.messages.values():
             message.is_deleted, message.may_repeat = True, False
         for it in self._running():
@@ -199,6 +200,7 @@ class Run(Fixture):
             eventually(lambda: call(self._node(number), ADMIN, {"retention_policy": policy}, "PATCH"))
             self._until_known()
             self.model.deletes_consumed = policy == "consumed"
+            self.model.may_have_trimmed |= self.model.deletes_consumed
             consumption.note_finished(self.model, self.readers.values())
 
     def consume(self) -> None:
