@@ -132,9 +132,11 @@ impl GroupRequest {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
             // Only a coordinator gives these requests their precise errors.
             Self::Classic(_) | Self::Transaction(_) => true,
-            Self::Queue(request) => {
-                matches!(**request, QueueRequest::Take(..) | QueueRequest::Create(_))
-            }
+            // A fallback coordinator may have issued the leases of an answer.
+            Self::Queue(request) => matches!(
+                **request,
+                QueueRequest::Take(..) | QueueRequest::Create(_) | QueueRequest::Answer(_)
+            ),
             Self::Share(request) => request.may_create_group(),
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),

@@ -203,7 +203,9 @@ async fn while_leased<T>(
 
 fn note_lost(messages: &str, why: &CallError) {
     let cause = match why.code() {
-        Some(ErrorCode::LeaseLost) => "it expired, or the queue was reset".to_owned(),
+        Some(ErrorCode::LeaseLost) => {
+            "it expired, the queue was reset, or the network was partitioned".to_owned()
+        }
         _ => why.to_string(),
     };
     note(&format!(
