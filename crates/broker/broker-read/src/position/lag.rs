@@ -181,11 +181,17 @@ impl ReadService {
                 None => {}
             }
         }
-        let is_unread = links.iter().any(|it| it.topic.first_offset(index) >= from);
+        // A position after a jump of the offsets does not show that anything was written.
+        let may_have_read = |link: &Topic| {
+            let first = || self.node.catalog().first_offset(link.partition_id(index));
+            !link.needs_leaders()
+                && self.reaches(link, index, from)
+                && first().unwrap_or_default() < from
+        };
         let is_led = links
             .iter()
             .any(|it| it.topic.needs_leaders() && it.partitions.contains_key(&index));
-        if end.is_none() && is_unread && !is_led {
+        if end.is_none() && !is_led && !links.iter().any(|it| may_have_read(&it.topic)) {
             return None;
         }
         position.end = end.or_else(|| is_led.then_some(from));

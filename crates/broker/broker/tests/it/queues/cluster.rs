@@ -153,7 +153,13 @@ async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn the_clients_of_a_group_that_began_at_a_fallback_coordinator_can_continue() {
-    let cluster = Cluster::new(Mode::Gossip).await;
+    begin_at_fallback(Cluster::new(Mode::Gossip).await).await;
+    // The cluster has no coordinators yet.
+    let (hub, nodes, _) = Hub::with_topic(3, topic_in_mode("t", Mode::Gossip, Some(3))).await;
+    begin_at_fallback(Cluster { hub, nodes }).await;
+}
+
+async fn begin_at_fallback(cluster: Cluster) {
     let (id, alone) = cluster.node(1);
     send(alone, &["a1"]).await;
     cluster.hub.part([id]);
@@ -262,5 +268,23 @@ async fn the_messages_of_an_emptied_topic_are_not_delivered_and_count_as_lost() 
         ack(other, &a1).await;
         take(other, []).await;
         until_queue(other, |it| it.totals.lost == 2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_is_known_after_a_change_of_mode_that_a_node_has_missed() {
+    let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("t", Mode::Gossip, Some(2))).await;
+    let (first, absent) = (&nodes[0], nodes[2].id);
+    hub.set_down(absent, true);
+    first.switch(&name, Mode::Leader, Some(1)).await;
+    hub.set_down(absent, false);
+    for (next, job) in [(Mode::Gossip, "a1"), (Mode::Leader, "b1")] {
+        hub.until_switched(&nodes).await;
+        send(&first.broker, &[job]).await;
+        let [job] = take(&first.broker, [job]).await;
+        ack(&first.broker, &job).await;
+        let commits = first.group("q").await.unwrap().commits;
+        assert!(commits.iter().all(|it| it.lag == Some(0)), "{commits:?}");
+        first.switch(&name, next, None).await;
     }
 }
