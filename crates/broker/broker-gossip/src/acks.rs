@@ -124,18 +124,20 @@ impl Gossip {
         }
         let until = Instant::now() + HANDOFF_TIMEOUT;
         let topics = self.topics.gossip_topics();
-        let own = topics.iter().filter_map(GossipTopic::own_log);
-        let handed_off = own.map(|log| {
+        let own = Vec::from_iter(
+            topics
+                .iter()
+                .filter_map(|it| Some((&it.name, it.own_log()?))),
+        );
+        let handed_off = own.iter().map(|(_, log)| {
             let another = RequiredDisks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
         });
         let mut is_all = true;
-        for outcome in join_all(handed_off).await {
-            if let Err(why) = outcome {
-                is_all = false;
-                if !self.is_edge {
-                    tracing::warn!(%why, "the last records of a gossip topic are on this node only");
-                }
+        for ((topic, _), outcome) in own.iter().zip(join_all(handed_off).await) {
+            is_all &= outcome.is_ok();
+            if outcome.is_err() && !self.is_edge && !topic.is_internal() {
+                tracing::warn!(%topic, "the last records of a gossip topic may be on this node only; the others get them when it runs again");
             }
         }
         if self.is_edge

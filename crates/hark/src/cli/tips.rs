@@ -87,6 +87,9 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
             let found = UNKNOWN_COMMANDS.iter().find(|(it, _)| lists(it, word));
             found.map(|(_, tip)| *tip)
         }
+        (ErrorKind::InvalidSubcommand, "mqtt") if lists("pub publish sub subscribe", word) => {
+            Some("leave out `mqtt`, as in `hark pub plant/door open` and `hark sub 'plant/#'`")
+        }
         (ErrorKind::InvalidSubcommand, "topic")
             if error.get(ContextKind::SuggestedSubcommand).is_none() =>
         {

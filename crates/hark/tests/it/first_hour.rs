@@ -167,6 +167,7 @@ fn each_mistake_names_its_way_out() {
             "in seconds",
         ),
         ("topic news", 2, "`hark topic describe news`"),
+        ("mqtt pub plant/door open", 2, "`hark pub plant/door open`"),
         ("sub news --from 99999", 5, "an offset in that range"),
         ("pub news @people.csv", 0, "--file people.csv"),
         ("pub news --file missing", 1, "check the path"),

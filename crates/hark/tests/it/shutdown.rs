@@ -37,5 +37,9 @@ fn a_node_warns_of_messages_that_no_other_node_has() {
     });
     first.ok("pub spread hello");
     let printed = first.stop();
-    assert!(printed.contains("are on this node only"), "{printed}");
+    let warnings = printed
+        .lines()
+        .filter(|it| it.contains("on this node only"));
+    let topics = Vec::from_iter(warnings.map(|it| it.rsplit("topic=").next()));
+    assert_eq!(topics, [Some("spread")], "{printed}");
 }
