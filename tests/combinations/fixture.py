@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 
 import checks
+import consumption
 import processes
 from cluster import Cluster, Node
 from confluent_kafka.admin import AdminClient
@@ -143,6 +144,8 @@ class Fixture:
         for reader in self.readers.values():
             reader.has_seen_fault = True
             reader.is_member = False
+        # A group without a commit may have lost its member, and then holds nothing back.
+        consumption.note_finished(self.model, self.readers.values())
 
     def _until_known(self) -> None:
         """Waits until the running nodes have the same catalog."""
