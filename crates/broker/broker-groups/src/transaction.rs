@@ -158,7 +158,8 @@ impl Groups {
                 mode: ReadMode::Passive,
                 ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
             };
-            let polled = self.read.poll(request).await?;
+            let polled = self.read.poll(request).await;
+            let polled = polled.or_else(|error| self.read.leave_link(topic.id, error))?;
             next = match polled.records.first() {
                 _ if polled.cursor.topic() != topic.id => return Ok(true),
                 Some(it) if it.offset >= from => it.offset,

@@ -7,7 +7,7 @@ mod seek;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{GroupReset, ReadMode, ReadStart, is_unresolved};
+use broker_api::{GroupReset, PollResponse, ReadMode, ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use links::prelude::*;
@@ -33,6 +33,18 @@ impl ReadService {
             .topics
             .next_after(&*self.topics.by_id(topic)?, positions)?;
         Some(Cursor::new(self.topics.by_id(next)?.id, []))
+    }
+
+    /// Handles the error of a poll that names partitions of one link. If it has finished them, and the successor has fewer,
+    /// returns an empty response that continues there.
+    pub fn leave_link(&self, link: TopicId, error: FetchError) -> Result<PollResponse, FetchError> {
+        match (&error, self.advance(link, &[])) {
+            (FetchError::Partition { .. }, Some(cursor)) => Ok(PollResponse {
+                cursor,
+                ..PollResponse::before_topic()
+            }),
+            _ => Err(error),
+        }
     }
 
     /// Returns the ids of the cursors that lie ahead of all cursors with this id.

@@ -72,7 +72,8 @@ impl ReadService {
                 isolation: Isolation::Uncommitted,
                 ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)
             };
-            let polled = self.poll(request).await?;
+            let polled = self.poll(request).await;
+            let polled = polled.or_else(|error| self.leave_link(link.id, error))?;
             polled.records.iter().for_each(|it| note(&it.record));
             if polled.cursor.topic() != link.id {
                 return Ok(());

@@ -72,7 +72,8 @@ impl ReadService {
                     start: ReadStart::Cursor(position.clone()),
                     partitions: link.is_closed().then(|| partitions.clone()),
                 };
-                polled = self.poll(request.clone()).await?;
+                let read = self.poll(request.clone()).await;
+                polled = read.or_else(|error| self.leave_link(link.id, error))?;
                 if polled.cursor.topic() != link.id {
                     // The poll has reached the end without a record, and has continued in the successor.
                     self.move_to_end(link, &partitions, position);

@@ -63,16 +63,7 @@ impl QueueHost {
         };
         let read = &self.services.read;
         match read.poll_with_batches(request, batch_records_max).await {
-            // The read has finished these partitions, and the topic has fewer now.
-            Err(FetchError::Partition { .. })
-                if is_partial && let Some(cursor) = read.advance(cursor.topic(), &[]) =>
-            {
-                let polled = PollResponse {
-                    cursor,
-                    ..PollResponse::before_topic()
-                };
-                Ok((polled, Vec::new()))
-            }
+            Err(error) if is_partial => Ok((read.leave_link(cursor.topic(), error)?, Vec::new())),
             polled => polled,
         }
     }

@@ -145,6 +145,21 @@ async fn every_node_finds_each_write_at_once_through_all_changes_of_a_topic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_index_passes_an_empty_predecessor_with_more_partitions_than_its_successor() {
+    let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
+    nodes[0].set_compaction(&name, true).await.unwrap();
+    set(&nodes[0], &name, 0..9, 1).await;
+    for partitions in [4, 1] {
+        nodes[0].switch(&name, Mode::Leader, Some(partitions)).await;
+        hub.until_switched(&nodes).await;
+    }
+    set(&nodes[0], &name, [0], 2).await;
+    let newest = (0..9).map(|key| (key.to_string(), vec![if key == 0 { 2 } else { 1 }]));
+    assert_eq!(snapshot(&nodes, &name).await, newest.collect::<History>());
+    assert_eq!(get(&nodes[1], &name, 0).await, Some(2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_during_writes_has_every_key_and_misses_no_later_value() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let (_hub, nodes, name) = Hub::with_topic(1, topic_in_mode("t", mode, None)).await;
