@@ -1,5 +1,6 @@
 """The edge node. It joins at its first use, and is away while all hubs are paused."""
 
+import itertools
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -62,11 +63,14 @@ class Edge:
 
     def serve_alone(self, model: Model, work: Callable[[], None], *, restarts: bool, has_mqtt: bool) -> None:
         """Goes away with the whole topic, and runs `work`, which publishes. Its readers must then have everything."""
+        pauses = itertools.count()
 
         def attempt() -> None:
             # This also subscribes the node to the retained messages.
             checks.stored(model, self._hubs, self.node)
             checks.retained(model, self.node)
+            # The node retries a copy once a second, so each attempt leaves it connected for a second longer.
+            time.sleep(next(pauses))
             if restarts:
                 self.stop()
             newcomer = Newcomer(self._hubs, self.node.data, model) if has_mqtt else None
