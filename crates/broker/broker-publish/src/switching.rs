@@ -143,9 +143,16 @@ impl TopicSwitcher {
         })
     }
 
-    async fn record_ends(&self, topic: &Topic, ends: Vec<FinalOffset>) -> WaitingFor {
+    async fn record_ends(&self, topic: &Topic, mut ends: Vec<FinalOffset>) -> WaitingFor {
         if ends.is_empty() {
             return WaitingFor::Nothing;
+        }
+        // Other nodes have no replica of an origin log without records, so their readers would never reach its first offset.
+        for it in ends.iter_mut().filter(|_| !topic.needs_leaders()) {
+            let log = topic.partition_id(it.partition);
+            if self.node.catalog().first_offset(log) == Some(it.end) {
+                it.end = Offset::ZERO;
+            }
         }
         let one_by_one = |end: &FinalOffset| Command::ClosePartition {
             partition: topic.partition_id(end.partition),

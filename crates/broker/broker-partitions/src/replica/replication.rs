@@ -170,10 +170,14 @@ impl Replica {
         self.end_at(store, end)
     }
 
-    /// Discards all records, and restarts the log at the leader's start offset.
+    /// Discards all records, and restarts the log at `start`.
     pub fn begin_at(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         self.end_at(store, start)?;
         self.delete_before(store, start)?;
+        if self.is_origin_log() {
+            // Its next write would commit the new end too, but may never come.
+            self.update(|machine| machine.synced(start));
+        }
         // The markers of the transactions that were open may lie in the part that this replica skips.
         match self.has_transactions() {
             true => self.end_at(store, start),

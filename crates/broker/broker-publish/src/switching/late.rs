@@ -116,10 +116,12 @@ impl TopicSwitcher {
             };
             let range = self.publish.stored_range(log.id, offsets);
             let count = Box::pin(self.publish.republish(range, &retried, seed, &next)).await?;
-            tracing::info!(
-                topic = %topic.name, messages = count,
-                "republished messages that were accepted without knowing of the change of mode"
-            );
+            if count > 0 {
+                tracing::info!(
+                    topic = %topic.name, messages = count,
+                    "republished messages that were accepted without knowing of the change of mode"
+                );
+            }
         }
         self.take_back(topic, log, end).await
     }

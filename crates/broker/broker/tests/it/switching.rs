@@ -1,5 +1,6 @@
 //! Topics that change their mode while they are written and read.
 
+use std::iter::repeat;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use wire::cursor::Cursor;
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
 use crate::fixtures::{
-    assert_code, group_poll, keyed, poll, producer_batch, texts, timed, topic, topic_in_mode,
+    after, assert_code, group_poll, keyed, message_limit, poll, producer_batch, publish_of,
+    replicated_topic, texts, timed, topic, topic_in_mode,
 };
 use crate::load::Load;
 
@@ -385,4 +387,41 @@ async fn a_successor_accepts_out_of_order_batches_from_before_the_change() {
     }
     assert!(append(4).await.unwrap().duplicate);
     assert!(append(9).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_origin_log_that_has_only_refused_messages_delays_no_change_and_no_reader() {
+    for next in [Mode::Leader, Mode::Gossip] {
+        let new = NewTopic {
+            settings: message_limit(2_000),
+            ..replicated_topic("news", 1, 3)
+        };
+        let (hub, nodes, name) = Hub::with_topic(3, new).await;
+        nodes[0].send(&name, &["a", "b"]).await;
+        nodes[0].switch(&name, Mode::Gossip, None).await;
+        hub.until_switched(&nodes).await;
+        let mut starts = Vec::new();
+        // The cursors are from before and after a refusal.
+        for _ in 0..2 {
+            for node in &nodes {
+                starts.push(after(&node.peek(&name, ReadStart::Latest).await.unwrap()));
+            }
+            let refused = nodes[0].publish(publish_of(&name, &["x".repeat(3_000)]), Acks::Usual);
+            assert_code!(refused.await, "message_too_large");
+        }
+
+        let began = Instant::now();
+        nodes[0].switch(&name, Mode::Leader, Some(1)).await;
+        nodes[0].switch(&name, next, None).await;
+        assert_eq!(nodes[0].send(&name, &["c"]).await[0].offset.get(), 2);
+        hub.until_switched(&nodes).await;
+        for (node, start) in nodes.iter().flat_map(|it| repeat(it).zip(&starts)) {
+            let polled = node.poll_from(&name, start.clone()).await;
+            assert_eq!(
+                (texts(&polled.records), polled.gaps),
+                (vec!["c".to_owned()], vec![])
+            );
+        }
+        assert!(began.elapsed() < Duration::from_secs(3), "{next:?}");
+    }
 }
