@@ -77,10 +77,11 @@ impl Coordinator {
     /// Returns a queue that must exist.
     pub(crate) fn queue(&self, group: &str) -> Result<Arc<QueueHost>, GroupError> {
         let name = name(group)?;
-        self.queues.get(&name).ok_or_else(|| {
-            let is_group = self.check_group_exists(&name);
-            is_group.err().unwrap_or(QueueError::NotQueue.into())
-        })
+        if let Some(host) = self.queues.get(&name) {
+            return Ok(host);
+        }
+        self.check_group_exists(&name)?;
+        Err(QueueError::NotQueue.into())
     }
 
     /// Returns the queue that answers for `leases`. Returns `None` if a fallback coordinator has issued them for a queue that this
