@@ -33,7 +33,7 @@ pub use gap::CompactedRange;
 pub use murmur2::{murmur2, partition_for_key};
 pub use selector::{DURABLE_SUBSCRIPTIONS, TopicSelector};
 pub use spread::RoundRobinPartitioner;
-pub use version::RecordVersion;
+pub use version::{REPEAT_HEADER, RecordVersion};
 
 /// The record header that names the verified publisher, in a topic that stamps its records.
 pub const PUBLISHER_HEADER: &[u8] = b"hark-publisher";

@@ -1,6 +1,16 @@
 //! The rule that decides which record has a key's newest value. Lookups, retained messages and compaction all follow it.
+//!
+//! The rule has two steps. In each log, the last record of the key replaces the earlier ones, whatever their timestamps. Of the
+//! records that remain, the one with the highest [rank](RecordVersion::outranks) is the value.
+//!
+//! No comparison of two records can do both steps, because it would not be transitive. So a table of keys keeps the last record
+//! of each log: one that has lost becomes the value again if the winner is replaced by a record with an earlier timestamp.
 
 use model::{Delivered, Offset, PartitionIndex, Timestamp};
+
+/// Marks a key's value that a reader gets again, in the place of a record that has lost. It has the value's own partition and
+/// offset.
+pub const REPEAT_HEADER: &[u8] = b"hark-repeat-of";
 
 /// The place of a record among those with the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,13 +32,21 @@ impl RecordVersion {
         }
     }
 
-    /// Returns true if this record is newer. Within a log that is the later one, and across logs the one with the later
-    /// timestamp. A record from after a change is newer than all from before it.
-    pub fn supersedes(&self, other: &Self) -> bool {
-        let order = |it: &Self| (it.generation, it.timestamp, it.offset, it.partition);
-        match (self.generation, self.partition) == (other.generation, other.partition) {
-            true => self.offset > other.offset,
-            false => order(self) > order(other),
-        }
+    pub fn is_in_log_of(&self, other: &Self) -> bool {
+        self.generation == other.generation && self.partition == other.partition
+    }
+
+    /// Compares the last records of two logs. One from after a change wins, and otherwise the one with the later timestamp.
+    pub fn outranks(&self, other: &Self) -> bool {
+        self.rank() > other.rank()
+    }
+
+    /// Returns a key's value, given its last record in each log.
+    pub fn newest(last_records: impl IntoIterator<Item = Self>) -> Option<Self> {
+        last_records.into_iter().max_by_key(Self::rank)
+    }
+
+    const fn rank(&self) -> (usize, Timestamp, Offset, PartitionIndex) {
+        (self.generation, self.timestamp, self.offset, self.partition)
     }
 }

@@ -33,6 +33,9 @@ pub struct ReadRequest {
     pub copy: Option<NodeId>,
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
+    /// True to get every copy of a retried batch that has keys. Each counts for a key's newest value, so that the value does not
+    /// depend on which copy a node has first.
+    pub keeps_keyed_copies: bool,
     pub mode: ReadMode,
     pub isolation: Isolation,
 }
@@ -208,6 +211,7 @@ impl ReadRequest {
             order: ReadOrder::Partition,
             copy: None,
             is_repeated: false,
+            keeps_keyed_copies: false,
             prefers_runs: false,
             mode: ReadMode::default(),
             isolation: Isolation::Committed,

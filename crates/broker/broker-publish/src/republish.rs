@@ -4,6 +4,7 @@
 //! a crash therefore sends the same batches, and the target stores them once. The values for a `compacted` topic are the exception.
 
 mod compacted;
+mod newest;
 
 use std::ops::Range;
 use std::sync::Arc;

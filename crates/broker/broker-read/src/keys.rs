@@ -2,6 +2,8 @@
 //!
 //! The table of [`hashed`] keys serves lookups and [`snapshot`]s. MQTT's retained messages have a table of names instead.
 
+mod catch_up;
+mod filter;
 mod hashed;
 mod index;
 mod snapshot;

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{Delivered, ReadMode, ReadStart};
@@ -69,28 +68,44 @@ impl ReadService {
         mode: ReadMode,
     ) -> Option<SearchResult> {
         let until = Instant::now() + INDEXING_TIME;
-        let mut removed = None;
+        let mut removed = Vec::new();
         loop {
             let index = self.lock_keys(topic, mode, Freshness::Current, until);
-            let place = index.await.ok()??.look_up(key);
-            let (link, partition, offset) = match place {
+            let lookup = index.await.ok()??.look_up(key);
+            let (link, mut versions) = match lookup {
                 KeyLookup::Unknown => return None,
-                KeyLookup::At(link, partition, offset) if removed != Some(place) => {
-                    (link, partition, offset)
-                }
-                _ => return Some(SearchResult::default()),
+                KeyLookup::Absent => return Some(SearchResult::default()),
+                KeyLookup::In(link, versions) => (link, versions),
             };
+            versions.retain(|it| !removed.contains(it));
+            let Some(version) = RecordVersion::newest(versions) else {
+                // The index has dropped the key's records in earlier links.
+                let is_only_link = self.topics.predecessors_of(topic).is_empty();
+                return is_only_link.then(SearchResult::default);
+            };
+
             let link = self.with_subscription(self.topics.by_id(link)?, mode).await;
-            let found = self.seek(&link, partition, key, offset..offset.saturating_add(1));
-            if let Some(found) = found.await.ok()?.filter(|it| it.offset == offset) {
+            if let Some(found) = self.record_at(&link, key, version).await.ok()? {
                 return Some(SearchResult {
                     found: Some(found),
                     before: None,
                 });
             }
             // Retention has removed the record, or compaction has just replaced it with a newer one.
-            removed = Some(place);
+            removed.push(version);
         }
+    }
+
+    /// Reads a record that an index names. Returns `None` if it has been removed.
+    pub(crate) async fn record_at(
+        &self,
+        link: &Arc<Topic>,
+        key: &Bytes,
+        version: RecordVersion,
+    ) -> Result<Option<Delivered>, FetchError> {
+        let offsets = version.offset..version.offset.saturating_add(1);
+        let found = self.seek(link, version.partition, key, offsets).await?;
+        Ok(found.filter(|it| it.offset == version.offset))
     }
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
@@ -146,7 +161,7 @@ impl ReadService {
         Ok(newest(found.into_iter().flatten()))
     }
 
-    /// Returns `known`, unless one of these partitions has a later record of its key. Reads only their records since then, and
+    /// Returns `known`, unless one of these partitions has a newer record of its key. Reads only their records since then, and
     /// skips those that are unavailable.
     async fn seek_newer(
         &self,
@@ -155,16 +170,12 @@ impl ReadService {
         key: &Bytes,
         known: Delivered,
     ) -> Delivered {
-        let after = known
-            .record
-            .timestamp
-            .unwrap_or_default()
-            .after(Duration::from_millis(1));
+        let since = known.record.timestamp.unwrap_or_default();
         let mut partitions = partitions.to_vec();
         let away = self.away(topic, partitions.iter().copied());
         partitions.retain(|index| away.iter().all(|it| it.partition != *index));
         let starts = self
-            .positions_anywhere(topic, &partitions, &ReadStart::Time(after))
+            .positions_anywhere(topic, &partitions, &ReadStart::Time(since))
             .await;
         let starts = starts
             .into_iter()
@@ -177,8 +188,8 @@ impl ReadService {
             .run_unordered(SEARCHED_AT_ONCE)
             .collect()
             .await;
-        let newer = found.into_iter().flatten().flatten();
-        newest(newer.filter(|it| it.record.timestamp >= Some(after))).unwrap_or(known)
+        let rivals = found.into_iter().flatten().flatten();
+        rivals.fold(known, newer)
     }
 
     /// Searches one partition backwards for a key, in bounded rounds. May look below `offsets` too.
@@ -249,10 +260,15 @@ impl ReadService {
     }
 }
 
+/// Returns the newest of the last records of several logs.
 fn newest(records: impl Iterator<Item = Delivered>) -> Option<Delivered> {
-    let version = |it: &Delivered| RecordVersion::of(0, it);
-    records.reduce(|best, it| match version(&it).supersedes(&version(&best)) {
-        true => it,
-        false => best,
-    })
+    records.reduce(newer)
+}
+
+fn newer(a: Delivered, b: Delivered) -> Delivered {
+    if RecordVersion::of(0, &b).outranks(&RecordVersion::of(0, &a)) {
+        b
+    } else {
+        a
+    }
 }

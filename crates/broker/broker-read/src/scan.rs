@@ -33,6 +33,8 @@ const SKIPPED_BYTES_MAX: usize = 4 << 20;
 pub enum ReadPurpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
     Cursor,
+    /// Like `Cursor`, but it skips only the duplicates that have no key.
+    Keys,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
     /// A client that tracks its own offsets. It gets every batch but those that transactions hide, and sees missing records as errors.
@@ -365,6 +367,9 @@ impl ScanRange<'_> {
                 duplicates.is_some_and(|it| it.is_second(at))
             }
             ReadPurpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
+            ReadPurpose::Keys => {
+                duplicates.is_some_and(|it| it.is_passed(at, self.positions)) && !has_keys(batch)
+            }
         };
         if skips {
             self.skipped += header.size;
@@ -482,6 +487,13 @@ impl ScanRange<'_> {
         }
         Ok(())
     }
+}
+
+fn has_keys(batch: &Batch) -> bool {
+    let records = compress::records(batch).into_iter().flatten();
+    records
+        .map_while(Result::ok)
+        .any(|(_, it)| it.key.is_some())
 }
 
 /// Replaces a placeholder offset by the matching log bound.

@@ -44,7 +44,11 @@ impl ReadService {
                     positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
                     positions = each_once(positions);
                 }
-                (topic, positions, ReadPurpose::Cursor)
+                if request.keeps_keyed_copies {
+                    (topic, positions, ReadPurpose::Keys)
+                } else {
+                    (topic, positions, ReadPurpose::Cursor)
+                }
             }
             ReadPositions::Exact(positions) => {
                 let topic = self.topic_to_read(&request.topic, request.mode).await?;

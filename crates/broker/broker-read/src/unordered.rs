@@ -1,4 +1,4 @@
-//! Reads a topic for a table of keys, which can take records in any order; see [`wire::RecordVersion`].
+//! Reads a topic for a table of keys, which can take its logs in any order; see [`wire::RecordVersion`].
 //!
 //! An ordinary reader finishes a predecessor before it continues. This one keeps a position in each, so that a gossip topic
 //! never waits for records on another node.
@@ -28,6 +28,18 @@ impl UnorderedCursor {
 
     pub(crate) fn link_of(&self, generation: usize) -> Option<TopicId> {
         self.0.get(generation).map(Cursor::topic)
+    }
+
+    /// Returns the number of offsets between an earlier cursor and this one.
+    pub(crate) fn offsets_since(&self, earlier: &Self) -> u64 {
+        let mut offsets = 0_u64;
+        for (generation, cursor) in self.0.iter().enumerate() {
+            for (index, position) in cursor.positions() {
+                let before = earlier.0.get(generation).and_then(|it| it.position(*index));
+                offsets = offsets.saturating_add(position.since(before.unwrap_or_default()));
+            }
+        }
+        offsets
     }
 
     fn in_link(&mut self, link: TopicId) -> Option<&mut Cursor> {

@@ -74,7 +74,7 @@ pub(crate) async fn batches(
         poll.start =
             Box::pin(keyed.start(&door, &name, poll.partitions.as_deref(), poll.start)).await?;
     }
-    if matches!(&poll.start, ReadStart::Cursor(it) if it.snapshot().is_some()) {
+    if matches!(&poll.start, ReadStart::Cursor(it) if door.client().filters_records(it)) {
         let why =
             "stored batches cannot leave out records: read last-per-key with a poll or a stream";
         return Err(HttpError::invalid_query(why));

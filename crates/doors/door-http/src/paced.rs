@@ -24,10 +24,10 @@ use http_api::{LastAnswer, PollAnswer, TakeAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Evictable;
 use model::limits::HTTP_ANSWER_SHARE_MIN;
-use model::{PartitionIndex, TopicId, TopicName};
+use model::{Header, PartitionIndex, TopicId, TopicName};
 use serde::Serialize;
-use wire::Batch;
 use wire::cursor::Cursor;
+use wire::{Batch, REPEAT_HEADER};
 
 use self::locations::{Location, Locations};
 pub(crate) use self::page::page;
@@ -365,10 +365,16 @@ impl Item {
             Self::Browsed(it) => (it.delivered.partition, it.delivered.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
+        // The log has another record in the place of a repeated value. No record has this size, so none is taken for it.
+        let is_marker = |it: &Header| it.name == REPEAT_HEADER;
+        let bytes = match self {
+            Self::Record(it) if it.record.headers.iter().any(is_marker) => 0,
+            _ => self.bytes(),
+        };
         Location {
             partition,
             offset,
-            bytes: self.bytes(),
+            bytes,
         }
     }
 

@@ -21,6 +21,8 @@ const READ_RECORDS_MAX: usize = 1024;
 pub(crate) struct FeedKey {
     pub(crate) topic: TopicName,
     pub(crate) options: ReadOptions,
+    /// True if the readers began with a snapshot. Their cursors say so, in case the topic changes to gossip mode.
+    pub(crate) follows_snapshot: bool,
     is_passive: bool,
 }
 
@@ -29,6 +31,7 @@ impl FeedKey {
         Self {
             topic,
             options,
+            follows_snapshot: false,
             is_passive: door.client().caller().read_mode == ReadMode::Passive,
         }
     }
@@ -71,7 +74,7 @@ pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
 
 pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
     !cursor.awaits_topic()
-        && cursor.snapshot().is_none()
+        && !cursor.is_in_snapshot()
         && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
 }
 

@@ -1,9 +1,11 @@
 //! The index of a topic's retained messages (section 3.3.1.3). The payloads stay on disk.
 
 mod latest;
+mod runners_up;
 mod view;
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use model::{Delivered, Timestamp, TopicId};
 use quota::{Quota, Tenant};
@@ -26,6 +28,8 @@ const DELETION_MILLIS: i64 = 120_000;
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
     names: SortedMap<Box<str>, Retained>,
+    /// The last record of a name in each further log; see [`RecordVersion`]. Only names with several logs have an entry.
+    runners_up: SortedMap<Box<str>, Vec<Retained>>,
     totals: Totals,
 }
 
@@ -44,7 +48,7 @@ pub struct RetainedSource<'a> {
 struct Totals {
     messages: usize,
     bytes: usize,
-    /// The part of `bytes` that remembers deletions.
+    /// The part of `bytes` that remembers deletions and runners-up.
     deleted_bytes: usize,
     /// No entry expires earlier.
     next_expiry: Option<Timestamp>,
@@ -85,8 +89,7 @@ impl RetainedIndex {
         self.names.get(name).is_some_and(|it| it.size > 0)
     }
 
-    /// Applies a record of the companion topic, unless the index has a newer one. Returns false if it has a new name that
-    /// exceeds `room`.
+    /// Applies the next record of one of the companion topic's logs. Returns false if it has a new name that exceeds `room`.
     pub fn apply(
         &mut self,
         source: RetainedSource<'_>,
@@ -114,32 +117,49 @@ impl RetainedIndex {
             },
             tenant,
         };
-        let old = self.names.get(name);
-        let is_kept = !is_deletion || source.may_reorder || old.is_some();
-        match old {
-            Some(old) if old.version(source).supersedes(&new.version(source)) => return true,
-            None if is_kept && Self::cost_of(name) > room => return false,
-            _ => {}
+        if !self.names.contains_key(name) {
+            let is_kept = !is_deletion || source.may_reorder;
+            let fits = Self::cost_of(name) <= room;
+            if is_kept && fits {
+                self.insert(name, new);
+            }
+            return fits || !is_kept;
         }
-        if let Some(old) = self.names.remove(name) {
-            self.totals.remove(name, &old);
+
+        let mut value = new;
+        let mut others = self.take_runners_up(name);
+        let places = others.len() + room / Self::cost_of(name);
+        others.extend(self.take(name));
+        let version = value.version(source);
+        others.retain(|it| !it.version(source).is_in_log_of(&version));
+        for other in &mut others {
+            if other.version(source).outranks(&value.version(source)) {
+                core::mem::swap(other, &mut value);
+            }
         }
-        if is_kept {
-            self.totals.add(name, &new);
-            self.names.insert(name.into(), new);
-        }
+        others.retain(|it| it.position.link == value.position.link);
+        others.truncate(places);
+        self.insert(name, value);
+        self.keep_runners_up(name, others);
         true
     }
 
     /// Forgets the records before the topic's `start`, and those of the links that `is_kept` rejects.
     pub fn trim(&mut self, start: &Cursor, is_kept: impl Fn(TopicId) -> bool) {
-        self.remove_if(|it| !is_kept(it.position.link) || is_before(it.position, start));
+        let is_removed =
+            |it: &Retained| !is_kept(it.position.link) || is_before(it.position, start);
+        self.remove_runners_up(is_removed);
+        for name in self.remove_if(is_removed) {
+            self.promote_runner_up(&name);
+        }
     }
 
     /// Turns the messages that have expired into deletions, and forgets the deletions that have.
     pub fn expire(&mut self, time: Timestamp) {
         if self.totals.next_expiry.is_some_and(|at| at <= time) {
-            self.remove_if(|it| it.size == 0 && it.expires <= time);
+            for name in self.remove_if(|it| it.size == 0 && it.expires <= time) {
+                self.take_runners_up(&name);
+            }
             self.totals.next_expiry = None;
             for (name, it) in &mut self.names {
                 self.totals.remove(name, it);
@@ -152,22 +172,42 @@ impl RetainedIndex {
         }
     }
 
-    /// Frees the memory of deletions. An earlier value that arrives afterwards from another origin log is then retained again.
+    /// Frees the memory of deletions and runners-up. An earlier value that arrives afterwards from another origin log is then
+    /// retained again.
     pub fn forget_deletions(&mut self) {
         if self.totals.deleted_bytes > self.totals.bytes / DELETED_DIVISOR {
+            self.remove_runners_up(|_| true);
             self.remove_if(|it| it.size == 0);
         }
     }
 
-    fn remove_if(&mut self, is_removed: impl Fn(&Retained) -> bool) {
+    fn insert(&mut self, name: &str, value: Retained) {
+        self.totals.add(name, &value);
+        self.names.insert(name.into(), value);
+    }
+
+    fn take(&mut self, name: &str) -> Option<Retained> {
+        let value = self.names.remove(name)?;
+        self.totals.remove(name, &value);
+        Some(value)
+    }
+
+    /// Returns those of the removed names that have runners-up.
+    fn remove_if(&mut self, is_removed: impl Fn(&Retained) -> bool) -> Vec<Box<str>> {
+        let mut contested = Vec::new();
         for (name, it) in self.names.extract_if(.., |_, it| is_removed(it)) {
             self.totals.remove(&name, &it);
+            if self.runners_up.contains_key(&name) {
+                contested.push(name);
+            }
         }
+        contested
     }
 }
 
 impl Drop for RetainedIndex {
     fn drop(&mut self) {
+        self.remove_runners_up(|_| true);
         for (name, it) in &self.names {
             self.totals.remove(name, it);
         }
@@ -206,8 +246,12 @@ impl Totals {
 
 impl Retained {
     fn version(&self, source: RetainedSource<'_>) -> RecordVersion {
+        self.version_in((source.generation_of)(self.position.link))
+    }
+
+    const fn version_in(&self, generation: usize) -> RecordVersion {
         RecordVersion {
-            generation: (source.generation_of)(self.position.link),
+            generation,
             partition: self.position.partition,
             offset: self.position.offset,
             timestamp: self.timestamp,

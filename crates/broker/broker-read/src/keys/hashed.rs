@@ -1,15 +1,15 @@
-//! A table from the hash of each key to its newest record, in about 36 bytes for a key of any length.
+//! A table from the hash of each key to its last record in each log, in about 36 bytes for each, whatever the key's length.
 //!
 //! It is a cache: without memory for all keys it answers for those that it has, and callers read the log for the others.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
+use std::ops::Range;
 use std::time::Duration;
 
 use broker_api::GapReason;
 use broker_partitions::node::Node;
-use broker_partitions::topic::Topic;
 use memory::PoolShare;
-use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
+use model::{Offset, PartitionIndex, Timestamp, TopicId};
 use sorted::SortedMap;
 use tokio::time::Instant;
 use wire::RecordVersion;
@@ -17,7 +17,7 @@ use wire::RecordVersion;
 use super::{IndexState, IndexedRead, KeyTable};
 
 /// Many small buckets grow in small steps. One hash table would double its memory, and need three times as much to do so.
-const BUCKETS: u32 = 4096;
+const BUCKETS: u16 = 4096;
 /// A full bucket grows by this fraction (1/n).
 const GROWTH_DIVISOR: usize = 8;
 const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<Entry>() / GROWTH_DIVISOR;
@@ -30,8 +30,8 @@ const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct HashedKeys {
-    /// Each is sorted by hash.
-    buckets: SortedMap<u32, Vec<Entry>>,
+    /// Each is sorted by hash. The entries of a key are all of one generation.
+    buckets: SortedMap<u16, Vec<Entry>>,
     /// Has a secret key, so that publishers cannot choose collisions.
     hasher: RandomState,
     coverage: Coverage,
@@ -40,13 +40,21 @@ pub(crate) struct HashedKeys {
 }
 
 /// An index's knowledge of one key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyLookup {
-    /// Its newest record is at this place, unless that has been deleted since.
-    At(TopicId, PartitionIndex, Offset),
+    /// Its last record in each log of the latest link that has it. Some may have been deleted since.
+    In(TopicId, Vec<RecordVersion>),
     Absent,
     /// Only the log can tell.
     Unknown,
+}
+
+/// The last record of a key in one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LastRecord {
+    pub(super) version: RecordVersion,
+    /// True if the key's timestamps have gone back in this log.
+    pub(super) is_backdated: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,12 +66,13 @@ enum Coverage {
     Unreliable,
 }
 
-/// 96 bits. Among ten million keys, two have the same with a probability below 10⁻¹⁵.
-type KeyHash = [u32; 3];
+/// 88 bits. Among ten million keys, two have the same with a probability below 10⁻¹².
+type KeyHash = [u8; 11];
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     hash: KeyHash,
+    is_backdated: bool,
     generation: u16,
     partition: u16,
     offset: Offset,
@@ -75,25 +84,15 @@ impl IndexState<HashedKeys> {
         if self.progress.is_in_predecessor {
             return KeyLookup::Unknown;
         }
-        match self.newest(key) {
-            Some(it) => match self.progress.cursor.link_of(it.generation) {
-                Some(link) => KeyLookup::At(link, it.partition, it.offset),
+        let versions = Vec::from_iter(self.last_records(key).map(|it| it.version));
+        match versions.first() {
+            Some(first) => match self.progress.cursor.link_of(first.generation) {
+                Some(link) => KeyLookup::In(link, versions),
                 None => KeyLookup::Unknown,
             },
             None if self.coverage == Coverage::Complete => KeyLookup::Absent,
             None => KeyLookup::Unknown,
         }
-    }
-
-    /// Returns the newest record with the key of this record of `link`, if that is a later one.
-    pub(super) fn successor_of(&self, link: &Topic, record: &Delivered) -> Option<RecordVersion> {
-        let own = RecordVersion::of(self.progress.cursor.generation_of(link.id), record);
-        let newest = self.newest(record.record.key.as_ref()?)?;
-        // Of a batch in two origin logs, the index may have one copy and the reader the other.
-        let may_be_copy = newest.timestamp == own.timestamp
-            && newest.partition != own.partition
-            && link.duplicates().is_some_and(|it| it.has_pairs());
-        (newest.supersedes(&own) && !may_be_copy).then_some(newest)
     }
 }
 
@@ -109,45 +108,81 @@ impl HashedKeys {
         }
     }
 
-    fn newest(&self, key: &[u8]) -> Option<RecordVersion> {
+    /// Returns the last record of a key in each log, or none if the table does not have the key.
+    pub(super) fn last_records(&self, key: &[u8]) -> impl Iterator<Item = LastRecord> {
         let hash = self.hash(key);
-        let bucket = self.buckets.get(&bucket_of(hash))?;
-        let at = bucket.binary_search_by_key(&hash, |it| it.hash).ok()?;
-        bucket.get(at).map(Entry::version)
+        let bucket = self.buckets.get(&bucket_of(hash));
+        let entries = bucket.and_then(|it| it.get(entries_of(it, hash)));
+        entries.into_iter().flatten().map(|it| LastRecord {
+            version: it.version(),
+            is_backdated: it.is_backdated,
+        })
     }
 
+    /// Adds the next record of a log.
     fn insert(&mut self, key: &[u8], version: RecordVersion) {
-        let hash = self.hash(key);
         let (Ok(generation), Ok(partition)) = (
             version.generation.try_into(),
             version.partition.0.try_into(),
         ) else {
             return self.give_up();
         };
-        let entry = Entry {
-            hash,
+        let mut entry = Entry {
+            hash: self.hash(key),
+            is_backdated: false,
             generation,
             partition,
             offset: version.offset,
             timestamp: version.timestamp,
         };
-        let bucket = self.buckets.get_mut(&bucket_of(hash));
-        let cost = ENTRY_BYTES + bucket.as_ref().map_or(BUCKET_BYTES, |_| 0);
+
+        let bucket = self.buckets.get_mut(&bucket_of(entry.hash));
         let bucket = bucket.map(Vec::as_mut_slice).unwrap_or_default();
-        let at = bucket.partition_point(|it| it.hash < hash);
-        if let Some(known) = bucket.get_mut(at).filter(|it| it.hash == hash) {
-            if version.supersedes(&known.version()) {
-                *known = entry;
+        let range = entries_of(bucket, entry.hash);
+        let known = bucket.get_mut(range.clone()).unwrap_or_default();
+        match known.first().map(|it| it.generation) {
+            None if self.coverage == Coverage::Complete => self.add(entry, range),
+            None => {}
+            Some(latest) if latest > generation => {}
+            Some(latest) if latest < generation => {
+                self.remove(entry.hash, range.clone());
+                self.add(entry, range.start..range.start);
             }
-        } else if self.coverage == Coverage::Complete && cost <= self.memory.room() {
-            self.memory.set(self.memory.bytes() + cost);
-            let bucket = self.buckets.entry(bucket_of(hash)).or_default();
-            if bucket.len() == bucket.capacity() {
-                bucket.reserve_exact(1.max(bucket.len() / GROWTH_DIVISOR));
-            }
-            bucket.insert(at, entry);
-        } else if self.coverage == Coverage::Complete {
+            Some(_) => match known.iter_mut().find(|it| it.partition == partition) {
+                Some(last) => {
+                    entry.is_backdated = last.is_backdated || entry.timestamp < last.timestamp;
+                    *last = entry;
+                }
+                None => self.add(entry, range),
+            },
+        }
+    }
+
+    /// Adds an entry to the others of its key. Without memory the key is dropped, because it needs all of them.
+    fn add(&mut self, entry: Entry, others: Range<usize>) {
+        let mut cost = ENTRY_BYTES;
+        if !self.buckets.contains_key(&bucket_of(entry.hash)) {
+            cost += BUCKET_BYTES;
+        }
+        if cost > self.memory.room() {
+            self.remove(entry.hash, others);
             self.coverage = Coverage::Partial;
+            return;
+        }
+
+        self.memory.set(self.memory.bytes() + cost);
+        let bucket = self.buckets.entry(bucket_of(entry.hash)).or_default();
+        if bucket.len() == bucket.capacity() {
+            bucket.reserve_exact(1.max(bucket.len() / GROWTH_DIVISOR));
+        }
+        bucket.insert(others.end, entry);
+    }
+
+    fn remove(&mut self, hash: KeyHash, entries: Range<usize>) {
+        if let Some(bucket) = self.buckets.get_mut(&bucket_of(hash)) {
+            let freed = bucket.drain(entries).count() * ENTRY_BYTES;
+            bucket.shrink_to(bucket.len() + bucket.len() / GROWTH_DIVISOR);
+            self.memory.set(self.memory.bytes() - freed);
         }
     }
 
@@ -162,7 +197,9 @@ impl HashedKeys {
         hasher.write(key);
         let first = hasher.finish();
         hasher.write_u8(0);
-        [first, first >> u32::BITS, hasher.finish()].map(|bits| bits as u32)
+        let bits = u128::from(hasher.finish()) << u64::BITS | u128::from(first);
+        let [hash @ .., _, _, _, _, _] = bits.to_le_bytes();
+        hash
     }
 }
 
@@ -209,13 +246,21 @@ impl Entry {
     }
 }
 
-const fn bucket_of([bits, ..]: KeyHash) -> u32 {
-    bits % BUCKETS
+const fn bucket_of([low, high, ..]: KeyHash) -> u16 {
+    u16::from_le_bytes([low, high]) % BUCKETS
+}
+
+/// Returns the indexes of a key's entries in its bucket.
+fn entries_of(bucket: &[Entry], hash: KeyHash) -> Range<usize> {
+    let first = bucket.partition_point(|it| it.hash < hash);
+    let same = bucket.iter().skip(first).take_while(|it| it.hash == hash);
+    first..first + same.count()
 }
 
 #[cfg(test)]
 mod tests {
     use memory::FairPool;
+    use proptest::prelude::*;
 
     use super::*;
 
@@ -225,6 +270,51 @@ mod tests {
             partition: PartitionIndex(0),
             offset: Offset::new(offset).unwrap(),
             timestamp: Timestamp::default(),
+        }
+    }
+
+    fn newest(table: &HashedKeys, key: &[u8]) -> Option<RecordVersion> {
+        RecordVersion::newest(table.last_records(key).map(|it| it.version))
+    }
+
+    /// Returns the next record of a log, each of whose generations has three.
+    fn in_log(log: usize, offset: usize, millis: i64) -> RecordVersion {
+        RecordVersion {
+            generation: log / 3,
+            partition: PartitionIndex(log as u32 % 3),
+            timestamp: Timestamp::from_millis(millis).unwrap(),
+            ..version(offset as u64)
+        }
+    }
+
+    proptest! {
+        /// Each record has a key, a log, a timestamp, and is either kept or left to compaction.
+        #[test]
+        fn a_value_depends_neither_on_the_order_of_the_logs_nor_on_compaction(
+            arrivals in prop::collection::vec((0..3_u8, 0..5_usize, 0..6_i64, any::<bool>()), 1..30),
+            bytes in prop_oneof![Just(1 << 20), TABLE_BYTES..TABLE_BYTES + 600],
+        ) {
+            let pool = FairPool::with_reserve(bytes, 0);
+            let mut table = HashedKeys::new(pool.share());
+            let mut last_in_log = SortedMap::new();
+            for (at, &(key, log, millis, is_kept)) in arrivals.iter().enumerate() {
+                let offset = arrivals[..at].iter().filter(|it| it.1 == log).count();
+                let is_last = arrivals[at + 1..].iter().all(|it| (it.0, it.1) != (key, log));
+                if is_kept || is_last {
+                    table.insert(&[key], in_log(log, offset, millis));
+                }
+                last_in_log.insert((key, log), (log / 3, millis, offset, log));
+            }
+
+            for key in 0..3 {
+                let of_key = last_in_log.iter().filter(|((it, _), _)| *it == key);
+                let value = of_key.map(|(_, rank)| *rank).max();
+                let value = value.map(|(_, millis, offset, log)| in_log(log, offset, millis));
+                let found = newest(&table, &[key]);
+                if found.is_some() || table.coverage == Coverage::Complete {
+                    prop_assert_eq!(found, value);
+                }
+            }
         }
     }
 
@@ -241,7 +331,7 @@ mod tests {
         assert!(kept > 45_000 && table.coverage == Coverage::Partial);
         for n in 0..60_000_u64 {
             let expected = (n < kept as u64).then(|| version(n));
-            assert_eq!(table.newest(&n.to_be_bytes()), expected);
+            assert_eq!(newest(&table, &n.to_be_bytes()), expected);
         }
         drop(table);
         assert_eq!(pool.used(), 0);

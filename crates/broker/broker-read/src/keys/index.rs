@@ -14,13 +14,14 @@ use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::TopicId;
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use wire::{Cursor, RecordVersion};
 
 use crate::{ReadService, UnorderedCursor};
 
 const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
 
-/// The newest record of each key. Records arrive in any order; see [`wire::RecordVersion`].
+/// The newest record of each key. Each log arrives in order, but the logs in any order; see [`RecordVersion`].
 pub trait KeyTable: Send {
     /// Prepares an update. Returns false if the table must be built again.
     fn prepare(&mut self, node: &Node) -> bool;
@@ -74,6 +75,9 @@ pub(super) struct Progress {
     pub(super) cursor: UnorderedCursor,
     /// True if the last update had to stop in a predecessor, whose last records are out of reach.
     pub(super) is_in_predecessor: bool,
+    /// The topic's end when the index last passed offsets that compaction may have removed. The records that replaced them lie
+    /// before it.
+    compacted_before: Option<Cursor>,
 }
 
 impl<T: KeyTable> KeyIndex<T> {
@@ -112,6 +116,19 @@ impl<T: KeyTable> KeyIndex<T> {
     }
 }
 
+impl<T> IndexState<T> {
+    /// Returns true if a record of `link` may have replaced one that the index has never seen.
+    pub(super) fn may_lack_earlier(&self, link: TopicId, record: RecordVersion) -> bool {
+        let Some(end) = &self.progress.compacted_before else {
+            return false;
+        };
+        if end.topic() == link {
+            return Some(record.offset) < end.position(record.partition);
+        }
+        record.generation < self.progress.cursor.generation_of(end.topic())
+    }
+}
+
 impl<T> Deref for IndexState<T> {
     type Target = T;
 
@@ -132,6 +149,7 @@ impl Progress {
             topic,
             cursor: UnorderedCursor::default(),
             is_in_predecessor: false,
+            compacted_before: None,
         }
     }
 }
@@ -172,6 +190,7 @@ impl ReadService {
             max_records: READ_RECORDS_MAX,
             max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,
+            keeps_keyed_copies: true,
             mode,
             ..ReadRequest::new(
                 topic.name.clone(),
@@ -196,7 +215,9 @@ impl ReadService {
                 is_backlog: polled.records.len() >= READ_RECORDS_MAX,
             };
             table.apply(&self.node, &read);
+            let has_skipped = cursor.offsets_since(&progress.cursor) > polled.records.len() as u64;
             progress.cursor = cursor;
+
             let end = match &end {
                 Some(end) => end,
                 None => end.insert(
@@ -204,6 +225,9 @@ impl ReadService {
                         .await?,
                 ),
             };
+            if has_skipped && self.node.catalog().is_compacted(topic.id) {
+                progress.compacted_before = Some(end.clone());
+            }
             if polled.cursor.has_reached(end) {
                 return Ok(());
             }

@@ -6,8 +6,8 @@
 //! A record may be left out for one that was published during the read. So the snapshot is complete only at a second end,
 //! which is taken when the reader has passed the first.
 //!
-//! In a gossip topic a record can arrive after a newer one of its key from another origin log. It is left out, also after the
-//! snapshot, so that the last record which a reader gets is the key's value.
+//! In a gossip topic a record can arrive after a newer one of its key from another origin log. So the [filter](super::filter)
+//! stays after the snapshot. In leader mode it is idle then, but the cursor keeps its mark for a later change of mode.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl ReadService {
                 ..PollResponse::before_topic()
             };
             let snapshot = self.snapshot_at(request, &cursor).await?;
-            let next = cursor.with_snapshot(snapshot);
+            let next = cursor.with_snapshot(Some(snapshot));
             // Building the index may take long, so it must not begin while this read holds records.
             if let Some(Snapshot::Skipping(_)) = next.snapshot()
                 && let Some(topic) = self.topics.by_name(&request.topic)
@@ -98,6 +98,7 @@ impl ReadService {
                 positions: ReadStart::Cursor(next.clone().with_snapshot(None)).into(),
                 max_records,
                 is_repeated: true,
+                keeps_keyed_copies: true,
                 wait: match has_completed {
                     true => Duration::ZERO,
                     false => wait_until.saturating_duration_since(Instant::now()),
@@ -105,10 +106,11 @@ impl ReadService {
                 ..request.clone()
             };
             let mut polled = self.poll(step).await?;
-            if !self
-                .drop_superseded(request, &next, &mut polled, until)
-                .await?
-            {
+            let Some(next) = self.catch_up(next, &mut polled, until).await else {
+                return Ok(unchanged);
+            };
+            let filtered = self.filter_records(request, &next, &mut polled, until);
+            if !filtered.await? {
                 return Ok(unchanged);
             }
             polled.cursor = polled.cursor.with_snapshot(next.snapshot().cloned());
@@ -127,86 +129,35 @@ impl ReadService {
         }
     }
 
-    /// Returns the snapshot under which a reader continues at this cursor, or `None` if it has become an ordinary reader.
+    /// Returns the snapshot under which a reader continues at this cursor.
     async fn snapshot_at(
         &self,
         request: &ReadRequest,
         cursor: &Cursor,
-    ) -> Result<Option<Snapshot>, FetchError> {
-        if let Some(Snapshot::Skipping(end) | Snapshot::Completing(end)) = cursor.snapshot() {
+    ) -> Result<Snapshot, FetchError> {
+        if let Some(snapshot) = cursor.snapshot()
+            && let Snapshot::Skipping(end) | Snapshot::Completing(end) = snapshot
+        {
             self.topics.refresh_for(end).await?;
             if self.is_before(cursor, end) {
-                return Ok(cursor.snapshot().cloned());
+                return Ok(snapshot.clone());
             }
         }
         if let Some(Snapshot::Skipping(_)) = cursor.snapshot() {
             let end = self.resolve_all(&request.topic, ReadStart::Latest, request.mode);
             let end = end.await?;
             if self.is_before(cursor, &end) {
-                return Ok(Some(Snapshot::Completing(end)));
+                return Ok(Snapshot::Completing(end));
             }
         }
-        let has_leaders = self
-            .topics
-            .by_id(cursor.topic())
-            .is_some_and(|it| it.needs_leaders());
-        Ok((!has_leaders).then_some(Snapshot::Complete))
+        Ok(Snapshot::Complete)
     }
 
     /// Returns false also if `end` belongs to a topic that was deleted.
-    fn is_before(&self, cursor: &Cursor, end: &Cursor) -> bool {
+    pub(super) fn is_before(&self, cursor: &Cursor, end: &Cursor) -> bool {
         match cursor.topic() == end.topic() {
             true => !cursor.has_reached(end),
             false => self.ids_ahead_of(cursor.topic()).contains(&end.topic()),
         }
-    }
-
-    /// Drops those of the records after `from` that its snapshot leaves out. Returns false if the index is not ready in time.
-    async fn drop_superseded(
-        &self,
-        request: &ReadRequest,
-        from: &Cursor,
-        polled: &mut PollResponse,
-        until: Instant,
-    ) -> Result<bool, FetchError> {
-        let link = self.topics.by_id(polled.cursor.topic());
-        let topics = link.zip(self.topics.by_name(&request.topic));
-        let Some((link, topic)) = topics.filter(|_| !polled.records.is_empty()) else {
-            return Ok(true);
-        };
-        let (end, freshness) = match (from.snapshot(), link.needs_leaders()) {
-            (Some(Snapshot::Skipping(end)), true) => (Some(end), Freshness::Known),
-            (Some(Snapshot::Skipping(end)), false) => (Some(end), Freshness::Current),
-            (Some(_), false) => (None, Freshness::Current),
-            _ => return Ok(true),
-        };
-        let Some(index) = self
-            .lock_keys(&topic, request.mode, freshness, until)
-            .await?
-        else {
-            return Ok(false);
-        };
-        let is_predecessor =
-            end.is_some_and(|end| self.ids_ahead_of(link.id).contains(&end.topic()));
-        let end = end.filter(|end| end.topic() == link.id);
-        let generation = index.progress.cursor.generation_of(link.id);
-        let mut passed = match from.topic() == link.id {
-            true => from.clone(),
-            false => Cursor::new(link.id, []),
-        };
-        polled.records.retain(|it| {
-            passed.set(it.partition, it.offset.saturating_add(1));
-            let is_below_end =
-                is_predecessor || Some(it.offset) < end.and_then(|end| end.position(it.partition));
-            match index.successor_of(&link, it) {
-                None => !is_below_end || it.record.key.is_some(),
-                Some(newer) => {
-                    let is_passed = newer.generation == generation
-                        && Some(newer.offset) < passed.position(newer.partition);
-                    !is_below_end && !is_passed
-                }
-            }
-        });
-        Ok(true)
     }
 }

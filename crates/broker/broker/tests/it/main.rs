@@ -49,6 +49,7 @@ mod names;
 mod newest_values;
 mod node;
 mod offsets;
+mod own_timestamps;
 mod poll;
 mod progress;
 mod provisional;

@@ -118,7 +118,15 @@ async fn a_late_message_replaces_only_an_older_value() {
         nodes[2].submit(Publish::new(&name, vec![historic])).await;
         write(2, "before", "late").await;
         write(2, "after", "late").await;
+        write(2, "replaced", "late").await;
         write(0, "before", "gossiped").await;
+        write(0, "replaced", "gossiped").await;
+        // The value before this one counts no longer, whether or not compaction has removed it.
+        let backdated = Record {
+            timestamp: Some(nodes[0].now().before(YEAR)),
+            ..keyed("replaced", "backdated")
+        };
+        nodes[0].submit(Publish::new(&name, vec![backdated])).await;
         for mode in modes {
             nodes[0].switch(&name, *mode, None).await;
             hub.until_switched(&nodes[..2]).await;
@@ -131,12 +139,13 @@ async fn a_late_message_replaces_only_an_older_value() {
 
         let all = async || texts(&nodes[0].read_all(&name).await);
         let all = until(all, |it| it.iter().any(|it| it == "no key")).await;
-        assert_eq!(all.iter().filter(|it| *it == "late").count(), 2, "{all:?}");
+        assert_eq!(all.iter().filter(|it| *it == "late").count(), 3, "{all:?}");
         let expected = [
             ("before", "gossiped"),
             ("after", "new"),
             ("k", "late"),
             ("older", "late"),
+            ("replaced", "late"),
         ];
         for (key, value) in expected {
             let found = nodes[0].last_of_key(&name, &key.into()).await.unwrap();

@@ -309,6 +309,30 @@ async fn the_last_messages_are_followed_by_new_ones_and_markers_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn streams_that_share_their_reads_keep_their_own_kind_of_cursor() {
+    let node = node().await;
+    publish(&node, "t", &["a-1"]).await;
+    let follow = async |from: &str| {
+        let path = format!("/topics/t/stream?from={from}");
+        let all = events(&node, &path, None, |it| texts(it).len() == 4).await;
+        let id = all.iter().rev().find_map(|it| it.id.as_deref()).unwrap();
+        id.parse::<wire::Cursor>().unwrap().snapshot().is_some()
+    };
+    let publishing = async {
+        for text in ["a-2", "a-3", "a-4"] {
+            sleep(Duration::from_secs(1)).await;
+            publish(&node, "t", &[text]).await;
+        }
+    };
+    let starts = ["last-per-key", "earliest", "last-per-key", "earliest"];
+    let streams = join_all(starts.map(follow));
+    assert_eq!(
+        join(streams, publishing).await.0,
+        [true, false, true, false]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_newest_value_of_each_key_is_followed_by_all_later_ones() {
     let node = node().await;
     assert!(drain(&node, "topic=t", "last-per-key").await.0.is_empty());

@@ -141,7 +141,8 @@ impl<'a> KeySubscriber<'a> {
         let mut bytes_left = self.door.share().bytes();
         for (feed, end) in self.feeds.iter().zip(&mut ends) {
             let has_duplicates = self.door.client().has_duplicates(&feed.key.topic, end);
-            if !is_shareable(end) || has_duplicates.ok()? {
+            let is_filtered = self.door.client().filters_records(end);
+            if !is_shareable(end) || is_filtered || has_duplicates.ok()? {
                 return None;
             }
             let mut state = feed.state.lock();

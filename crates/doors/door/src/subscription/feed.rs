@@ -84,8 +84,14 @@ struct State {
 struct Waiting<'a>(&'a Feed, u64);
 
 impl Subscriber {
-    pub(super) fn new(door: &Door, topic: TopicName, options: ReadOptions) -> Self {
-        let key = FeedKey::new(door, topic, options);
+    pub(super) fn new(
+        door: &Door,
+        topic: TopicName,
+        options: ReadOptions,
+        cursor: &Cursor,
+    ) -> Self {
+        let mut key = FeedKey::new(door, topic, options);
+        key.follows_snapshot = cursor.snapshot().is_some();
         let mut feeds = door.feeds().0.lock();
         let feed = feeds
             .entry(key)
@@ -101,6 +107,11 @@ impl Subscriber {
     pub(super) async fn next(&self, cursor: &Cursor, until: Instant) -> Result<Next, GroupError> {
         let (client, feed) = (self.door.client(), &self.feed);
         client.check(Operation::Read, Resource::Topic(&feed.key.topic))?;
+        if cursor.snapshot().is_some() != feed.key.follows_snapshot
+            || client.filters_records(cursor)
+        {
+            return Ok(Next::Alone);
+        }
         let (mut denied, mut timeout) = (
             pin!(client.wait_shared(&feed.key.topic)),
             pin!(sleep_until(until)),

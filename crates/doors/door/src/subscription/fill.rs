@@ -45,10 +45,16 @@ impl Subscription {
         self.prefetch(until.saturating_duration_since(Instant::now()))
             .await?;
         if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
+            && let Position::One(end) = &self.end
             && poll.partitions.is_none()
             && self.filter.is_none()
         {
-            self.subscriber = Some(Subscriber::new(&self.door, poll.topic.clone(), *options));
+            self.subscriber = Some(Subscriber::new(
+                &self.door,
+                poll.topic.clone(),
+                *options,
+                end,
+            ));
         }
         Ok(self.has_more())
     }

@@ -1,6 +1,6 @@
 //! The index of retained messages.
 
-use model::{Delivered, Offset, PartitionIndex};
+use model::{Delivered, Offset, PartitionIndex, Rng};
 use mqtt::{Message, RetainedIndex, RetainedSource, RetainedView};
 
 use crate::fixtures::{message, time};
@@ -148,6 +148,48 @@ fn the_latest_record_of_a_gossip_topic_wins_in_any_order() {
             assert_eq!(index.messages(), expected.len(), "{order:?}");
         }
     }
+}
+
+#[test]
+fn a_value_depends_neither_on_the_order_of_the_logs_nor_on_compaction() {
+    let mut rng = Rng::new(1);
+    for _ in 0..2_000 {
+        // Each record has a log, a timestamp and a payload. Its offset is its place here.
+        let draw = |_| {
+            let payload = if rng.chance(25) { "" } else { "1" };
+            (rng.below(5) as u32, rng.below(4) as i64, payload)
+        };
+        let arrivals = Vec::from_iter((0..8).map(draw));
+        let is_last = |at: usize| arrivals[at + 1..].iter().all(|it| it.0 != arrivals[at].0);
+        let mut index = RetainedIndex::default();
+        for (at, &(log, second, payload)) in arrivals.iter().enumerate() {
+            let mut record = record("a", payload, log % 3, second, None);
+            record.offset = Offset::new(at as u64).unwrap();
+            if is_last(at) || rng.chance(50) {
+                let source = source(log as usize / 3, true);
+                assert!(index.apply(source, &record, Default::default(), usize::MAX));
+            }
+        }
+
+        let last_records = (0..arrivals.len()).filter(|at| is_last(*at));
+        let newest = last_records.max_by_key(|&at| (arrivals[at].0 / 3, arrivals[at].1, at));
+        let value = newest.filter(|&at| !arrivals[at].2.is_empty());
+        let expected = Vec::from_iter(value.map(|at| at as u64));
+        assert_eq!(pages(&index, "a", 1, 0).concat(), expected, "{arrivals:?}");
+        assert_eq!(index.messages(), expected.len());
+    }
+}
+
+#[test]
+fn the_value_of_another_log_remains_when_the_winner_is_trimmed() {
+    let records = [(0, 3), (1, 2), (2, 1)].map(|(log, at)| record("a", "1", log, at, None));
+    let mut index = index_of(records, true);
+    assert_eq!(index.bytes(), 3 * RetainedIndex::cost_of("a"));
+    index.trim(&cursor(0, [4, 0, 0]), |_| true);
+    assert_eq!(pages(&index, "a", 1, 0), [[2]]);
+    index.forget_deletions();
+    assert_eq!(pages(&index, "a", 1, 0), [[2]]);
+    assert_eq!(index.bytes(), RetainedIndex::cost_of("a"));
 }
 
 #[test]

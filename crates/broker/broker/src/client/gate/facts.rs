@@ -161,4 +161,13 @@ impl Client {
     pub fn has_topic(&self, cursor: &Cursor) -> bool {
         !self.services.topics.has_no_topic(cursor)
     }
+
+    /// Returns whether a poll at this cursor leaves out records, because its reader began with a snapshot.
+    pub fn filters_records(&self, cursor: &Cursor) -> bool {
+        let has_leaders = || {
+            let topic = self.services.topics.by_id(cursor.topic());
+            topic.is_some_and(|it| it.needs_leaders())
+        };
+        cursor.is_in_snapshot() || cursor.snapshot().is_some() && !has_leaders()
+    }
 }

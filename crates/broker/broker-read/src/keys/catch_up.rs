@@ -1,0 +1,80 @@
+//! Handles a snapshot's reader that comes from a node with more records of a gossip topic than this one has.
+//!
+//! This node cannot tell whether a record loses against those that it lacks. It waits while they arrive. If they do not, it
+//! answers with what it has, and moves the cursor back, so that the reader passes them again later.
+
+use std::time::Duration;
+
+use broker_api::{Isolation, PollResponse, is_unresolved};
+use broker_partitions::topic::Topic;
+use model::{Offset, PartitionIndex};
+use tokio::time::{Instant, sleep};
+use wire::cursor::{Cursor, Snapshot};
+
+use crate::ReadService;
+
+/// The time without progress after which a node does without the records that it lacks.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+impl ReadService {
+    /// Returns the cursor under which to filter the records that were polled at `from`, or `None` if this node is still
+    /// catching up at `until`.
+    pub(super) async fn catch_up(
+        &self,
+        mut from: Cursor,
+        polled: &mut PollResponse,
+        until: Instant,
+    ) -> Option<Cursor> {
+        let has_keys = polled.records.iter().any(|it| it.record.key.is_some());
+        let link = self.topics.by_id(polled.cursor.topic());
+        let Some(link) = link.filter(|it| has_keys && !it.needs_leaders()) else {
+            return Some(from);
+        };
+        let end = match from.snapshot() {
+            None => return Some(from),
+            Some(Snapshot::Skipping(end)) => Some(end.clone()),
+            Some(Snapshot::Completing(_) | Snapshot::Complete) => None,
+        };
+
+        let lacks = || {
+            let of_end = end.as_ref().map(|it| short_logs(&link, it));
+            (short_logs(&link, &from), of_end.unwrap_or_default())
+        };
+        let mut lacking = lacks();
+        let mut progressed_at = Instant::now();
+        while lacking != Default::default() && progressed_at.elapsed() < STALL_TIMEOUT {
+            sleep(CHECK_INTERVAL).await;
+            let previous = std::mem::replace(&mut lacking, lacks());
+            if lacking != previous {
+                progressed_at = Instant::now();
+                if progressed_at >= until {
+                    return None;
+                }
+            }
+        }
+
+        let (before_cursor, before_end) = lacking;
+        polled.cursor = polled.cursor.clone().before(before_cursor.iter().copied());
+        from = from.before(before_cursor.into_iter());
+        // Skipping relies on an index with all records below the end.
+        if !before_end.is_empty() {
+            from = from.with_snapshot(end.map(Snapshot::Completing));
+        }
+        Some(from)
+    }
+}
+
+/// Returns the origin logs that end before a cursor on this node, with their ends.
+fn short_logs(link: &Topic, cursor: &Cursor) -> Vec<(PartitionIndex, Offset)> {
+    if cursor.topic() != link.id {
+        return Vec::new();
+    }
+    let short = cursor.positions().iter().filter_map(|&(index, position)| {
+        let replica = link.replica(index);
+        let end = replica.map_or(Offset::ZERO, |it| it.visible_end(Isolation::Committed));
+        let end = end.max(link.first_offset(index));
+        (end < position && !is_unresolved(position)).then_some((index, end))
+    });
+    short.collect()
+}

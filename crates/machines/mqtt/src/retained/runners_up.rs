@@ -1,0 +1,71 @@
+//! The records of a name that are the last in their logs, but have lost against another log's.
+//!
+//! One of them becomes the name's value if the winner is deleted, or is replaced by a record with an earlier timestamp. Each
+//! takes the memory of a name, but is no message.
+
+use alloc::vec::Vec;
+
+use quota::Quota;
+
+use super::{Retained, RetainedIndex, Totals};
+
+impl RetainedIndex {
+    pub(super) fn keep_runners_up(&mut self, name: &str, mut records: Vec<Retained>) {
+        if records.is_empty() {
+            return;
+        }
+        for it in &records {
+            self.totals.add_runner_up(name, it);
+        }
+        records.shrink_to_fit();
+        self.runners_up.insert(name.into(), records);
+    }
+
+    pub(super) fn take_runners_up(&mut self, name: &str) -> Vec<Retained> {
+        let records = self.runners_up.remove(name).unwrap_or_default();
+        for it in &records {
+            self.totals.remove_runner_up(name, it);
+        }
+        records
+    }
+
+    pub(super) fn remove_runners_up(&mut self, is_removed: impl Fn(&Retained) -> bool) {
+        self.runners_up.retain(|name, records| {
+            for it in records.extract_if(.., |it| is_removed(it)) {
+                self.totals.remove_runner_up(name, &it);
+            }
+            !records.is_empty()
+        });
+    }
+
+    /// Makes the best runner-up the value of a name that has none. They are all of one generation.
+    pub(super) fn promote_runner_up(&mut self, name: &str) {
+        let mut others = self.take_runners_up(name);
+        let Some(mut value) = others.pop() else {
+            return;
+        };
+        for other in &mut others {
+            if other.version_in(0).outranks(&value.version_in(0)) {
+                core::mem::swap(other, &mut value);
+            }
+        }
+        self.insert(name, value);
+        self.keep_runners_up(name, others);
+    }
+}
+
+impl Totals {
+    fn add_runner_up(&mut self, name: &str, it: &Retained) {
+        let cost = RetainedIndex::cost_of(name);
+        it.tenant.hold(Quota::RetainedNames, 0, cost);
+        self.bytes += cost;
+        self.deleted_bytes += cost;
+    }
+
+    fn remove_runner_up(&mut self, name: &str, it: &Retained) {
+        let cost = RetainedIndex::cost_of(name);
+        it.tenant.release(Quota::RetainedNames, 0, cost);
+        self.bytes -= cost;
+        self.deleted_bytes -= cost;
+    }
+}
