@@ -54,6 +54,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "off by one: the end offset is exclusive",
     },
     Mutant {
+        name: "index-keeps-one-winner-for-each-key",
+        file: "broker/broker-read/src/keys/hashed.rs",
+        find: "None => self.add(entry, range),",
+        replace: "None => known.iter_mut().filter(|it| version.outranks(&it.version())).for_each(|it| *it = entry),",
+        caught_by: &["N1", "N2"],
+        why: "offsets within a log and timestamps across logs look like one order, but are not transitive",
+    },
+    Mutant {
+        name: "reader-keeps-a-value-that-was-backdated",
+        file: "broker/broker-read/src/keys/filter.rs",
+        find: "return Verdict::Repeat(value);",
+        replace: "return Verdict::LeaveOut;",
+        caught_by: &["N2"],
+        why: "a record that has lost seems to change nothing",
+    },
+    Mutant {
         name: "retry-is-another-message",
         file: "broker/broker-partitions/src/replica/append.rs",
         find: "if let Some(original) = judged? {",

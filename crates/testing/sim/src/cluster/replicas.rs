@@ -80,6 +80,8 @@ pub struct Report {
     pub moves: u64,
     /// MQTT publishes that were sent again on a new connection, by a client or a node.
     pub resent: u64,
+    /// Disks that were full, and had space again.
+    pub full_disks: u64,
     /// Changes of a topic's mode.
     pub switches: u64,
     /// The longest time that a gossip topic took to converge after publishing stopped.

@@ -47,6 +47,7 @@ fn gossip_topics_survive_seeded_faults() {
         starts > scaled(0, 50) && emptied == reports.len() as u64,
         "{starts} {emptied}"
     );
+    assert!(sum(&reports, |it| it.full_disks) >= scaled(0, 1));
 }
 
 #[test]

@@ -15,11 +15,13 @@
 //! | G1 | no offset of an origin log is used for two different batches | `origins` |
 //! | G2 | a batch is durable on its origin node before it is acked or replicated | `origins`, `gossip::clients` |
 //! | G4 | a replica of an origin log has no holes | `origins` |
-//! | G5 | a running node accepts batches, even if isolated | `gossip::clients` |
+//! | G5 | a running node accepts batches, even if isolated, unless its disk is full | `gossip::clients` |
 //! | G6 | all nodes converge after faults stop | `gossip::converge` |
 //! | G7 | a reader gets each record once and in log order, even when it switches nodes; until nodes converge, it may get both copies of a batch that a stalled node forwarded twice | `origins`, `gossip` |
 //! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
+//! | N1 | nodes with the same records give the specified value for each key, whatever the timestamps | `gossip::values` |
+//! | N2 | a reader that began with a snapshot ends with those values, even when it switches nodes | `gossip::values` |
 //! | E1 | an edge node whose uplink is cut serves every record on its disk | `gossip::away` |
 //! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
 //! | Q1 | every job of a queue ends acknowledged, or failed with a cause; a redrive delivers the failed ones | `queues` |
@@ -68,6 +70,8 @@ pub(super) const M2: &str = "M2";
 pub(super) const M3: &str = "M3";
 pub(super) const M4: &str = "M4";
 pub(super) const M5: &str = "M5";
+pub(super) const N1: &str = "N1";
+pub(super) const N2: &str = "N2";
 pub(super) const Q1: &str = "Q1";
 pub(super) const Q2: &str = "Q2";
 pub(super) const Q3: &str = "Q3";

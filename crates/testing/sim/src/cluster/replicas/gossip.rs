@@ -6,8 +6,10 @@
 mod away;
 mod clients;
 mod converge;
+mod full_disks;
 mod reader;
 mod restart;
+mod values;
 
 use std::time::Duration;
 
@@ -34,25 +36,35 @@ pub(crate) fn restart_with_unsent_batch(seed: u64) -> Result<(), Violation> {
 
 pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let topic = world.start_gossip_cluster().await?;
+    let values = world.create_values().await?;
     let mut readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
     if world.lock().edge.is_some() {
         readers.push(tokio::spawn(world.clone().read_while_away(topic.clone())));
     }
-    let publishers = world.publishers(&topic);
+    readers.extend(world.value_readers(&values));
+    let mut publishers = world.publishers(&topic);
+    publishers.extend(world.value_publishers(&values));
+    if world.chance(40) {
+        let until = world.now().after(FAULT_PHASE);
+        drop(tokio::spawn(world.clone().fill_disks(until)));
+    }
     world.storm(FAULT_PHASE).await?;
     world.heal();
     world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
+    world.check_values(&values).await?;
+
     world.empty_a_disk().await?;
     let publishers = world.publishers(&topic);
     world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
+    world.check_values(&values).await?;
     readers.iter().for_each(JoinHandle::abort);
     Ok(())
 }

@@ -39,6 +39,7 @@ pub(super) struct SimMachine {
     pub(super) sync_us: u64,
     /// No write completes before this time.
     pub(super) disk_hangs_until: Instant,
+    pub(super) disk_is_full_until: Instant,
     /// The time by which the wall clock is ahead; negative if it is behind.
     pub(super) clock_error_ms: Arc<AtomicI64>,
     /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
@@ -71,6 +72,7 @@ impl SimMachine {
             is_removed: false,
             sync_us: 500,
             disk_hangs_until: Instant::ZERO,
+            disk_is_full_until: Instant::ZERO,
             clock_error_ms: Arc::default(),
             is_cut_off: false,
         }

@@ -8,8 +8,8 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::log::{Log, LogOptions};
 use seglog::{
-    AppendDone, AppendError, Appender, Bounds, Health, PartitionSettings, ReadError, Reader,
-    RetentionCutoff, StepOutcome, Store, StoreError,
+    AppendDone, AppendError, Appender, Bounds, FinishedPart, Health, PartitionSettings, ReadError,
+    Reader, RetentionCutoff, StepOutcome, Store, StoreError,
 };
 use simdisk::SimDisk;
 use sorted::SortedMap;
@@ -219,6 +219,19 @@ impl Store for SimStore {
 
     fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {
         self.changing(|log| log.restore(partition, batches))
+    }
+
+    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+        self.reading(|log| log.finished(partition))
+    }
+
+    fn replace(
+        &self,
+        partition: PartitionId,
+        offsets: Range<Offset>,
+        batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
+    ) -> Result<(), StoreError> {
+        self.changing(|log| log.replace(partition, offsets, batches))
     }
 
     fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {

@@ -90,7 +90,7 @@ impl World {
                 true
             }
             // Without a disk, a node depends on the others.
-            Ok(Some(Err(_))) if self.now() < self.lock().machines[machine].disk_hangs_until => {
+            Ok(Some(Err(_))) if self.lacks_disk(machine) => {
                 *refusing = None;
                 false
             }
@@ -108,6 +108,12 @@ impl World {
                 false
             }
         }
+    }
+
+    fn lacks_disk(&self, machine: Machine) -> bool {
+        let now = self.now();
+        let machine = &self.lock().machines[machine];
+        now < machine.disk_hangs_until.max(machine.disk_is_full_until)
     }
 
     fn g2_acked_batch_is_durable(
