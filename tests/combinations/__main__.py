@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 import processes
+import small_disks
 import waiting
-from history import TOUR, History, draw, parse, shrink, text_of
+from history import DEFAULT_OPERATIONS, OPERATIONS, TOUR, History, draw, parse, shrink, text_of
 from runner import Run
 from waiting import Failure
 
-# Together with TOUR, the default histories have every operation and writer, transactions in leader mode, and changes of mode
-# under MQTT subscribers. Other weights need another seed.
+# Together with TOUR, the default histories have every default operation and writer, transactions in leader mode, and changes of
+# mode under MQTT subscribers. Other weights need another seed.
 DEFAULT_SEED = 71976
 
 
@@ -56,7 +57,7 @@ def main() -> int:
         seeds = itertools.takewhile(lambda _: time.monotonic() < until, itertools.count(first))
 
     def drawn(seed: int) -> tuple[str, History]:
-        return f"seed {seed}", draw(seed, arguments.steps)
+        return f"seed {seed}", draw(seed, arguments.steps, DEFAULT_OPERATIONS if arguments.seed is None else OPERATIONS)
 
     # Unlike a generator, `map` and `chain` can be shared by threads.
     histories: Iterator[tuple[str, History]] = map(drawn, seeds)
@@ -109,7 +110,10 @@ def report(program: Path, name: str, history: History, *, shrinks: bool) -> bool
 
 def attempt(program: Path, history: History) -> Failed | None:
     directory, done = Path(tempfile.mkdtemp(prefix="hark-combinations-")), 0
-    run = Run(program, directory)
+    fills_disks = any(it.operation == "fill_disk" for it in history)
+    if fills_disks and not small_disks.ARE_AVAILABLE:
+        print("fill_disk does nothing, because no mount namespace can be created", flush=True)
+    run = Run(program, directory, has_small_disks=fills_disks and small_disks.ARE_AVAILABLE)
     try:
         for step in history:
             done += 1

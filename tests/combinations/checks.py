@@ -1,11 +1,13 @@
 """Compares what one node says about the topic with the model. Each check raises NotYet while they differ."""
 
+from collections import Counter
+
 from cluster import Cluster, Node
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from devices import retained_values
 from doors import TOPIC, call, record_of
-from model import KEYS, Model, Record
+from model import KEYS, Message, Model, Record
 from readers import Poll, Reader
 from waiting import NotYet, expect, expect_none
 
@@ -22,6 +24,8 @@ def stored(model: Model, cluster: Cluster, node: Node) -> list[Record]:
             break
     model.check_read("a new reader", reader.records, in_order=True)
     _check_deleted(model, reader.records)
+    counts = Counter(it.value for it in reader.records if model.messages[it.value].may_have_copy)
+    expect_none([it for it, count in counts.items() if count > 1], "retried messages reach a new reader twice")
     return reader.records
 
 
@@ -38,15 +42,22 @@ def browse(model: Model, node: Node) -> None:
 
 
 def last_values(model: Model, node: Node) -> None:
-    by_key = {it.key: it for it in model.messages.values()}
-    # A message that is stored again counts as new.
-    repeated = {it.key for it in model.messages.values() if it.may_repeat}
-    required = model.required()
-    for key in by_key.keys() | {f"key{it}" for it in range(KEYS)}:
+    for key in {it.key for it in model.messages.values()} | {f"key{it}" for it in range(KEYS)}:
         found = call(node, f"/topics/{TOPIC}/last?key={key}")["record"]
         model.check_committed("a request for the last value", [found["message"]] if found else [])
-        if key in by_key and key not in repeated and by_key[key].value in required:
-            expect(found and found["message"], by_key[key].value, "the last value of a key")
+        if value := model.newest_value(key):
+            expect(found and found["message"], value, "the last value of a key")
+
+
+def has(node: Node, message: Message) -> None:
+    found = call(node, f"/topics/{TOPIC}/browse?search={message.value}&search_in=message&max=1000")["records"]
+    expect(message.value in [it["message"] for it in found], True, f"the node has {message.value}")
+
+
+def ended_sessions(clients: list[str], node: Node) -> None:
+    if clients:
+        listed = node.get_bytes("/admin/mqtt/sessions").decode()
+        expect_none([it for it in clients if it in listed], "ended MQTT sessions are still there")
 
 
 def retained(model: Model, node: Node) -> None:

@@ -9,7 +9,7 @@ import packets
 from cluster import Cluster, Node
 from device import Closed, Device
 from model import Message, Model, Record
-from packets import V5, V311, Kind, Packet
+from packets import V5, V311, Kind, Packet, Will
 from readers import Reader
 from transports import Stream
 from waiting import Failure, NotYet, eventually, expect
@@ -21,7 +21,8 @@ UNAVAILABLE = 0x03, 0x88, 0x89
 class Session:
     """A session with at most one connection. It is persistent, unless it is `clean`."""
 
-    def __init__(self, version: int, client_id: str, *, clean: bool = False) -> None:
+    def __init__(self, version: int, client_id: str, *, clean: bool = False, will: Will | None = None) -> None:
+        self.will = will
         self.clean = clean
         self.version = version
         self.client_id = client_id
@@ -33,7 +34,9 @@ class Session:
             device = self.device = Device(Stream(node.address), self.version, self.client_id)
         except ConnectionError as error:
             raise NotYet(f"{self.client_id} cannot connect: {error}") from None
-        device.send(packets.connect(self.version, self.client_id, clean=self.clean, keep_alive=0, session_expiry=3600))
+        device.send(
+            packets.connect(self.version, self.client_id, clean=self.clean, keep_alive=0, will=self.will, session_expiry=3600)
+        )
         device.connack = device.take(Kind.CONNACK)
         if reason := device.connack.reason:
             raise (NotYet if reason in UNAVAILABLE else Failure)(f"{self.client_id} was refused: {device.connack}")

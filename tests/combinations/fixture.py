@@ -1,6 +1,8 @@
 """The nodes, clients and model of one history, and the operations that make nodes fail."""
 
+import shutil
 import signal
+from abc import ABC, abstractmethod
 from functools import partial
 from pathlib import Path
 
@@ -9,21 +11,28 @@ import consumption
 import processes
 from cluster import Cluster, Node
 from confluent_kafka.admin import AdminClient
+from devices import SUBSCRIBERS
 from doors import TOPIC, kafka_settings
 from edge import Edge
+from kafka_readers import KAFKA_READERS
 from model import Message, Model
-from readers import Reader
+from readers import KINDS, Reader
+from small_disks import SmallDisks
+from table import Table
 from transactions import TransactionalProducer
 from waiting import eventually, expect
 from writers import Writers
 
 OPTIONS = ["--retention-interval=1s", "--failure-timeout=3s"]
+READERS = KINDS | KAFKA_READERS | SUBSCRIBERS
 
 
-class Fixture:
-    def __init__(self, program: Path, directory: Path) -> None:
+class Fixture(ABC):
+    def __init__(self, program: Path, directory: Path, *, has_small_disks: bool) -> None:
         self.directory = directory
-        self.cluster = Cluster(program, directory, "node").start(*OPTIONS)
+        self.cluster = Cluster(program, directory, "node")
+        self.small_disks = SmallDisks(self.cluster.nodes) if has_small_disks else None
+        self.cluster.start(*OPTIONS)
         self.admin = AdminClient(kafka_settings(self.cluster))
         self.edge = Edge(self.cluster, directory, OPTIONS)
         self.writers = Writers(self.cluster, self.edge.node, directory)
@@ -40,6 +49,8 @@ class Fixture:
         self.era = 0
         # The mode of the topic `mqtt`, if it exists. In gossip mode, each node stores the sessions of its clients.
         self.session_mode: str | None = None
+        # The MQTT clients whose sessions a clean start has ended.
+        self.ended_sessions: list[str] = []
         self.model = Model("leader", 0)
         self._create("leader")
 
@@ -54,6 +65,17 @@ class Fixture:
         for node in self.cluster.nodes:
             processes.kill(node.process)
         self.edge.close()
+        if self.small_disks:
+            self.small_disks.close()
+
+    @abstractmethod
+    def publish(self, door: str, number: str, count: str) -> None: ...
+
+    @abstractmethod
+    def read(self, name: str, number: str) -> None: ...
+
+    @abstractmethod
+    def end_transaction(self, outcome: str) -> None: ...
 
     def restart(self, number: str, how: str) -> None:
         self.heal()
@@ -101,6 +123,23 @@ class Fixture:
         node = self.cluster.nodes[int(number)]
         return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
 
+    def _reader(self, name: str) -> Reader:
+        if name not in self.readers:
+            new = self.readers[name] = READERS[name](self.cluster, self.directory)
+            new.earlier = set(self.model.messages) if new.starts_at_end else set()
+        return self.readers[name]
+
+    def _erase(self, node: Node) -> None:
+        """Empties a data directory, which may be a mount point."""
+        for path in node.data.iterdir():
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    def _note_link(self, node: Node) -> None:
+        """Begins a new generation if the topic has changed. A request for a change may have left it as it was."""
+        link = eventually(lambda: node.get(f"/admin/topics/{TOPIC}"))["id"]
+        self.model.generation += link != self.model.link
+        self.model.link = link
+
     def _node_count(self) -> int:
         return len(self.cluster.nodes) + self.edge.has_joined
 
@@ -132,9 +171,10 @@ class Fixture:
         eventually(lambda: TOPIC in self.cluster.nodes[0].topics() or self.cluster.hark("topic", "create", TOPIC, *options))
         self.cluster.wait_for_topic(TOPIC)
         old, partitions = self.model, 2 if mode == "leader" else self._node_count()
-        self.model = Model(
-            mode, partitions, was_gossip=mode == "gossip", had_local_sessions=old.had_local_sessions, numbers=old.numbers
-        )
+        self.model = Model(mode, partitions, had_local_sessions=old.had_local_sessions, numbers=old.numbers)
+        self.model.was_gossip = mode == "gossip"
+        self.model.was_leader = mode == "leader"
+        self.table = Table()
         self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
 
     def _note_fault(self) -> None:

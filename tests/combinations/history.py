@@ -11,8 +11,10 @@ NODES = ["0", "1", "2"]
 COUNTS = ["1", "3", "8"]
 PARTITIONS = ["1", "2", "3", "5"]
 
+Operations = dict[str, tuple[int, list[list[str]]]]
+
 # The weight of each operation, and the choices for each of its arguments. `Run` has a method of each name.
-OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
+DEFAULT_OPERATIONS: Operations = {
     "publish": (26, [WRITERS, NODES, COUNTS]),
     "publish_id": (3, [NODES]),
     "repeat_id": (3, []),
@@ -44,11 +46,23 @@ OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
     "edge_away": (5, [["http", "grpc", "mqtt", "mqtt"], COUNTS, ["running", "restart"]]),
     "edge_stop": (2, []),
 }
+# Most of these wait for a timeout, so the default run has only the quick forms in TOUR.
+OPERATIONS: Operations = DEFAULT_OPERATIONS | {
+    "publish_dated": (14, [NODES, ["0", "0", "1"], ["10", "20", "30", "40"]]),
+    "retry": (6, [["sequence", "id"], NODES, NODES, ["healthy", "paused"]]),
+    "repeat_id_at": (3, [NODES]),
+    "read_alone": (4, [["group", "queue"], NODES]),
+    "replace_disk": (2, [NODES]),
+    "fill_disk": (2, [NODES]),
+    "will": (3, [NODES, ["drop", "disconnect", "kill", "pause"]]),
+    "clean_start": (3, [NODES, ["none", "stop", "isolate"]]),
+}
 
 # The default run begins with this history, because few seeds combine its features. The queue reads last, so the topic must keep
 # everything for it through a restore, and the edge node must serve all that alone. The end of every history runs `consume`.
 TOUR = (
     "read share 0; read queue 1; publish kafka 0 8; retain 0; repartition 1 3; retention_policy 0 consumed; read share 1; to_gossip 2; "
+    "retry sequence 0 1 healthy; will 1 drop; clean_start 2 none; "
     "edge_publish grpc 3; restore; check 0; read share 2; edge_away mqtt 3 running; edge_stop"
 )
 
@@ -61,10 +75,10 @@ class Step(NamedTuple):
 History = list[Step]
 
 
-def draw(seed: int, length: int) -> History:
+def draw(seed: int, length: int, operations: Operations) -> History:
     choose = random.Random(seed)
     # Each history leaves out some operations, so that the others meet more often (swarm testing).
-    names = [name for name in OPERATIONS if name == "publish" or choose.random() < 0.75]
+    names = [name for name in operations if name == "publish" or choose.random() < 0.75]
     drawn = choose.choices(names, [OPERATIONS[name][0] for name in names], k=length)
     first = Step("recreate", (choose.choice(["leader", "gossip"]),))
     # An MQTT session gets only later messages, so most begin at once.

@@ -19,6 +19,16 @@ class Record(NamedTuple):
     value: str
 
 
+class DatedRecord(NamedTuple):
+    """A record with its publisher's timestamp. Of a key's last records in all logs, the greatest is its value."""
+
+    generation: int
+    timestamp: int
+    offset: int
+    partition: int
+    value: str
+
+
 @dataclass
 class Message:
     key: str
@@ -27,6 +37,8 @@ class Message:
     origin: Hashable | None
     # A retry without a known outcome, or a republish, may have stored it again.
     may_repeat: bool = False
+    # Two nodes may have accepted it. A reader whose node has both copies must get it once.
+    may_have_copy: bool = False
     is_deleted: bool = False
     # Compaction, retention by consumption, or a deletion on only some nodes may have removed it.
     may_be_gone: bool = False
@@ -49,12 +61,21 @@ class Model:
     named: dict[tuple[int, int], str] = field(default_factory=dict)
     # The value of each name that has a retained MQTT message.
     retained: dict[str, str] = field(default_factory=dict)
+    # The last record in each log of the keys with their publishers' timestamps. Only the latest generation counts.
+    dated: dict[str, list[DatedRecord]] = field(default_factory=dict)
+    # The id of the topic's latest link, and a number that grows with each change of mode or partitions.
+    link: str = ""
+    generation: int = 0
+    # The generations in leader mode.
+    led: set[int] = field(default_factory=set)
     may_have_jumped: bool = False
     is_compacted: bool = False
     deletes_consumed: bool = False
     # Retention has been on, by age or by consumption. It also deletes markers and aborted records.
     may_have_trimmed: bool = False
+    has_deleted_records: bool = False
     was_gossip: bool = False
+    was_leader: bool = False
     # Markers and aborted records take up offsets.
     has_markers: bool = False
     # Nodes have stored MQTT sessions themselves, so a fault can repeat even a message with QoS 2.
@@ -76,6 +97,23 @@ class Model:
         message = self.add(None, key=f"state{len(self.messages) % 2}")
         self.retained[message.key] = message.value
         return message
+
+    def add_dated(self, message: Message, record: DatedRecord) -> None:
+        others = self.dated.get(message.key, [])
+        others = [it for it in others if it.generation == record.generation and it.partition != record.partition]
+        self.dated[message.key] = [*others, record]
+        if self.mode == "leader":
+            self.led.add(record.generation)
+
+    def newest_value(self, key: str) -> str | None:
+        """Returns the value that a lookup must find, or None if that is not known."""
+        messages = [it for it in self.messages.values() if it.key == key]
+        # A message that is stored again counts as new.
+        if not messages or any(it.may_repeat for it in messages) or messages[-1].value not in self.required():
+            return None
+        if key not in self.dated:
+            return messages[-1].value
+        return None if self.may_have_trimmed or self.has_deleted_records else max(self.dated[key]).value
 
     def end_transaction(self, messages: list[Message], *, commits: bool) -> None:
         for message in messages:

@@ -1,6 +1,5 @@
 """Runs one history on a cluster of its own. Every operation is valid in every state, so any part of a history is one too."""
 
-import shutil
 import time
 import uuid
 from functools import partial
@@ -10,22 +9,23 @@ import consumption
 import processes
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, ResourceType
-from devices import SUBSCRIBERS
+from disks import Disks
 from doors import TOPIC, call, kafka_configure, kafka_request, kafka_settings
-from fixture import OPTIONS, Fixture
+from fixture import OPTIONS
 from history import Step
-from kafka_readers import KAFKA_READERS
 from model import Message, Record
-from readers import KINDS
+from presence import Presence
+from retries import Retries
+from table import Table
+from timestamps import Timestamps
 from transactions import TransactionalProducer, transact
 from waiting import Failure, eventually, expect
 from writers import send
 
 ADMIN = f"/admin/topics/{TOPIC}"
-READERS = KINDS | KAFKA_READERS | SUBSCRIBERS
 
 
-class Run(Fixture):
+class Run(Disks, Presence, Retries, Timestamps):
     def execute(self, step: Step) -> None:
         if step.operation != "publish" and self.isolated:
             self.heal()
@@ -41,6 +41,7 @@ class Run(Fixture):
             self.read(name, "0")
         for node in "012":
             self.check(node)
+        self._resume_ended_sessions()
         self.consume()
         eventually(lambda: expect(self.cluster.nodes[0].get("/admin/transactions"), {"transactions": []}, "open transactions"))
 
@@ -112,10 +113,7 @@ class Run(Fixture):
             self.uncommitted = []
 
     def read(self, name: str, number: str) -> None:
-        if name not in self.readers:
-            new = self.readers[name] = READERS[name](self.cluster, self.directory)
-            new.earlier = set(self.model.messages) if new.starts_at_end else set()
-        reader, node = self.readers[name], self._node(number)
+        reader, node = self._reader(name), self._node(number)
 
         def catch_up() -> None:
             reader.advance(node)
@@ -132,6 +130,9 @@ class Run(Fixture):
         records = eventually(lambda: checks.stored(model, self.cluster, node))
         for check in checks.browse, checks.last_values, checks.retained, checks.count:
             eventually(partial(check, model, node))
+        for table in self.table, Table():
+            eventually(partial(table.check, model, node))
+        eventually(lambda: checks.ended_sessions(self.ended_sessions, node))
         eventually(lambda: checks.kafka_offsets(model, self.admin, records))
         for reader in self.readers.values():
             eventually(partial(checks.lag, model, node, reader))
@@ -176,6 +177,7 @@ class Run(Fixture):
             for message in (self.model.messages[it.value] for it in records if it.partition == partition and it.offset <= offset):
                 # Records of a gossip period are deleted on one node only.
                 message.is_deleted, message.may_be_gone = not self.model.was_gossip, True
+            self.model.has_deleted_records = True
             self.with_id = None
 
     def expire(self) -> None:
@@ -266,11 +268,12 @@ class Run(Fixture):
             self.readers.pop(name).close()
         for reader in self.readers.values():
             reader.close()
+        self._note_link(self.cluster.nodes[0])
         backup = str(self.directory / f"backup-{self.era}")
         self.cluster.change("backup", backup)
         for node in self.cluster.nodes:
             processes.kill(node.process)
-            shutil.rmtree(node.data)
+            self._erase(node)
         if self.edge.has_joined and self.model.mode == "gossip":
             # The backup lacks these, so the edge node must upload them. NDJSON has no receipts, whose offsets would be reused.
             self._publish_at_edge("ndjson", "3")
@@ -281,6 +284,10 @@ class Run(Fixture):
         self._note_fault()
         self.admin = AdminClient(kafka_settings(self.cluster))
         self.model.may_have_jumped |= self.model.was_gossip
+        # The topic has another id, but only a gossip topic continues in a successor.
+        self.model.link = self.cluster.nodes[0].get(ADMIN)["id"]
+        self.model.generation += self.model.mode == "gossip"
+        self.table = Table()
 
     def store_sessions(self, number: str, mode: str) -> None:
         """Gives the topic `mqtt` this mode. It stays empty, but its mode decides where sessions are stored."""
@@ -374,3 +381,4 @@ class Run(Fixture):
             model.may_have_jumped |= "gossip" in (mode, model.mode)
         model.mode, model.partitions = mode, max(model.partitions, partitions)
         model.was_gossip |= mode == "gossip"
+        model.was_leader |= mode == "leader"
