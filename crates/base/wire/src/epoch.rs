@@ -4,8 +4,9 @@
 //!
 //! | bytes | field | |
 //! |---|---|---|
-//! | 0 | version | 1; later versions append fields |
+//! | 0 | version | 1, or 2 with a lost end; later versions append fields |
 //! | 1..9 | previous end | u64, the previous log end offset; no records exist between it and this batch |
+//! | 9..17 | lost end | u64; the offsets from the previous end to this one had records, which were lost |
 
 use alloc::vec::Vec;
 
@@ -17,18 +18,24 @@ use crate::{Batch, BatchBuilder};
 /// The version and type of the control record. The type is above all of Kafka's.
 const KEY: [u8; 4] = [0, 0, 0, 100];
 const VERSION: u8 = 1;
-const VALUE_BYTES: usize = 9;
+const VERSION_OF_LOSSES: u8 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {
     pub previous_end: Offset,
+    /// The end of the records after `previous_end` that the log's node has lost, if any.
+    pub lost_end: Option<Offset>,
 }
 
 impl EpochStart {
     pub fn into_batch(self, now: Timestamp) -> Option<Batch> {
-        let mut value = Vec::with_capacity(VALUE_BYTES);
-        value.put_u8(VERSION);
+        let mut value = Vec::new();
+        value.put_u8(self.lost_end.map_or(VERSION, |_| VERSION_OF_LOSSES));
         value.put_u64(self.previous_end.get());
+        if let Some(end) = self.lost_end {
+            value.put_u64(end.get());
+        }
+
         let record = Record {
             key: Some(KEY.to_vec().into()),
             value: Some(value.into()),
@@ -46,10 +53,16 @@ impl EpochStart {
             return None;
         }
         let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
-        let (key, value) = (record.key?, record.value?);
-        let mut value = value.get(..VALUE_BYTES).filter(|_| *key == KEY)?;
-        let version = value.get_u8();
-        let previous_end = Offset::new(value.get_u64())?;
-        (version >= VERSION).then_some(Self { previous_end })
+        let mut value = record
+            .value
+            .filter(|_| record.key.as_deref() == Some(&KEY))?;
+
+        let version = value.try_get_u8().ok().filter(|it| *it >= VERSION)?;
+        let previous_end = Offset::new(value.try_get_u64().ok()?)?;
+        let lost_end = value.try_get_u64().ok().and_then(Offset::new);
+        Some(Self {
+            previous_end,
+            lost_end: lost_end.filter(|_| version >= VERSION_OF_LOSSES),
+        })
     }
 }

@@ -151,7 +151,7 @@ pub struct Gap {
 pub enum GapReason {
     /// Removed by retention or by an explicit deletion.
     Deleted,
-    /// Corrupted on disk, or encoded by the publisher in a way that cannot be decoded.
+    /// Corrupted on disk or lost with it, or encoded by the publisher in a way that cannot be decoded.
     Damaged,
 }
 

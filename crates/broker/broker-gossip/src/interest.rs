@@ -23,7 +23,6 @@ use broker_partitions::topic::lookup::last_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId};
-use overlay::spread::OriginEnds;
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -44,8 +43,6 @@ pub struct SubscriptionTable {
     /// The latest announcement of each node, by origin log.
     announced: Mutex<SortedMap<PartitionIndex, Announcement>>,
     version: AtomicU64,
-    /// For each topic in which this node is a substitute, the ends that the other replicas had when it became one.
-    rebuild_targets: Mutex<SortedMap<TopicId, OriginEnds>>,
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
     announce_lock: tokio::sync::Mutex<()>,
@@ -190,7 +187,6 @@ impl Gossip {
             return;
         }
         self.read_announcements(&log).await;
-        Box::pin(self.track_rebuilds()).await;
         let was_handed_off = self.interests.is_handed_off();
         let is_handed_off = match self.is_leaving_cluster() {
             true => was_handed_off || self.is_fully_replicated().await,

@@ -15,6 +15,7 @@ mod drained;
 mod edges;
 mod extents;
 mod fragments;
+mod in_sync;
 pub mod interest;
 mod internal;
 mod logs;
@@ -53,6 +54,8 @@ use tokio::time::sleep;
 pub use self::acks::RequiredDisks;
 use self::edges::Edges;
 use self::fragments::Reassembly;
+pub use self::in_sync::SyncObstacle;
+use self::in_sync::SyncState;
 use self::interest::SubscriptionTable;
 use self::pushing::LargeBatch;
 use self::signing::Signing;
@@ -95,8 +98,10 @@ pub struct Gossip {
     failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
-    /// True while this node may lack origin logs of its own, which it gave up during a drain.
+    /// True while this node may lack origin logs of its own, which it gave up during a drain or lost with its disk.
     may_lack_own_logs: AtomicBool,
+    own_logs_wanted: Notify,
+    sync: SyncState,
     pub interests: SubscriptionTable,
     signing: Signing,
     /// Notified when `__progress` has grown.
@@ -138,6 +143,8 @@ impl Gossip {
             failed_forwards: Mutex::default(),
             holds_scheduled: AtomicBool::new(false),
             may_lack_own_logs: AtomicBool::new(true),
+            own_logs_wanted: Notify::new(),
+            sync: SyncState::default(),
             interests: SubscriptionTable::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),
@@ -245,10 +252,19 @@ impl Gossip {
         if self.is_leaving_cluster() != self.interests.is_handed_off() {
             self.interests.changed.notify_one();
         }
+        let mut last_inputs = self.membership_inputs.lock();
         let gossiped = self.topics.gossip_topics();
-        if gossiped.is_empty() {
-            return;
+        if !gossiped.is_empty() {
+            self.register_topics(&gossiped, &mut last_inputs);
         }
+        self.sync.has_started.store(true, Ordering::SeqCst);
+    }
+
+    fn register_topics(
+        &self,
+        gossiped: &[GossipTopic],
+        last_inputs: &mut Option<MembershipInputs>,
+    ) {
         let membership_inputs = MembershipInputs {
             revision: self.topics.applied.revision(),
             topics: gossiped.len(),
@@ -257,12 +273,12 @@ impl Gossip {
             lost: self.node.rebuild.lost_nodes(),
             sick: self.node.sick_nodes(),
         };
-        if self.membership_inputs.lock().as_ref() != Some(&membership_inputs) {
+        if last_inputs.as_ref() != Some(&membership_inputs) {
             let sick = membership_inputs.sick.iter().copied().map(Peer::from);
             self.feed_machine(Input::Sick(sick.collect()));
             gossiped.iter().for_each(|topic| self.register_topic(topic));
             self.prune_feeds();
-            *self.membership_inputs.lock() = Some(membership_inputs);
+            *last_inputs = Some(membership_inputs);
             self.members_changed.advance();
         }
     }
@@ -278,8 +294,14 @@ impl Gossip {
 
     /// Returns the live hubs that store a topic.
     pub(crate) fn members(&self, topic: &GossipTopic) -> Members {
-        let (catalog, nodes) = (self.node.catalog(), self.storing_nodes(topic).into_iter());
-        let up = nodes.filter(|id| !catalog.is_edge(*id) && self.node.is_up(*id));
+        self.live_hubs_among(self.storing_nodes(topic))
+    }
+
+    fn live_hubs_among(&self, nodes: SortedSet<NodeId>) -> Members {
+        let catalog = self.node.catalog();
+        let up = nodes
+            .into_iter()
+            .filter(|id| !catalog.is_edge(*id) && self.node.is_up(*id));
         up.map(Peer::from).collect()
     }
 
@@ -294,7 +316,8 @@ impl Gossip {
         if self.is_edge {
             return self.choose_parent(topic);
         }
-        let (now, members) = (self.node.now(), Arc::new(self.members(topic)));
+        let members = Arc::new(self.live_hubs_among(self.note_holders(topic)));
+        let now = self.node.now();
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);
         let (replicas, topic) = (topic.replicas(), topic.id);

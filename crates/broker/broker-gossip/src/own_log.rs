@@ -18,6 +18,11 @@ use crate::{Gossip, rpc};
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout if the disk is known to be an older one. The link may be busy with the records that it lacks.
+const OUTDATED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The attempts without progress after which a node gives up the records that live hubs may have of its log.
+const RECOVERY_ATTEMPTS_MAX: usize = 3;
+const RECOVERY_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for which an edge node waits for the next records of its own log while a hub is pushing them.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,10 +32,19 @@ const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 /// The result of comparing this node's origin log with its replicas.
 #[derive(Debug, Clone, Copy)]
 pub struct OwnLogComparison {
-    /// The highest end offset on any node that answered.
+    /// The highest end offset that the log is known to have had.
     pub end: Offset,
     /// Set if offsets after `end` may have been used.
     pub jump: Option<JumpCause>,
+}
+
+/// The hubs' answers about this node's origin log.
+#[derive(Debug, Default)]
+struct HubAnswers {
+    /// The highest end offset beyond the local one, and its hub.
+    furthest: Option<(Offset, NodeId)>,
+    /// The hubs that store the topic, and did not answer.
+    silent: Vec<NodeId>,
 }
 
 impl Gossip {
@@ -84,7 +98,13 @@ impl Gossip {
         }
         // The offsets derive from this time, and must be higher than those of the topic's predecessor.
         let now = self.node.time().max(topic.agreed().created);
-        let jumped = log.jump(&*self.node.store, end, now)?.await;
+        // Readers get a gap for the records that could not be recovered.
+        let lost_end = if self.has_lost_only_replica(topic) {
+            Some(Offset::MAX)
+        } else {
+            (end > first.unwrap_or_default()).then_some(end)
+        };
+        let jumped = log.jump(&*self.node.store, end, lost_end, now)?.await;
         let to = jumped
             .unwrap_or_else(|_| Err(PublishError::stopping()))?
             .offset;
@@ -92,6 +112,21 @@ impl Gossip {
             tracing::warn!(topic = %topic.name, partition = %log.id.index, from = %end, %to, "offsets jump, because {cause}");
         }
         Ok(())
+    }
+
+    /// Returns true if this node's lost disk was the only replica of a topic, and nothing is left of its log.
+    pub(crate) fn has_lost_only_replica(&self, topic: &GossipTopic) -> bool {
+        let me = self.node.id();
+        let outdated = self.node.registration.continuity.outdated;
+        let is_replaced = self.node.catalog().node(me).is_some_and(|it| it.disk > 0);
+        if !is_replaced || outdated.is_none_or(|boot| boot.at < self.earliest_write(topic)) {
+            return false;
+        }
+
+        let own = self.own_replica(topic);
+        own.is_none_or(|log| log.synced_end() == Offset::ZERO)
+            && !self.is_stored_everywhere(topic)
+            && self.topics.assigned_replicas(topic) == [me]
     }
 
     /// Moves an empty log to the offset at which the topic's predecessors have left its partition.
@@ -115,46 +150,96 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, OwnLogComparison> {
         Box::pin(async move {
-            let hubs = self.node.other_hubs();
-            let answers = join_all(hubs.iter().map(|node| self.end_at(*node, topic, log))).await;
-            let storing = self.storing_nodes(topic);
-            let (mut replicas, mut furthest) = (ReplicaComparison::NoneAhead, None);
-            for (node, answer) in hubs.into_iter().zip(answers) {
-                match answer {
-                    Some(end) => furthest = furthest.max(end.map(|end| (end, node))),
-                    None if storing.contains(&node) => replicas = ReplicaComparison::SomeSilent,
-                    None => {}
-                }
-            }
-            // A drain may have given up the records before this offset.
-            let known_end = topic.gossip.own_log_progress.lock().saved_end;
-            if let Some((end, node)) = furthest {
-                self.pull_back(log, node, end).await;
-                if end > known_end {
-                    replicas = ReplicaComparison::SomeAhead;
-                    tracing::warn!(
-                        topic = %topic.name, %node, %end, local = %log.synced_end(),
-                        "another node has records of this node's origin log that were missing on the local disk"
-                    );
-                }
-            }
-            if log.synced_end() < known_end {
-                replicas = ReplicaComparison::SomeAhead;
-            }
             let reading = Arc::clone(log);
             let tip = self.node.try_on_disk(move |store| reading.tip(store)).await;
-            let own = OwnLogState {
+            let mut own = OwnLogState {
                 created: self.earliest_write(topic),
                 last_epoch: tip.ok().and_then(|it| it.epoch),
-                replicas,
+                replicas: ReplicaComparison::NoneAhead,
             };
+            let continuity = &self.node.registration.continuity;
+            let is_outdated = continuity.check(&own).is_err();
+            let answers = self.pull_from_hubs(topic, log, is_outdated).await;
+
+            // A drain may have given up the records before this offset.
+            let saved_end = topic.gossip.own_log_progress.lock().saved_end;
+            let ahead = answers.furthest.filter(|(end, _)| *end > saved_end);
+            if let Some((end, node)) = ahead {
+                tracing::warn!(
+                    topic = %topic.name, %node, %end, local = %log.synced_end(),
+                    "another node has records of this node's origin log that were missing on the local disk"
+                );
+            }
+            if ahead.is_some() || log.synced_end() < saved_end {
+                own.replicas = ReplicaComparison::SomeAhead;
+            } else if !answers.silent.is_empty() {
+                own.replicas = ReplicaComparison::SomeSilent;
+            }
+            let end = ahead.map_or(saved_end, |(end, _)| end);
             OwnLogComparison {
-                end: furthest
-                    .map_or(known_end, |(end, _)| end.max(known_end))
-                    .max(log.synced_end()),
-                jump: self.node.registration.continuity.check(&own).err(),
+                end: end.max(log.synced_end()),
+                jump: continuity.check(&own).err(),
             }
         })
+    }
+
+    /// Pulls the rest of the log from the hub that has the most. Persists while a live hub may have more, because records
+    /// that are left behind can never be stored after the jump.
+    async fn pull_from_hubs(
+        &self,
+        topic: &GossipTopic,
+        log: &Arc<Replica>,
+        is_outdated: bool,
+    ) -> HubAnswers {
+        let max_wait = if is_outdated {
+            OUTDATED_RECOVERY_TIMEOUT
+        } else {
+            RECOVERY_TIMEOUT
+        };
+        let mut furthest = None;
+        let mut attempts = 0;
+        loop {
+            let before = log.synced_end();
+            let answers = self.ask_hubs(topic, log, max_wait).await;
+            if let Some((end, node)) = answers.furthest {
+                self.pull_back(log, node, end).await;
+            }
+            furthest = furthest.max(answers.furthest);
+
+            let is_short = answers.furthest.is_some_and(|it| log.synced_end() < it.0);
+            let is_unsure = is_outdated && answers.silent.iter().any(|it| self.node.is_up(*it));
+            attempts = if log.synced_end() > before {
+                0
+            } else {
+                attempts + 1
+            };
+            if !(is_short || is_unsure) || attempts == RECOVERY_ATTEMPTS_MAX {
+                return HubAnswers {
+                    furthest,
+                    ..answers
+                };
+            }
+            sleep(RECOVERY_RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn ask_hubs(&self, topic: &GossipTopic, log: &Replica, max_wait: Duration) -> HubAnswers {
+        let hubs = self.node.other_hubs();
+        let asked = hubs
+            .iter()
+            .map(|hub| self.end_at(*hub, topic, log, max_wait));
+        let ends = join_all(asked).await;
+
+        let storing = self.storing_nodes(topic);
+        let mut answers = HubAnswers::default();
+        for (hub, end) in hubs.into_iter().zip(ends) {
+            match end {
+                Some(end) => answers.furthest = answers.furthest.max(end.map(|end| (end, hub))),
+                None if storing.contains(&hub) => answers.silent.push(hub),
+                None => {}
+            }
+        }
+        answers
     }
 
     /// Asks a node for its end of the log, if that is beyond the local one. Returns `None` if it does not answer.
@@ -163,6 +248,7 @@ impl Gossip {
         node: NodeId,
         topic: &GossipTopic,
         log: &Replica,
+        max_wait: Duration,
     ) -> Option<Option<Offset>> {
         if !self.node.is_up(node) {
             return None;
@@ -170,7 +256,7 @@ impl Gossip {
         let heads = vec![(log.id.index, log.synced_end())];
         let revision = topic.agreed().changed;
         let request = rpc::exchange_heads(&self.remote, node, topic.id, revision, heads, false);
-        let max_wait = RECOVERY_TIMEOUT + self.node.round_trip(node) * 2;
+        let max_wait = max_wait + self.node.round_trip(node) * 2;
         let mut ahead = timeout(max_wait, request).await.ok()?.ok()?.into_iter();
         Some(ahead.find_map(|(index, end)| (index == log.id.index).then_some(end)))
     }

@@ -22,10 +22,11 @@ use wire::Batch;
 use crate::Gossip;
 use crate::edges::check_topic;
 use crate::fragments::BatchFragment;
+use crate::in_sync::comparing::LogAhead;
 use crate::serving::cut_if_oversized;
 
 /// The timeout of calls that wait for the other node's disk.
-const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -80,6 +81,15 @@ pub enum Request {
         max_bytes: u32,
         position: u32,
     },
+    /// Asks for the logs that reach beyond the caller's. Lists all of the caller's end offsets in each topic.
+    CompareEnds {
+        topics: Vec<(TopicId, OriginEnds)>,
+    },
+    /// Asks for the topics in which the receiver is not in sync.
+    TopicsBehind {
+        /// True if the receiver must check all its replicas first, because it has been down since its last answer.
+        has_returned: bool,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +115,8 @@ pub enum Response {
     NextFragment(Option<u32>),
     /// The bounds of a log, without batches, and a fragment of its next batch.
     Fragment(FetchedPartition, BatchFragment),
+    LogsAhead(Vec<LogAhead>),
+    TopicsBehind(Vec<TopicId>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -129,6 +141,8 @@ wire::coded! { RpcFormat:
         141 => ReportUnsent { messages },
         142 => PushFragment { part, fragment },
         143 => PullFragment { log, from, max_bytes, position },
+        147 => CompareEnds { topics },
+        148 => TopicsBehind { has_returned },
     }
     enum Response {
         4 => Fetched(parts),
@@ -140,7 +154,10 @@ wire::coded! { RpcFormat:
         41 => Profile(outcome),
         142 => NextFragment(position),
         143 => Fragment(part, fragment),
+        147 => LogsAhead(logs),
+        148 => TopicsBehind(topics),
     }
+    struct LogAhead { log, stored, known }
     struct EdgeTopicAttachment { topic, heads }
     struct BatchFragment { from, batch_bytes, position, bytes }
     struct PushedBatches { log, scope, start, batches }
@@ -197,6 +214,7 @@ impl RpcHandler for Gossip {
             | Request::AwaitOffset { .. }
             | Request::Logs { .. }
             | Request::ReportUnsent { .. } => Ok(()),
+            Request::CompareEnds { .. } | Request::TopicsBehind { .. } => Err(EdgeRefusal::HubOnly),
             // The hub cancels the subscriptions that it holds for the edge node.
             Request::ChangeSubscriptions { node, .. } => edge.check_own(*node),
         }
@@ -242,6 +260,10 @@ impl RpcHandler for Gossip {
                 Request::ReportUnsent { messages } => {
                     self.handle_unsent(caller, messages);
                     Response::Done
+                }
+                Request::CompareEnds { topics } => self.handle_comparison(caller, &topics)?,
+                Request::TopicsBehind { has_returned } => {
+                    Box::pin(self.handle_topics_behind(caller, has_returned)).await?
                 }
                 Request::Logs { topic } => {
                     let topic = self.topics.gossip_by_id(topic);

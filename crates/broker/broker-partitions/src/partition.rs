@@ -107,7 +107,7 @@ impl Partition {
     }
 
     /// Returns the highest end offset of this origin log known on any node.
-    pub(crate) fn known_end(&self) -> Offset {
+    pub fn known_end(&self) -> Offset {
         let elsewhere = Offset::new(self.end_elsewhere.load(Ordering::SeqCst)).unwrap_or_default();
         self.replica()
             .map_or(elsewhere, |replica| replica.end().max(elsewhere))

@@ -115,6 +115,9 @@ impl ScanOutput for Decoder {
         for decoded in batches.iter().map(Borrow::borrow) {
             let header = decoded.batch().header();
             let is_next = self.has_share() && header.base_offset < span.end;
+            if is_next && let Some(end) = span.lost_before(decoded.batch()) {
+                self.gap(span, end, GapReason::Damaged);
+            }
             if is_next && !span.skips(decoded.batch()) {
                 held += self.decode_batch(span, decoded, source);
             } else if !is_next && matches!(source, BatchSource::TailCache) {

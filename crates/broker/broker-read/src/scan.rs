@@ -21,7 +21,7 @@ use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 use wire::transaction::Marker;
-use wire::{Batch, BatchHeader, CompactedRange};
+use wire::{Batch, BatchHeader, CompactedRange, EpochStart};
 
 use super::ahead::AheadReader;
 use super::output::{BatchSource, ScanOutput};
@@ -376,6 +376,19 @@ impl ScanRange<'_> {
             self.pass(header.last_offset);
         }
         skips
+    }
+
+    /// Returns the end of the lost records that a batch marks, if the reader has not had them and gets gaps.
+    pub(super) fn lost_before(&mut self, batch: &Batch) -> Option<Offset> {
+        if !batch.header().is_control || self.purpose.is_exact() {
+            return None;
+        }
+        let end = EpochStart::read(batch)?.lost_end?;
+        // Earlier offsets belong to the topic's predecessors.
+        self.next = self
+            .next
+            .max(self.topic.first_offset(self.partition).min(end));
+        (self.next < end).then_some(end)
     }
 
     /// Returns the gap that moves another node past a batch, if the batch is aborted.

@@ -94,6 +94,9 @@ impl ScanOutput for BatchCollector {
         let batches = batches.iter().map(|it| it.borrow().batch());
         let mut read = 0;
         for batch in batches.take_while(|it| it.header().base_offset < end) {
+            if let Some(end) = span.lost_before(batch) {
+                return self.gap(span, end, GapReason::Damaged);
+            }
             let gap = span.gap_for_peer(&batch.header());
             let batch = gap.as_ref().unwrap_or(batch);
             let header = batch.header();

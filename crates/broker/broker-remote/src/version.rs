@@ -54,6 +54,8 @@ pub const VERSION_OF_STAMPS: u8 = 21;
 pub const VERSION_OF_BULK: u8 = 21;
 /// Adds quotas, and the requests to coordinators that name their user. Those requests raise no version.
 pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
+/// Adds the requests that tell whether the replicas of gossip topics are in sync. They raise no version.
+pub const VERSION_OF_SYNC_CHECKS: u8 = 22;
 
 #[derive(Debug)]
 pub enum Request {

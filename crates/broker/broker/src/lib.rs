@@ -27,6 +27,7 @@ pub use broker::Broker;
 pub use broker_access::{AccessImport, ImportOutcome, IssuerDescription, KeyFetcher, Principal};
 pub use broker_api::error::*;
 pub use broker_api::*;
+pub use broker_gossip::SyncObstacle;
 pub use broker_groups::reread_progress;
 pub use broker_mqtt::{
     MqttBulkDeletion, MqttConnect, MqttConnection, MqttEvent, MqttFollower, MqttPublish,

@@ -253,6 +253,8 @@ impl Services {
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
         tasks.spawn_graceful(&self.gossip, Gossip::attach_topics);
         tasks.spawn(&self.gossip, Gossip::take_back_logs);
+        tasks.spawn(&self.gossip, Gossip::check_replicas);
+        tasks.spawn(&self.gossip, Gossip::fetch_verdicts);
         tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
         tasks.spawn_graceful(switching, TopicSwitcher::close_predecessors);
         tasks.spawn(&self.adoption, TopicAdopter::announce_topics);

@@ -21,7 +21,7 @@ use crate::convert::cluster_answer;
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ReadyQuery {
-    /// True to also require that this node's replicas are in sync, for partitions whose leaders are up.
+    /// True to also require that this node's replicas are in sync, so that another node may fail.
     #[serde(default)]
     in_sync: bool,
 }
@@ -108,9 +108,9 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
             "not ready: no majority of the voters answers this node; see /status",
         )),
         None if query.in_sync
-            && let behind @ 1.. = door.client().copies_behind() =>
+            && let Err(obstacle) = door.client().check_in_sync().await =>
         {
-            let why = format!("not ready: copies on this node are not in sync yet: {behind}");
+            let why = format!("not ready: {obstacle}");
             Err(HttpError::new(ErrorCode::ClusterUnavailable, why))
         }
         None => reply::ok(&HealthAnswer {

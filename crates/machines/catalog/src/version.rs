@@ -8,7 +8,7 @@ use model::BootId;
 
 use crate::{Catalog, Encryption, Node};
 
-pub const NEWEST_VERSION: u8 = 21;
+pub const NEWEST_VERSION: u8 = 22;
 /// The version of release 0.3.0. Nodes refuse to connect to older peers, so every running node supports it.
 pub const OLDEST_PEER_VERSION: u8 = 20;
 
@@ -47,6 +47,12 @@ pub(crate) fn version_of(boot: BootId) -> Option<u8> {
 }
 
 impl Node {
+    /// Returns true if the node's latest boot understands the commands and messages of `version`.
+    pub fn supports(&self, version: u8) -> bool {
+        let announced = version_of(self.boot).unwrap_or_default();
+        announced.max(OLDEST_PEER_VERSION) >= version
+    }
+
     /// Returns the bytes that the node has for topics and partitions, if it has announced them.
     pub fn topic_memory(&self) -> Option<usize> {
         let units = usize::from(self.boot.as_bytes()[MEMORY_POSITION]);
@@ -60,9 +66,6 @@ impl Catalog {
     /// up: the replacement is checked when it joins.
     pub fn nodes_older_than(&self, version: u8) -> impl Iterator<Item = &Node> {
         let nodes = self.nodes().map(AsRef::as_ref);
-        nodes.filter(move |node: &&Node| {
-            let announced = version_of(node.boot).unwrap_or_default();
-            !node.awaits_disk && announced.max(OLDEST_PEER_VERSION) < version
-        })
+        nodes.filter(move |node: &&Node| !node.awaits_disk && !node.supports(version))
     }
 }

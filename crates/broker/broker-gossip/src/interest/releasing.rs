@@ -106,11 +106,20 @@ impl Gossip {
         self.register_topic(topic);
     }
 
-    /// Pulls this node's own logs back after a drain. Tries each once: the first publish makes another attempt.
+    /// Makes [`Self::take_back_logs`] run again.
+    pub(crate) fn want_own_logs(&self) {
+        self.may_lack_own_logs.store(true, Ordering::SeqCst);
+        self.own_logs_wanted.notify_one();
+    }
+
+    /// Pulls this node's own logs back after a drain or the loss of its disk. Tries each once: the first publish makes
+    /// another attempt.
     pub async fn take_back_logs(self: Arc<Self>) {
         let mut changes = self.members_changed.watcher();
         loop {
-            changes.changed().await;
+            changes
+                .unless_changed(self.own_logs_wanted.notified())
+                .await;
             if self.is_leaving_cluster() || !self.may_lack_own_logs.load(Ordering::SeqCst) {
                 continue;
             }

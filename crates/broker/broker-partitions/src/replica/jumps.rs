@@ -105,7 +105,15 @@ impl Replica {
 }
 
 pub fn epoch_start(previous_end: Offset, now: Timestamp) -> Result<Batch, PublishError> {
-    let marker = EpochStart { previous_end }.into_batch(now);
+    let start = EpochStart {
+        previous_end,
+        lost_end: None,
+    };
+    marker_of(start, now)
+}
+
+pub(super) fn marker_of(start: EpochStart, now: Timestamp) -> Result<Batch, PublishError> {
+    let marker = start.into_batch(now);
     marker.ok_or(PublishError::Stopped(StoreFailure::EpochStart))
 }
 

@@ -13,7 +13,7 @@ use sorted::SortedSet;
 use tokio::sync::{Notify, oneshot};
 use wire::{Batch, BatchHeader, EpochStart};
 
-use super::jumps::epoch_start;
+use super::jumps::marker_of;
 use super::producers::Verdict;
 use super::replication::WriteCompletion;
 use super::signer::Signer;
@@ -46,18 +46,24 @@ impl Replica {
     }
 
     /// Continues this node's own log after every offset that an earlier boot may have used. `elsewhere` is the highest end
-    /// offset known on other nodes.
+    /// offset known on other nodes. Readers get a gap for any offsets that the log lacks before `lost_end`.
     pub fn jump(
         self: &Arc<Self>,
         store: &dyn Store,
         elsewhere: Offset,
+        lost_end: Option<Offset>,
         now: Timestamp,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.lock_log();
         // Batches recovered from other nodes may still be in flight to the disk, and precede the jump.
         let previous_end = log.next;
         let first = OriginEpoch::after(previous_end.max(elsewhere), now).first_offset();
-        let marker = epoch_start(previous_end, now)?.placed_at(first, self.leader_epoch());
+        let lost_end = lost_end.map(|end| end.min(first));
+        let start = EpochStart {
+            previous_end,
+            lost_end: lost_end.filter(|end| *end > previous_end),
+        };
+        let marker = marker_of(start, now)?.placed_at(first, self.leader_epoch());
         self.store_jump(&mut log, store, (marker, Acks::Leader))
     }
 

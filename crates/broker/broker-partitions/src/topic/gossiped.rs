@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::{Catalog, PartitionState};
-use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionIndex};
+use model::{Incarnation, Instant, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use parking_lot::Mutex;
 
 use super::Topic;
@@ -36,6 +36,17 @@ pub struct GossipState {
     pub has_other_replicas: AtomicBool,
     pub own_log_progress: Mutex<OwnLogProgress>,
     pub clock: TopicClock,
+    /// The live hubs that store the topic. `None` until they are first determined.
+    pub holders: Mutex<Option<Box<[Holder]>>>,
+}
+
+/// A boot of a hub that has stored a topic, and has been up, without interruption.
+#[derive(Debug, Clone, Copy)]
+pub struct Holder {
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+    /// Orders the start of that period among this node's observations. 0 if it began with the topic.
+    pub generation: u64,
 }
 
 /// The part of this node's origin log that has reached another node.
@@ -55,6 +66,13 @@ pub struct ImplicitSubscription {
     pub is_whole: AtomicBool,
     /// Held while catching up from other nodes. Contains the time of the last attempt.
     pub asking: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Holder {
+    pub fn find(holders: &[Self], node: NodeId, incarnation: Incarnation) -> Option<Self> {
+        let mut holders = holders.iter().copied();
+        holders.find(|it| it.node == node && it.incarnation == incarnation)
+    }
 }
 
 impl ImplicitSubscription {
@@ -113,6 +131,16 @@ impl GossipTopic {
     pub fn synced_ends(&self) -> Vec<(PartitionIndex, Offset)> {
         let logs = self.replicas();
         logs.map(|log| (log.id.index, log.synced_end())).collect()
+    }
+
+    /// Returns the durable end offset of a log, which is zero if this node has none of it.
+    pub fn synced_end(&self, log: PartitionIndex) -> Offset {
+        self.replica(log).map_or(Offset::ZERO, |it| it.synced_end())
+    }
+
+    /// Returns the highest end offset of each log that is known on any node.
+    pub fn known_ends(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
+        self.partitions.iter().map(|it| (it.index, it.known_end()))
     }
 
     pub(super) const fn new(topic: Arc<Topic>, gossip: Arc<GossipState>) -> Self {

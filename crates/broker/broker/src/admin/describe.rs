@@ -129,10 +129,12 @@ impl Admin {
         partitions
     }
 
-    /// Describes origin logs as partitions: the origin node is the leader, and live replicas count as in sync.
+    /// Describes origin logs as partitions: the origin node is the leader.
     async fn describe_logs(&self, topic: &GossipTopic) -> Vec<PartitionDescription> {
         let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
         let nodes = self.gossip.storing_nodes(topic);
+        let mut in_sync = nodes.clone();
+        in_sync.retain(|id| self.gossip.is_in_sync(*id, topic));
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
             let replicas = nodes.iter().copied();
@@ -143,7 +145,9 @@ impl Admin {
                 .chain(writer.map(|it| it.id))
                 .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
             let replicas: SortedSet<NodeId> = replicas.collect();
-            let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
+            let is_writer_only = |id: &NodeId| !nodes.contains(id) && self.node.is_up(*id);
+            let isr = replicas.iter().copied();
+            let isr = isr.filter(|id| in_sync.contains(id) || is_writer_only(id));
             PartitionDescription {
                 index: log.index,
                 leader,
@@ -197,22 +201,6 @@ impl Admin {
         let lags = partitions.into_iter();
         let lags = lags.filter_map(|index| Some((index, topic.led(index)?.lags(now))));
         lags.collect()
-    }
-
-    /// Counts the replicas on this node that are out of sync although their leader is up.
-    pub(crate) fn copies_behind(&self) -> usize {
-        let (catalog, me) = (self.node.catalog(), self.node.id());
-        let is_behind = |state: &&Arc<PartitionState>| {
-            state.replicas.contains(&me)
-                && !state.isr.contains(&me)
-                && state.leader.is_some_and(|id| self.node.is_up(id))
-        };
-        let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
-        let mut rebuilt = self.topics.gossip_topics();
-        rebuilt.retain(|it| {
-            !it.name.is_internal() && self.gossip.lagging_substitutes(it).contains(&me)
-        });
-        partitions.filter(is_behind).count() + rebuilt.len()
     }
 }
 

@@ -1,16 +1,23 @@
-//! Finds under-replicated and unavailable partitions, from this node's catalog and membership alone.
+//! Finds under-replicated and unavailable partitions, and checks whether this node is in sync.
+//!
+//! A replica is in sync if the catalog lists it in the ISR, or in a gossip topic if [`Gossip::is_in_sync`] says so.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::TopicHealth;
-use broker_gossip::Gossip;
+use broker_gossip::{Gossip, SyncObstacle};
 use broker_partitions::topic::Topic;
 use broker_topics::Topics;
-use catalog::Catalog;
+use catalog::{Catalog, NodeState};
 use model::{NodeId, TopicId};
 use sorted::SortedSet;
+use tokio::time::timeout;
 
 use super::Admin;
+
+/// Below the five seconds that `hark ready` and the Kubernetes probe wait for an answer.
+const SYNC_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A snapshot of the catalog and of the live nodes.
 pub(super) struct HealthCheck<'a> {
@@ -18,21 +25,61 @@ pub(super) struct HealthCheck<'a> {
     gossip: &'a Gossip,
     catalog: Arc<Catalog>,
     hubs: usize,
-    are_hubs_up: bool,
+    /// The hubs that are not drained, including those that await a new disk.
+    active_hubs: usize,
     up: SortedSet<NodeId>,
 }
 
 impl Admin {
+    /// Checks that this node has what it must keep if another node fails now.
+    pub(crate) async fn check_in_sync(&self) -> Result<(), SyncObstacle> {
+        // No other node relies on the replicas of an edge node.
+        if self.node.cluster.is_edge() {
+            return Ok(());
+        }
+
+        // After a pause or a network partition, the local catalog may list this node in an ISR that it has left.
+        let check = async {
+            let refreshed = self.topics.refresh().await;
+            refreshed.map_err(|_| SyncObstacle::Undecided)?;
+            self.gossip.check_in_sync().await
+        };
+        let checked = timeout(SYNC_CHECK_TIMEOUT, check).await;
+
+        let partitions = self.partitions_behind();
+        let obstacle = match checked {
+            Ok(Ok(())) if partitions == 0 => return Ok(()),
+            Ok(Ok(())) => SyncObstacle::Behind(partitions),
+            Ok(Err(SyncObstacle::Behind(topics))) => SyncObstacle::Behind(partitions + topics),
+            Ok(Err(obstacle)) => obstacle,
+            Err(_) => match partitions + self.gossip.topics_behind() {
+                0 => SyncObstacle::Undecided,
+                count => SyncObstacle::Behind(count),
+            },
+        };
+        Err(obstacle)
+    }
+
+    /// Counts this node's replicas in leader mode that are outside their ISR, even if their leader is down.
+    fn partitions_behind(&self) -> usize {
+        let me = self.node.id();
+        let catalog = self.node.catalog();
+        let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
+        partitions
+            .filter(|it| it.replicas.contains(&me) && !it.isr.contains(&me))
+            .count()
+    }
+
     pub(super) fn health_check(&self) -> HealthCheck<'_> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
-        let are_hubs_up = catalog.hubs().all(|hub| self.node.is_up(hub.id));
+        let active = catalog.hubs().filter(|it| it.state == NodeState::Active);
         HealthCheck {
             topics: &self.topics,
             gossip: &self.gossip,
             up: nodes.filter(|id| self.node.is_up(*id)).collect(),
-            are_hubs_up,
             hubs: catalog.hubs().count(),
+            active_hubs: active.count(),
             catalog,
         }
     }
@@ -43,9 +90,7 @@ impl HealthCheck<'_> {
         let health = self.links_of(topic).map(|it| {
             if self.unavailable_in(it).next().is_some() {
                 TopicHealth::Unavailable
-            } else if self.under_replicated_in(it).next().is_some()
-                || it.id == topic && self.lacks_a_replica(topic)
-            {
+            } else if self.under_replicated_in(it).next().is_some() || self.lacks_a_replica(it.id) {
                 TopicHealth::UnderReplicated
             } else {
                 TopicHealth::Ok
@@ -61,7 +106,7 @@ impl HealthCheck<'_> {
     pub(super) fn under_replicated_partitions(&self) -> usize {
         self.count(|it| {
             // A gossip topic counts as one partition.
-            let is_lacking = !it.name.is_predecessor() && self.lacks_a_replica(it.id);
+            let is_lacking = self.lacks_a_replica(it.id);
             self.under_replicated_in(it)
                 .chain(is_lacking.then_some(0))
                 .collect()
@@ -96,18 +141,12 @@ impl HealthCheck<'_> {
         ids.filter_map(|id| self.catalog.topic_by_id(id))
     }
 
-    /// Returns true if this is a gossip topic with an assigned replica that is down, and has no substitute that has caught up.
+    /// Returns true if this is a gossip topic with an assigned replica that is not in sync, and has no substitute that is.
     fn lacks_a_replica(&self, id: TopicId) -> bool {
-        if self.are_hubs_up {
-            return false;
-        }
         self.topics.gossip_by_id(id).is_some_and(|topic| {
-            let lagging = self.gossip.lagging_substitutes(&topic);
             let nodes = self.topics.replicas_and_substitutes(&topic).into_iter();
-            nodes
-                .filter(|it| self.up.contains(it) && !lagging.contains(it))
-                .count()
-                < self.topics.assigned_replicas(&topic).len()
+            let in_sync = nodes.filter(|it| self.gossip.is_in_sync(*it, &topic));
+            in_sync.count() < self.topics.target_replicas(id).min(self.active_hubs)
         })
     }
 

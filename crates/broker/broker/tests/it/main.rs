@@ -36,6 +36,7 @@ mod growth;
 mod idempotence;
 mod ids;
 mod importing;
+mod in_sync;
 mod interest;
 mod issuers;
 mod keys;

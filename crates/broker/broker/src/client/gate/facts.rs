@@ -2,6 +2,7 @@
 
 use broker_api::error::{NodeError, TopicError};
 use broker_api::{FOLLOWED_PARTITIONS_MAX, TopicSet};
+use broker_gossip::SyncObstacle;
 use broker_nodes::directory::{NodeNames, NodeSyntax};
 use model::{ClusterId, Mode, NodeId, Timestamp, TopicName};
 use seglog::Health;
@@ -138,9 +139,9 @@ impl Client {
         }
     }
 
-    /// Counts the replicas on this node that are catching up. A rolling restart should wait until this is zero.
-    pub fn copies_behind(&self) -> usize {
-        self.services.admin.copies_behind()
+    /// Checks that this node's replicas are in sync, so that another node may fail now. Takes up to four seconds.
+    pub fn check_in_sync(&self) -> Call<'_, (), SyncObstacle> {
+        Box::pin(self.services.admin.check_in_sync())
     }
 
     /// Counts the partitions of a topic, to estimate the memory of a read. A door must not reveal the number.

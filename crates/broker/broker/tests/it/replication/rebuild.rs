@@ -3,6 +3,7 @@
 use broker::TopicHealth;
 use model::Mode;
 use seglog::DiskSpace;
+use test_broker::until;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -127,21 +128,23 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
     sleep(Duration::from_secs(5)).await;
     hub.set_down(lost, true);
     let lacking = || kept.monitor().status().partitions.lacking;
-    until_rebuilt(|| {
+    let rebuilt = until_rebuilt(|| {
         let bytes = stored_bytes(substitute, created.id);
         let is_done = bytes >= MESSAGES * MESSAGE_BYTES;
         assert!(is_done || lacking() == 1, "{bytes}");
-        assert!(
-            is_done || bytes == 0 || substitute.copies_behind() == 1,
-            "{bytes}"
-        );
         is_done
-    })
-    .await;
-    eventually("the rebuild is reported", || {
-        lacking() == 0 && substitute.copies_behind() == 0
-    })
-    .await;
+    });
+    let probed = async {
+        while stored_bytes(substitute, created.id) == 0 {
+            sleep(Duration::from_millis(100)).await;
+        }
+        until(async || substitute.check_in_sync().await, Result::is_ok)
+            .await
+            .unwrap();
+        assert!(stored_bytes(substitute, created.id) >= MESSAGES * MESSAGE_BYTES);
+    };
+    tokio::join!(rebuilt, probed);
+    eventually("the rebuild is reported", || lacking() == 0).await;
     let receipts = kept
         .publish(publish_of(&created.name, &["a"]), Acks::All)
         .await;

@@ -1,0 +1,172 @@
+//! Decides which replicas of gossip topics are in sync. See `docs/decisions/2027-01-04-in-sync.md`.
+//!
+//! Each hub judges its own replicas, in `checking`: it asks the other hubs which logs they have more of (`comparing`), and
+//! is in sync once it has those records too. The other hubs fetch its verdict, in `reports`.
+//!
+//! A verdict does not cover what happens later. So a hub that gains a replica, restarts or returns gets a new *generation*
+//! in that topic, and counts as behind until it has a verdict from that generation on.
+
+mod checking;
+pub(crate) mod comparing;
+mod own_logs;
+mod reports;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use broker_partitions::revision::RevisionCounter;
+use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::gossiped::Holder;
+use broker_remote::version::VERSION_OF_SYNC_CHECKS;
+use model::{Instant, NodeId, TopicId};
+use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
+use tokio::sync::Notify;
+
+use self::checking::FullCheck;
+use crate::Gossip;
+
+/// The reason why a node is not in sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SyncObstacle {
+    /// This many of its replicas lack records. A gossip topic counts as one.
+    Behind(usize),
+    /// A hub that is not known to be down has not said which records it has.
+    Silent(NodeId),
+    /// All other assigned replicas of a gossip topic are down, among them this one.
+    ReplicasDown(NodeId),
+    /// The node could not finish its check in time.
+    Undecided,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SyncState {
+    /// False while the topics that this node sees for the first time are those that it has found at its start.
+    pub(crate) has_started: AtomicBool,
+    generations: Mutex<Generations>,
+    /// The latest verdict of each hub, including this one.
+    verdicts: Mutex<SortedMap<NodeId, Verdict>>,
+    /// The number of requests for a check of all replicas.
+    requests: AtomicU64,
+    last_full_check: Mutex<Option<FullCheck>>,
+    check_wanted: Notify,
+    /// Advanced at the end of each check.
+    checked: RevisionCounter,
+}
+
+#[derive(Debug, Default)]
+struct Generations {
+    newest: u64,
+    /// The newest generation of each hub, in any topic.
+    of_hub: SortedMap<NodeId, u64>,
+}
+
+/// A hub's verdict on its own replicas.
+#[derive(Debug, Clone)]
+struct Verdict {
+    /// This node's newest generation before it asked for the verdict.
+    generation: u64,
+    at: Instant,
+    behind: SortedSet<TopicId>,
+}
+
+impl Gossip {
+    /// Returns true if a node that stores a topic is up, and has its records. Sends no request.
+    ///
+    /// Edge nodes and hubs of release 0.4.0 give no verdicts, and edge nodes fetch none. Being up must suffice then.
+    pub fn is_in_sync(&self, node: NodeId, topic: &GossipTopic) -> bool {
+        let is_other = node != self.node.id();
+        // Nodes may disagree about which hubs are lost, so a substitute may not know yet that it is one.
+        if !self.node.is_up(node) || is_other && self.lagging_substitutes(topic).contains(&node) {
+            return false;
+        }
+        if self.node.is_edge_link(node) || is_other && !self.gives_verdicts(node) {
+            return true;
+        }
+
+        let Some(joined) = self.generation_in(topic, node) else {
+            return false;
+        };
+        match self.sync.verdicts.lock().get(&node) {
+            Some(verdict) => joined <= verdict.generation && !verdict.behind.contains(&topic.id),
+            None => joined == 0,
+        }
+    }
+
+    /// Returns the generation in which a hub's current boot has joined a topic, or `None` if that is not noted yet.
+    fn generation_in(&self, topic: &GossipTopic, node: NodeId) -> Option<u64> {
+        let incarnation = self.node.catalog().node(node)?.incarnation;
+        match topic.gossip.holders.lock().as_deref() {
+            Some(holders) => Some(Holder::find(holders, node, incarnation)?.generation),
+            None => self.sync.has_started.load(Ordering::SeqCst).then_some(0),
+        }
+    }
+
+    /// Notes which live hubs store a topic, and returns all nodes that do. The first holders of a new topic lack nothing, and
+    /// get generation 0.
+    pub(crate) fn note_holders(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
+        // Locked first, so that an outdated list cannot replace a newer one.
+        let mut holders = topic.gossip.holders.lock();
+        let storing = self.storing_nodes(topic);
+        let is_new = holders.is_none() && self.sync.has_started.load(Ordering::SeqCst);
+
+        let catalog = self.node.catalog();
+        let nodes = storing.iter().filter_map(|id| catalog.node(*id));
+        let live = nodes.filter(|it| !it.is_edge() && !it.fenced && self.node.is_up(it.id));
+        let before = holders.take().unwrap_or_default();
+        let now = live.map(|node| {
+            Holder::find(&before, node.id, node.incarnation).unwrap_or_else(|| Holder {
+                node: node.id,
+                incarnation: node.incarnation,
+                generation: if is_new { 0 } else { self.sync.join(node.id) },
+            })
+        });
+        *holders = Some(now.collect());
+        storing
+    }
+
+    fn gives_verdicts(&self, node: NodeId) -> bool {
+        let catalog = self.node.catalog();
+        let node = catalog.node(node);
+        node.is_some_and(|it| it.supports(VERSION_OF_SYNC_CHECKS))
+    }
+}
+
+impl SyncState {
+    /// Starts a generation for a hub, and returns it.
+    fn join(&self, node: NodeId) -> u64 {
+        let mut generations = self.generations.lock();
+        generations.newest += 1;
+        let newest = generations.newest;
+        generations.of_hub.insert(node, newest);
+        self.check_wanted.notify_one();
+        newest
+    }
+
+    fn newest_generation(&self) -> u64 {
+        self.generations.lock().newest
+    }
+
+    fn verdict_of(&self, node: NodeId) -> Option<Verdict> {
+        self.verdicts.lock().get(&node).cloned()
+    }
+}
+
+impl fmt::Display for SyncObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Behind(count) => write!(f, "copies on this node are not in sync yet: {count}"),
+            Self::Silent(node) => write!(
+                f,
+                "node {node} does not answer, and may have messages that this node lacks"
+            ),
+            Self::ReplicasDown(node) => write!(
+                f,
+                "node {node} is down, and may have messages that no live node has; start, replace or remove it"
+            ),
+            Self::Undecided => {
+                f.write_str("this node is still comparing its copies with the others")
+            }
+        }
+    }
+}

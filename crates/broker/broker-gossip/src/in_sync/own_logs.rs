@@ -1,0 +1,98 @@
+//! Restores a hub's own origin logs after the loss of its disk, also in topics that it does not store otherwise. Where no
+//! hub has the records, it continues the log at once, which gives readers their gap.
+
+use broker_partitions::topic::GossipTopic;
+use model::{Offset, PartitionIndex};
+use overlay::spread::OriginEnds;
+use tokio::time::{Instant, timeout_at};
+
+use super::comparing::Comparison;
+use crate::Gossip;
+
+/// An own log that ends before records which it once had.
+#[derive(Debug)]
+struct ShortLog<'a> {
+    topic: &'a GossipTopic,
+    known_end: Offset,
+    /// The highest end offset on a hub that has answered.
+    stored_end: Offset,
+}
+
+impl Gossip {
+    /// Begins to restore the own logs that lack records, and adds their ends to the `targets` of their topics.
+    pub(super) async fn restore_own_logs(
+        &self,
+        comparison: &Comparison,
+        topics: &[GossipTopic],
+        targets: &mut [OriginEnds],
+        until: Instant,
+    ) {
+        // A drained node gives up its logs on purpose.
+        let Some(own) = self.node.own_slot().filter(|_| !self.is_leaving_cluster()) else {
+            return;
+        };
+        let mut short = Vec::new();
+        for (topic, ends) in topics.iter().zip(targets) {
+            if let Some(log) = self.short_log(topic, own, comparison) {
+                ends.push((own, log.known_end));
+                short.push(log);
+            }
+        }
+        let _ = timeout_at(until, self.restore(&short, own, comparison)).await;
+    }
+
+    fn short_log<'a>(
+        &self,
+        topic: &'a GossipTopic,
+        own: PartitionIndex,
+        comparison: &Comparison,
+    ) -> Option<ShortLog<'a>> {
+        if topic.is_closed() || topic.gossip.own().is_some() {
+            return None;
+        }
+        let local_end = topic.synced_end(own);
+        let heard = topic.partition(own).map(|it| it.known_end());
+        let saved = topic.gossip.own_log_progress.lock().saved_end;
+        let mut known_end = heard.unwrap_or_default().max(saved);
+        if self.has_lost_only_replica(topic) {
+            // No other hub can know how long the log was.
+            known_end = known_end.max(local_end.saturating_add(1));
+        }
+
+        let logs = comparison.furthest.get(&topic.id);
+        let furthest = logs.and_then(|it| it.get(&topic.partition_id(own)));
+        (local_end < known_end).then(|| ShortLog {
+            topic,
+            known_end,
+            stored_end: furthest.map_or(Offset::ZERO, |(end, _)| *end),
+        })
+    }
+
+    async fn restore(&self, logs: &[ShortLog<'_>], own: PartitionIndex, comparison: &Comparison) {
+        // The ends are saved, because the hubs that know them may fail before the records have arrived.
+        let unsaved = logs.iter().filter_map(|ShortLog { topic, .. }| {
+            let heard = topic.partition(own)?.known_end();
+            let is_new = heard > topic.gossip.own_log_progress.lock().saved_end;
+            is_new.then(|| (GossipTopic::clone(topic), topic.partition_id(own), heard))
+        });
+        let unsaved = Vec::from_iter(unsaved);
+        if !unsaved.is_empty() && !self.save_progress(unsaved).await {
+            return;
+        }
+
+        let have_all_answered = comparison.silent.is_empty() && comparison.down.is_empty();
+        for log in logs {
+            if log.topic.synced_end(own) < log.stored_end {
+                // Gossip brings the logs of the topics that are stored here.
+                if !self.is_stored_here(log.topic) {
+                    self.want_own_logs();
+                }
+            } else if have_all_answered
+                && log.topic.synced_end(own) < log.known_end
+                && let Err(error) = self.begin_own_log(log.topic).await
+            {
+                tracing::debug!(topic = %log.topic.name, %error, "could not mark lost messages; retrying");
+            }
+        }
+    }
+}
