@@ -22,6 +22,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "other nodes have the records, so recovering them looks unnecessary",
     },
     Mutant {
+        name: "in-sync-ignores-gossip-topics",
+        file: "broker/broker/src/admin/health.rs",
+        find: "self.gossip.check_in_sync().await",
+        replace: "Ok::<(), SyncObstacle>(())",
+        caught_by: &["G10"],
+        why: "a gossip topic has no ISR, so it seems to have nothing to wait for",
+    },
+    Mutant {
+        name: "lost-messages-leave-no-gap",
+        file: OWN_LOG,
+        find: "(end > first.unwrap_or_default()).then_some(end)",
+        replace: "None",
+        caught_by: &["G11"],
+        why: "offsets jump on a new disk anyway, so the loss looks like unused offsets",
+    },
+    Mutant {
         name: "epoch-begins-within-the-last-one",
         file: "broker/broker-partitions/src/replica/origin.rs",
         find: "OriginEpoch::after(previous_end.max(elsewhere), now)",

@@ -239,7 +239,8 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
             sum(|it| it.leaders)
         ),
         Scenario::Gossip => format!(
-            "{starts} starts, {acked} batches acknowledged, converged within {:?}",
+            "{starts} starts, {acked} batches acknowledged, {} gaps for lost ones, converged within {:?}",
+            sum(|it| it.gaps),
             slowest.unwrap_or_default()
         ),
         Scenario::NewTopics => format!(

@@ -59,6 +59,8 @@ pub struct Report {
     pub handovers: u64,
     pub removed: u64,
     pub replaced: u64,
+    /// Gaps that readers got for batches that were lost with their disks.
+    pub gaps: u64,
     pub deletions: u64,
     pub commits: u64,
     /// Provisional topics that were merged into another topic.

@@ -43,8 +43,9 @@ fn gossip_topics_survive_seeded_faults() {
         acknowledged > scaled(0, 5_000),
         "{acknowledged} acknowledged"
     );
+    // Each seed replaces one random disk, and then those of the three assigned replicas.
     assert!(
-        starts > scaled(0, 50) && emptied == reports.len() as u64,
+        starts > scaled(0, 50) && emptied >= 4 * reports.len() as u64,
         "{starts} {emptied}"
     );
     assert!(sum(&reports, |it| it.full_disks) >= scaled(0, 1));

@@ -20,6 +20,8 @@
 //! | G7 | a reader gets each record once and in log order, even when it switches nodes; until nodes converge, it may get both copies of a batch that a stalled node forwarded twice | `origins`, `gossip` |
 //! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
+//! | G10 | a node with a new disk gets in sync, and then has every earlier batch; so replacing disks in turn loses none | `gossip::replacing` |
+//! | G11 | a reader gets a gap for the batches that were lost with their disks, and for no others | `gossip::replacing` |
 //! | N1 | nodes with the same records give the specified value for each key, whatever the timestamps | `gossip::values` |
 //! | N2 | a reader that began with a snapshot ends with those values, even when it switches nodes | `gossip::values` |
 //! | E1 | an edge node whose uplink is cut serves every record on its disk | `gossip::away` |
@@ -65,6 +67,8 @@ pub(super) const G6: &str = "G6";
 pub(super) const G7: &str = "G7";
 pub(super) const G8: &str = "G8";
 pub(super) const G9: &str = "G9";
+pub(super) const G10: &str = "G10";
+pub(super) const G11: &str = "G11";
 pub(super) const M1: &str = "M1";
 pub(super) const M2: &str = "M2";
 pub(super) const M3: &str = "M3";

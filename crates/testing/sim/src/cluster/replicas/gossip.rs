@@ -1,5 +1,5 @@
 //! Simulates a gossip topic. Every node must accept batches throughout the faults, even if it boots while isolated, and
-//! readers switch between nodes. After faults stop, all nodes must converge.
+//! readers switch between nodes. After faults stop, all nodes must converge. Then disks are replaced.
 //!
 //! The scenario `edge` adds an edge node, which must pass the same checks as the hubs.
 
@@ -8,6 +8,7 @@ mod clients;
 mod converge;
 mod full_disks;
 mod reader;
+mod replacing;
 mod restart;
 mod values;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+use super::super::links::Machine;
 use super::check::HARNESS;
 use super::publishers::Topic;
 use super::world::World;
@@ -58,14 +60,24 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     world.read_everywhere(&topic).await?;
     world.check_values(&values).await?;
 
-    world.empty_a_disk().await?;
+    let machine = world.below(world.machine_count() as u64) as Machine;
+    world.restart_on_empty_disk(machine, None).await?;
     let publishers = world.publishers(&topic);
     world.pass(SETTLE_TIME).await?;
     publishers.iter().for_each(JoinHandle::abort);
     world.converge().await?;
     world.read_everywhere(&topic).await?;
     world.check_values(&values).await?;
+
+    world.replace_disks_in_turn(&topic).await?;
+    world.converge().await?;
+    world.read_everywhere(&topic).await?;
     readers.iter().for_each(JoinHandle::abort);
+
+    // An edge node would keep the messages that the hubs lose.
+    if world.lock().edge.is_none() && world.chance(50) {
+        world.replace_disks_in_haste(&topic).await?;
+    }
     Ok(())
 }
 
@@ -99,13 +111,17 @@ impl World {
         Ok(())
     }
 
-    /// Spawns two publishers per node: one with retries and one without.
     fn publishers(&self, topic: &Topic) -> Vec<JoinHandle<()>> {
-        let publishers = (0..self.machine_count()).flat_map(|machine| {
-            let surely = self.clone().publish_with_retries(topic.clone(), machine);
-            let once = self.clone().publish_once(topic.clone(), machine);
-            [tokio::spawn(surely), tokio::spawn(once)]
-        });
-        publishers.collect()
+        let machines = 0..self.machine_count();
+        machines
+            .flat_map(|it| self.publishers_at(topic, it))
+            .collect()
+    }
+
+    /// Spawns two publishers: one with retries and one without.
+    fn publishers_at(&self, topic: &Topic, machine: Machine) -> [JoinHandle<()>; 2] {
+        let surely = self.clone().publish_with_retries(topic.clone(), machine);
+        let once = self.clone().publish_once(topic.clone(), machine);
+        [tokio::spawn(surely), tokio::spawn(once)]
     }
 }

@@ -25,6 +25,8 @@ struct OriginLogs {
     /// The batches with a producer sequence. A node whose disk hangs may forward such a batch to several others.
     retried: SortedSet<BatchNumber>,
     has_disk_hung: bool,
+    /// True once batches may have been lost with all their disks.
+    allows_holes: bool,
     /// For each new batch since the last check, its log and the first machine that stored it.
     unchecked: Vec<(PartitionId, Machine)>,
 }
@@ -40,6 +42,10 @@ impl Origins {
 
     pub(super) fn note_hung_disk(&self) {
         self.0.lock().has_disk_hung = true;
+    }
+
+    pub(super) fn allow_holes(&self) {
+        self.0.lock().allows_holes = true;
     }
 
     /// Records and checks a newly durable batch. `held` is the machine's replica before the append.
@@ -77,7 +83,7 @@ impl Origins {
         })?;
         let before = batches.range(..batch.base).next_back();
         let missing = before.filter(|(base, _)| !held.batches.contains_key(*base));
-        ensure(missing.is_none(), G4, || {
+        ensure(missing.is_none() || written.allows_holes, G4, || {
             format!("machine {machine} has {batch:?} and lacks {missing:?}")
         })
     }
@@ -109,6 +115,20 @@ impl Origins {
         let around = around.filter(|(_, batch)| batch.end > from);
         let (_, batch) = around.or_else(|| batches.range(from..).next())?;
         Some((from.max(batch.base), *batch))
+    }
+
+    pub(super) fn batches(&self) -> Vec<(PartitionId, StoredBatch)> {
+        let written = self.0.lock();
+        let logs = written.logs.iter();
+        logs.flat_map(|(log, batches)| batches.values().map(|it| (*log, *it)))
+            .collect()
+    }
+
+    pub(super) fn last_batches(&self) -> SortedMap<PartitionId, StoredBatch> {
+        let written = self.0.lock();
+        let logs = written.logs.iter();
+        logs.filter_map(|(log, batches)| Some((*log, *batches.values().next_back()?)))
+            .collect()
     }
 
     pub(super) fn counts(&self) -> SortedMap<PartitionIndex, usize> {

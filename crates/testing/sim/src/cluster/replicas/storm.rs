@@ -39,7 +39,7 @@ impl FaultSchedule {
             state.note(format_args!(
                 "the link of node {machine} carries {bytes_per_second} B/s"
             ));
-            state.uplink = Some(Uplink {
+            state.uplinks.push(Uplink {
                 machine,
                 bytes_per_second,
                 free_at: [now; 2],
@@ -164,7 +164,7 @@ impl World {
             state.note(format_args!("calm"));
             state.links.heal();
             state.links.away = None;
-            state.uplink = None;
+            state.uplinks.clear();
             for machine in &mut state.machines {
                 machine.sync_us = 500;
                 machine.disk_hangs_until = Instant::ZERO;

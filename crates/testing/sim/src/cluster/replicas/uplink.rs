@@ -28,11 +28,9 @@ impl State {
         to: Machine,
         bytes: usize,
     ) -> Duration {
-        let Some(uplink) = self
-            .uplink
-            .as_mut()
-            .filter(|it| [from, to].contains(&it.machine))
-        else {
+        // Between two slow machines, only the later link counts.
+        let mut uplinks = self.uplinks.iter_mut();
+        let Some(uplink) = uplinks.rfind(|it| [from, to].contains(&it.machine)) else {
             return Duration::ZERO;
         };
         let free_at = &mut uplink.free_at[usize::from(to == uplink.machine)];
@@ -42,7 +40,8 @@ impl State {
     }
 
     pub(super) fn link_speed(&self, one: Machine, other: Machine) -> LinkSpeed {
-        let uplink = self.uplink.filter(|it| [one, other].contains(&it.machine));
+        let mut uplinks = self.uplinks.iter();
+        let uplink = uplinks.rfind(|it| [one, other].contains(&it.machine));
         let fast = match (self.mode, one) {
             (Mode::Leader, 1) => LinkSpeed {
                 receive_bytes: SMALL_RESPONSE_BYTES,

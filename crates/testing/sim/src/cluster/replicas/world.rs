@@ -39,7 +39,7 @@ struct WorldInner {
 pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
-    pub(super) uplink: Option<Uplink>,
+    pub(super) uplinks: Vec<Uplink>,
     pub(super) edge: Option<EdgeNode>,
     pub(super) machines: Vec<SimMachine>,
     pub(super) agreement: MockRaft,
@@ -63,7 +63,7 @@ impl World {
         let origin = tokio::time::Instant::now();
         let state = State {
             links: Links::new(rng.next(), machines),
-            uplink: None,
+            uplinks: Vec::new(),
             edge,
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))

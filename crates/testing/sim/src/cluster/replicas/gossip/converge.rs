@@ -64,22 +64,7 @@ impl World {
         Ok(())
     }
 
-    /// Restarts a random node with an empty disk. Its earlier records survive on the other nodes.
-    pub(super) async fn empty_a_disk(&self) -> Result<(), Violation> {
-        let machine = self.below(self.machine_count() as u64) as usize;
-        self.lock().kill(machine, None);
-        // The disk can be replaced only after the controller has fenced the node.
-        self.wait_until("a disk cannot be replaced", |state| {
-            state.replace_disk(machine);
-            state.report.replaced > 0
-        })
-        .await?;
-        self.start(machine);
-        self.wait_until("a node does not start again", |state| state.serves(machine))
-            .await
-    }
-
-    async fn wait_until(
+    pub(super) async fn wait_until(
         &self,
         otherwise: &str,
         mut is_it: impl FnMut(&mut State) -> bool,
@@ -94,7 +79,7 @@ impl World {
 }
 
 impl State {
-    fn serves(&self, machine: usize) -> bool {
+    pub(super) fn serves(&self, machine: usize) -> bool {
         let process = self.machines[machine].process.as_ref();
         process.is_some_and(|process| process.broker.is_some())
     }
