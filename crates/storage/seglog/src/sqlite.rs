@@ -14,12 +14,13 @@
 //!
 //! # Corruption
 //! Every read verifies each row's checksum, and that offsets are contiguous. SQLite has no page checksums, so a flipped
-//! bit in its own structures shows only as a malformed page or a missing row. `PRAGMA integrity_check` finds more, but
-//! reads the whole file, so startup does not run it.
+//! bit in its own structures shows only as a malformed page or a missing row. `ends` reveals missing rows at the end of a
+//! partition. `PRAGMA integrity_check` finds more, but reads the whole file, so startup does not run it.
 //!
 //! Start with `schema` for the tables, `writer` for the only thread that changes them, and `read`.
 
 mod change;
+mod ends;
 mod fault;
 mod growth;
 mod purge;
@@ -128,7 +129,10 @@ impl SqliteStore {
         let show = |visit: seal::Visit<'_>| schema::visit_samples(&connection, visit);
         seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
         writer::empty_wal(&connection, &*disk)?;
-        let shared = Arc::new(SharedState::new(schema::load(&connection)?));
+        let partitions = schema::load(&connection)?;
+        let saved = ends::complete(&connection, &partitions);
+        saved.map_err(|fault| fault.store_error("open the log"))?;
+        let shared = Arc::new(SharedState::new(partitions));
         let growth = Preallocator::new(Arc::clone(&database));
         let writer = Writer::new(
             connection,

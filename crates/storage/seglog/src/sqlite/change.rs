@@ -5,10 +5,10 @@ use std::ops::Range;
 use model::{Offset, PartitionId};
 use rusqlite::Connection;
 
-use super::Fault;
 use super::growth::Preallocator;
-use super::schema::{VERSION_OF_GAPS, insert_batch, save_partition};
+use super::schema::{VERSION_OF_GAPS, end_of_rows, insert_batch, save_partition};
 use super::state::{Partition, SharedState};
+use super::{Fault, ends};
 use crate::{Frame, PartitionSettings};
 
 #[derive(Debug)]
@@ -174,6 +174,11 @@ fn set_end(
         let mut delete = transaction
             .prepare_cached("DELETE FROM batches WHERE partition = ?1 AND base >= ?2")?;
         delete.execute((before.key, end.to_wire()))?;
+        ends::set(
+            &transaction,
+            before.key,
+            end_of_rows(&transaction, &before)?,
+        )?;
     } else {
         delete_row(&transaction, before.key)?;
         after.start = end;
@@ -208,6 +213,7 @@ fn restore(
         delete.execute((key, head.base_offset.to_wire(), head.last_offset.to_wire()))?;
         drop(delete);
         insert_batch(&transaction, key, batch)?;
+        ends::raise(&transaction, key, head.last_offset.saturating_add(1))?;
     }
     growth.allow(&transaction)?;
     transaction.commit()?;
@@ -238,6 +244,11 @@ fn replace(
     for batch in batches {
         insert_batch(&transaction, partition.key, batch)?;
     }
+    ends::raise(
+        &transaction,
+        partition.key,
+        end_of_rows(&transaction, &partition)?,
+    )?;
     transaction.pragma_update(None, "user_version", VERSION_OF_GAPS)?;
     growth.allow(&transaction)?;
     transaction.commit()?;

@@ -2,7 +2,7 @@
 //!
 //! `partitions` has one row per partition. `start` is the log start offset, and `crc` is the CRC32C of the other
 //! columns. `batches` has one row per batch. `frame` is the batch or its encrypted envelope, and `crc` is its CRC32C. A
-//! covering index serves lookups of offsets, timestamps and sizes without reading frames.
+//! covering index serves lookups of offsets, timestamps and sizes without reading frames. The module [`ends`] adds a table.
 //!
 //! Rows below their partition's `start`, and rows of dropped partitions, are obsolete; `purge` deletes them
 //! incrementally. Partition keys are never reused.
@@ -18,7 +18,7 @@ use sorted::SortedMap;
 
 use super::sharing::Sharing;
 use super::state::Partition;
-use super::{Fault, SqliteOptions};
+use super::{Fault, SqliteOptions, ends};
 use crate::{Frame, PartitionSettings, StoreError, seal};
 
 /// Name of the database file in the data directory. SQLite puts `-wal` and `-shm` beside it.
@@ -181,16 +181,13 @@ pub(super) fn load(
             "SELECT key, topic, number, segment_bytes, retention_ms, retention_bytes, start, crc
              FROM partitions",
         )?;
-        let mut last = connection
-            .prepare("SELECT last FROM batches WHERE partition = ?1 ORDER BY base DESC LIMIT 1")?;
         let mut rows = rows.query([])?;
         let mut partitions = SortedMap::new();
         while let Some(row) = rows.next()? {
             let (id, mut partition) = partition(row)?;
-            let last: Option<i64> = last
-                .query_row([partition.key], |row| row.get(0))
-                .optional()?;
-            partition.set_end(end(partition.start, last)?);
+            let saved = ends::saved(connection, partition.key)?;
+            let end = end_of_rows(connection, &partition)?;
+            partition.set_end(end.max(saved.unwrap_or_default()));
             partitions.insert(id, partition);
         }
         Ok(partitions)
@@ -296,7 +293,15 @@ fn partition(row: &Row<'_>) -> Result<(PartitionId, Partition), Fault> {
     Ok((id, Partition::new(row.get(0)?, settings, start)))
 }
 
-fn end(start: Offset, last: Option<i64>) -> Result<Offset, Fault> {
+/// Returns the offset after the last batch that a partition has, or its start.
+pub(super) fn end_of_rows(connection: &Connection, partition: &Partition) -> Result<Offset, Fault> {
+    let mut find = connection.prepare_cached(
+        "SELECT last FROM batches WHERE partition = ?1 ORDER BY base DESC LIMIT 1",
+    )?;
+    let last = find
+        .query_row([partition.key], |row| row.get(0))
+        .optional()?;
+    let start = partition.start;
     let Some(last) = last else { return Ok(start) };
     let last = Offset::from_wire(last)
         .ok_or_else(|| Fault::Damaged("a batch has a negative offset".to_owned()))?;

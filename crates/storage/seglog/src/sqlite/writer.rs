@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
+use sorted::SortedMap;
 
 use super::change::{self, Change};
 use super::growth::{self, Preallocator};
@@ -12,7 +13,7 @@ use super::purge::Purge;
 use super::reserve::Reserve;
 use super::schema::insert_batch;
 use super::state::{Append, Reply, SharedState, Work};
-use super::{Fault, SqliteOptions};
+use super::{Fault, SqliteOptions, ends};
 use crate::{Disk, StoreError};
 
 /// The WAL is checkpointed after about this many written bytes.
@@ -271,11 +272,20 @@ fn insert(
 ) -> Result<usize, Fault> {
     let transaction = connection.unchecked_transaction()?;
     let mut bytes = 0;
+    let mut new_ends = SortedMap::new();
     for append in group {
         insert_batch(&transaction, append.key, &append.frame)?;
+        new_ends.insert(
+            append.key,
+            append.frame.head().last_offset.saturating_add(1),
+        );
         // Count the row, plus at worst one table page and one index page.
         bytes += append.frame.head().size + 2 * SqliteOptions::PAGE_BYTES as usize;
     }
+    for (key, end) in new_ends {
+        ends::set(&transaction, key, end)?;
+    }
+
     growth.allow(&transaction)?;
     transaction.commit()?;
     Ok(bytes)

@@ -174,6 +174,63 @@ fn a_missing_row_is_reported_as_damage() {
     assert_eq!(bench.read(partition(0), 3).unwrap().len(), 2);
 }
 
+/// Hides the index entries of the last batches, by lowering the number of cells in the index's only page.
+fn damage_the_index(directory: &Path, lost_rows: u16) {
+    let path = directory.join(DATABASE_FILE);
+    let connection = database(directory);
+    let find = "SELECT rootpage FROM sqlite_schema WHERE name = 'batches_by_offset'";
+    let page: u32 = connection.query_row(find, [], |row| row.get(0)).unwrap();
+    drop(connection);
+
+    let mut bytes = std::fs::read(&path).unwrap();
+    let at = ((page - 1) * SqliteOptions::PAGE_BYTES) as usize + 3;
+    let cells = u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+    bytes[at..at + 2].copy_from_slice(&(cells - lost_rows).to_be_bytes());
+    std::fs::write(&path, bytes).unwrap();
+}
+
+#[test]
+fn missing_last_rows_are_reported_as_damage() {
+    for is_from_earlier_release in [false, true] {
+        let mut bench = TestStore::with_partition(SQLITE);
+        bench.fill(5, 100);
+        bench.shut();
+        if is_from_earlier_release {
+            execute(bench.path(), "DROP TRIGGER forget_end");
+            execute(bench.path(), "DROP TABLE ends");
+            bench.open();
+            bench.shut();
+        }
+        damage_the_index(bench.path(), 2);
+        bench.open();
+        let (at, resume_at) = (offset(3), offset(5));
+        let damage = seglog::ReadError::Damaged { at, resume_at };
+        assert_eq!(bench.read(partition(0), 3), Err(damage));
+    }
+}
+
+/// An earlier release truncates a log with this statement, and knows nothing of the saved ends.
+#[test]
+fn a_truncation_by_an_earlier_release_is_no_damage() {
+    let mut bench = TestStore::with_partition(SQLITE);
+    bench.fill(5, 100);
+    bench.shut();
+    execute(bench.path(), "DELETE FROM batches WHERE base >= 3");
+    bench.open();
+    assert_eq!(bench.read(partition(0), 0).unwrap().len(), 3);
+    assert_eq!(bench.read(partition(0), 3), Ok(Vec::new()));
+}
+
+#[test]
+fn a_corrupt_saved_end_is_ignored() {
+    let mut bench = TestStore::with_partition(SQLITE);
+    bench.fill(5, 100);
+    bench.shut();
+    execute(bench.path(), "UPDATE ends SET next = 4101");
+    bench.open();
+    assert_eq!(bench.read(partition(0), 5), Ok(Vec::new()));
+}
+
 /// Returns the bytes that this thread has written with system calls.
 fn written() -> u64 {
     let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
