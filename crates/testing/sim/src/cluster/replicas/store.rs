@@ -101,7 +101,10 @@ impl SimStore {
     /// Flushes the journal to segments and records its durable end, as the log does when appends pause.
     pub(super) fn rest(&self) {
         if let Some(log) = self.log() {
-            log.flush_step();
+            // A full log accepts no append that would make `commit` run the checkpoint that its flush waits for.
+            if log.flush_step() == StepOutcome::Blocked && log.health() == Health::Full {
+                log.checkpoint_step();
+            }
             log.mark_durable_end();
         }
     }
