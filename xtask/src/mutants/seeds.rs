@@ -34,6 +34,8 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("producers-remembered-after-a-cut", "replicas --seed 8 --seeds 1"),
     ("publisher-refused-by-a-replaced-leader", "replicas --seed 2 --seeds 1"),
     ("what-the-tree-missed-is-not-asked-for", "gossip --seed 1 --seeds 1"),
+    ("in-sync-ignores-gossip-topics", "gossip --seed 1 --seeds 1"),
+    ("lost-messages-leave-no-gap", "gossip --seed 1 --seeds 1"),
     ("restarted-leader-keeps-its-epoch", "replicas --seed 20 --seeds 1"),
     ("group-commits-are-on-one-disk", "replicas --seed 14 --seeds 1"),
     ("bulk-update-counts-once-it-is-sent", "replicas --seed 2 --seeds 1"),

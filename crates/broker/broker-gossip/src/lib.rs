@@ -260,6 +260,7 @@ impl Gossip {
         self.sync.has_started.store(true, Ordering::SeqCst);
     }
 
+    /// The caller holds the lock on `last_inputs`, because several tasks update the members.
     fn register_topics(
         &self,
         gossiped: &[GossipTopic],
