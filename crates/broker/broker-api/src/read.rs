@@ -33,11 +33,26 @@ pub struct ReadRequest {
     pub copy: Option<NodeId>,
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
-    /// True to get every copy of a retried batch that has keys. Each counts for a key's newest value, so that the value does not
-    /// depend on which copy a node has first.
-    pub keeps_keyed_copies: bool,
     pub mode: ReadMode,
     pub isolation: Isolation,
+    pub duplicates: DuplicatePolicy,
+}
+
+/// The rule for a batch that lies in several origin logs of a gossip topic, because it was retried on another node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DuplicatePolicy {
+    /// Delivers the copy that the reader reaches first. Only for a reader that has received every record before its cursor.
+    #[default]
+    FirstReached,
+    /// Delivers the primary copy, on which all nodes agree. Another copy is delivered too if its node lacks the primary.
+    ///
+    /// For a reader whose positions advance separately, such as a group, a queue or an MQTT session. Its position in one log may
+    /// have passed a skipped copy while it has not finished the other.
+    Primary,
+    /// Delivers every copy. For a lookup by position, and for an index that must be the same on all nodes.
+    All,
+    /// Like `All` for a batch with keys, and like `FirstReached` for others. For a reader that drops superseded records itself.
+    AllWithKeys,
 }
 
 /// The effect of a read on the node's subscriptions to gossip topics.
@@ -211,10 +226,10 @@ impl ReadRequest {
             order: ReadOrder::Partition,
             copy: None,
             is_repeated: false,
-            keeps_keyed_copies: false,
             prefers_runs: false,
             mode: ReadMode::default(),
             isolation: Isolation::Committed,
+            duplicates: DuplicatePolicy::default(),
         }
     }
 }

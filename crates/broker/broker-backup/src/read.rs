@@ -371,13 +371,9 @@ pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<()
 
 /// Drops the duplicates that a group would skip.
 fn visible(topic: &Arc<Topic>, read: &ReadLogRequest, mut batches: Vec<Batch>) -> Vec<Batch> {
-    let ends = Vec::from_iter((0..).map(PartitionIndex).zip(read.ends.iter().copied()));
     batches.retain(|batch| {
         let at = (read.log.index, batch.header().base_offset);
-        let is_duplicate = topic
-            .duplicates()
-            .is_some_and(|it| it.is_second(at) && it.is_passed(at, &ends));
-        !is_duplicate
+        !topic.has_primary_copy(at, Some(&read.ends))
     });
     batches.into_iter().map(Batch::without_signature).collect()
 }

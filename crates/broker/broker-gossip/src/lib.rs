@@ -20,6 +20,7 @@ pub mod interest;
 mod internal;
 mod logs;
 mod own_log;
+mod pairing;
 mod pulling;
 mod pushing;
 pub mod rpc;

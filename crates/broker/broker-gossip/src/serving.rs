@@ -7,6 +7,7 @@ use broker_api::error::{FetchError, TopicRef};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::rebuild::RebuildSpace;
 use broker_partitions::replica::Replica;
+use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::topic::lookup::read_failed;
 use broker_topics::log_extent::LogExtent;
 use model::limits::FETCH_BYTES_MAX;
@@ -17,6 +18,7 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 use crate::fragments::{BatchFragment, Reassembled};
+use crate::pairing::IdLocks;
 use crate::rpc::{PushedBatches, Response};
 
 impl Gossip {
@@ -114,6 +116,10 @@ impl Gossip {
         let start = start.min(limit);
         let prepared = self.topics.prepare_to_replicate(log, &batches).await;
         prepared.map_err(|error| error.to_string())?;
+        if batches.iter().any(is_marked) {
+            let noted = self.topics.note_ids(log).await;
+            noted.map_err(|error| error.to_string())?;
+        }
         if let Some(topic) = self.topics.gossip_by_id(log.id.topic)
             && let Some(newest) = batches.iter().map(|it| it.header().max_timestamp).max()
         {
@@ -122,27 +128,46 @@ impl Gossip {
         }
         let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));
+        self.pair_and_write(log, start, batches).await
+    }
+
+    /// Writes batches to the disk, once their copies in other logs are known.
+    async fn pair_and_write(
+        &self,
+        log: &Arc<Replica>,
+        start: Offset,
+        batches: Vec<Batch>,
+    ) -> Result<(), String> {
         let end = log.synced_end();
         let headers = batches.iter().map(Batch::header);
         let is_produced = |it: &BatchHeader| it.producer.is_some() && it.last_offset >= end;
         let produced: Vec<BatchHeader> = headers.filter(is_produced).collect();
-        // Pair duplicates before the batches become visible to consumers.
         self.note_duplicates(log.id, &produced).await;
+        let topic = self.topics.gossip_by_id(log.id.topic);
+        let mut id_locks = match &topic {
+            Some(topic) => self.pair_ids(topic, log, &batches).await,
+            None => IdLocks::default(),
+        };
+
+        let now = self.node.time();
         let restarts = log.restart_offset(start, &batches).is_some();
         let copied = if restarts {
             let log = Arc::clone(log);
             self.node
-                .try_on_disk(move |store| log.restart(store, start, batches))
+                .try_on_disk(move |store| log.restart(store, start, batches, now))
                 .await?
         } else {
-            log.take(&*self.node.store, batches)
+            log.take(&*self.node.store, batches, now)
         };
+        drop(id_locks.until_taken.take());
         let Some(copied) = copied else {
             return Ok(());
         };
         if !copied.await.unwrap_or(false) {
             return Err("the store rejected the batches".to_owned());
         }
+        drop(id_locks);
+
         if restarts {
             // The first batch may begin with deleted records.
             let (log, start) = (Arc::clone(log), start.max(end).min(log.synced_end()));
@@ -210,33 +235,6 @@ impl Gossip {
         let bytes = batches.iter().filter(is_old).map(|it| it.bytes().len());
         self.node.rebuild.pacer.charge(bytes.sum()).await;
         Ok(())
-    }
-
-    /// Finds batches that another log holds too, and pairs them. Call it before and after storing a batch: whichever
-    /// copy is stored later then finds the earlier one.
-    pub async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
-        let Some(topic) = self.topics.gossip_by_id(id.topic) else {
-            return;
-        };
-        let duplicates = &topic.gossip.duplicates;
-        let is_new = |it: &&BatchHeader| !duplicates.has_duplicate((id.index, it.base_offset));
-        let candidates = batches.iter().filter(is_new);
-        let candidates = candidates.filter_map(|it| Some((duplicates.note(id.index, it)?, *it)));
-        let candidates: Vec<(PartitionIndex, BatchHeader)> = candidates.collect();
-        batches
-            .iter()
-            .for_each(|it| duplicates.pair_recent(id.index, it));
-        if candidates.is_empty() {
-            return;
-        }
-        let duplicates = Arc::clone(duplicates);
-        let found = self.node.on_disk(move |store| {
-            for (other, batch) in candidates {
-                duplicates.find_and_pair(store, id, other, &batch);
-            }
-        });
-        // If the lookup fails, consumers may see these batches twice.
-        let _ = found.await;
     }
 
     pub(crate) fn handle_heads(

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
-use broker_api::{ClassicError, ReadMode, ReadPositions, ReadRequest, ReadStart, TransactInput};
+use broker_api::{
+    ClassicError, DuplicatePolicy, ReadMode, ReadPositions, ReadRequest, ReadStart, TransactInput,
+};
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
 use model::{Delivered, Offset, PartitionId};
@@ -155,6 +157,7 @@ impl Groups {
             let request = ReadRequest {
                 max_records: 1,
                 is_repeated: true,
+                duplicates: DuplicatePolicy::Primary,
                 mode: ReadMode::Passive,
                 ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
             };

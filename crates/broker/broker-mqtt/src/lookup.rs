@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart, id_of,
-    is_unresolved,
+    DuplicatePolicy, Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest,
+    ReadStart, id_of, is_unresolved,
 };
 use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
@@ -41,6 +41,7 @@ pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadR
         max_records: READ_RECORDS_MAX,
         max_bytes: ReadAllowance::new(READ_BYTES),
         is_repeated: true,
+        duplicates: DuplicatePolicy::Primary,
         ..ReadRequest::new(topic.clone(), ReadStart::Cursor(from.clone()).into(), wait)
     }
 }
@@ -240,6 +241,7 @@ impl Mqtt {
         loop {
             let polled = self.read_stored(ReadRequest {
                 isolation,
+                duplicates: DuplicatePolicy::All,
                 ..request(topic, &cursor, Duration::ZERO)
             });
             let polled = polled.await?;
@@ -292,6 +294,7 @@ impl Mqtt {
                 start: ReadStart::Cursor(from.clone()),
                 partitions: Some(vec![first.partition]),
             },
+            duplicates: DuplicatePolicy::All,
             ..request(&topic, &from, Duration::ZERO)
         })
     }

@@ -9,6 +9,7 @@ pub mod mode;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
 use broker_api::settings::effective;
@@ -68,6 +69,8 @@ struct Config {
     agreed: RwLock<Arc<catalog::Topic>>,
     copies: RwLock<ReplicationSettings>,
     timestamps: RwLock<TimestampRules>,
+    /// The partition counts before partitions were added in place, each with the time at which this node saw that.
+    former_counts: RwLock<Vec<(u32, Instant)>>,
     /// The node's defaults for unset settings.
     defaults: TopicSettings,
 }
@@ -104,6 +107,7 @@ impl Topic {
                 agreed: RwLock::new(agreed),
                 copies: RwLock::default(),
                 timestamps: RwLock::default(),
+                former_counts: RwLock::default(),
                 defaults,
             },
             state: TopicState {
@@ -190,6 +194,9 @@ impl Topic {
         let Some(placeholder) = agreed.partitions.get(self.partitions.len()) else {
             return;
         };
+        let former = (self.partition_count(), now);
+        self.config.former_counts.write().push(former);
+
         let make = |index| Partition::new(index, placeholder);
         self.partitions
             .extend_to(agreed.partitions.len(), &make, |partition| {
@@ -197,6 +204,13 @@ impl Topic {
                     partition.agree(state, self.me, now);
                 }
             });
+    }
+
+    /// Returns the smaller partition counts that this node has seen within a period before `now`.
+    pub fn former_counts(&self, now: Instant, period: Duration) -> Vec<u32> {
+        let counts = self.config.former_counts.read();
+        let recent = counts.iter().filter(|(_, at)| now.since(*at) < period);
+        recent.map(|(count, _)| *count).collect()
     }
 
     pub fn copies(&self) -> ReplicationSettings {

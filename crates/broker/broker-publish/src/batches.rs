@@ -105,7 +105,7 @@ pub(super) fn pack<'a>(
 
 /// Builds the batch of a record with an id. It holds no other record, so that the leader can drop a repeat as a whole.
 pub(super) fn with_id(record: &Record, now: Timestamp, max: usize) -> Result<Batch, PublishError> {
-    let mut builder = BatchBuilder::with_capacity(now, size_at_most(record), max);
+    let mut builder = BatchBuilder::with_capacity(now, size_at_most(record), max).based_on_now();
     builder.push(record).map_err(|error| unfit(error, max))?;
     Ok(mark(&builder.build().ok_or(PublishError::Empty)?)?)
 }

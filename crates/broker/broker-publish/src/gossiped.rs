@@ -5,17 +5,20 @@ use std::sync::Arc;
 
 use broker_api::error::{Outage, PublishError, TopicRef};
 use broker_api::{Acks, NodeSet, Receipt};
+use broker_partitions::replica::ids::marker::{Fingerprint, is_marked};
 use broker_partitions::replica::{AppendOutcome, Replica};
 use broker_partitions::topic::GossipTopic;
-use broker_partitions::topic::duplicates::find;
+use broker_partitions::topic::duplicates::find_copies;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_remote::CALL_TIMEOUT;
 use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
+use sorted::SortedSet;
 use tokio::time::Instant;
 use wire::{Batch, BatchHeader};
 
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
+use super::retries::Lookup;
 
 impl PublishService {
     /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
@@ -71,17 +74,54 @@ impl PublishService {
         known.map(|receipt| self.with_origin(receipt))
     }
 
+    /// Like [`Self::receipt_in_logs`], but also recognises a message by its id.
+    pub(super) async fn find_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> Lookup {
+        match Fingerprint::of(batch) {
+            Some(message) => self.find_id_in_logs(topic, message).await,
+            None => Ok(self.receipt_in_logs(topic, batch)),
+        }
+    }
+
     /// Adds the writer of the origin log to the receipt of a batch that was found on this node's disk.
-    fn with_origin(&self, mut receipt: Receipt) -> Receipt {
+    pub(super) fn with_origin(&self, mut receipt: Receipt) -> Receipt {
         if let Some(origin) = origin_of(&self.node.catalog(), receipt.partition) {
             receipt.add_nodes(&NodeSet::of(origin));
         }
         receipt
     }
 
+    /// Waits like [`Self::until_spread`] for the records of a publish, and adds the nodes to their receipts. The repeats among
+    /// them may lie earlier, or in other origin logs.
+    pub(super) async fn until_all_spread(
+        &self,
+        checked: &CheckedPublish<'_>,
+        receipts: &mut [Option<Receipt>],
+    ) -> Result<(), PublishError> {
+        if !matches!(checked.route, Route::OwnLog { .. }) {
+            return Ok(());
+        }
+
+        let logs = SortedSet::from_iter(receipts.iter().flatten().map(|it| it.partition));
+        for log in logs {
+            let of_log = receipts.iter().flatten().filter(|it| it.partition == log);
+            let Some(last) = of_log.max_by_key(|it| it.offset) else {
+                continue;
+            };
+            let nodes = self.until_spread(checked, last, 1).await?;
+            for receipt in receipts
+                .iter_mut()
+                .flatten()
+                .filter(|it| it.partition == log)
+            {
+                receipt.add_nodes(&nodes);
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns their
     /// nodes, or none if the publish did not go to this node's origin log.
-    pub(super) async fn until_spread(
+    async fn until_spread(
         &self,
         checked: &CheckedPublish<'_>,
         first: &Receipt,
@@ -104,14 +144,23 @@ impl PublishService {
         own: PartitionIndex,
         header: BatchHeader,
     ) -> Option<Receipt> {
-        let (id, log) = (topic.id, topic.gossip.duplicates.note(own, &header)?);
-        let found = self
-            .node
-            .on_disk(move |store| find(store, id, log, &header));
+        let others = topic.gossip.duplicates.note(own, &header).into_iter();
+        let others = Vec::from_iter(others.map(|index| topic.partition_id(index)));
+        if others.is_empty() {
+            return None;
+        }
+
+        let found = self.node.on_disk(move |store| {
+            others.into_iter().find_map(|log| {
+                let (_, offset) = find_copies(store, log, vec![header]).pop()?;
+                Some((log.index, offset))
+            })
+        });
+        let (partition, offset) = found.await.ok()??;
         Some(Receipt {
             mode: Mode::Gossip,
-            partition: log,
-            offset: found.await.ok()??,
+            partition,
+            offset,
             leader_epoch: LeaderEpoch(0),
             timestamp: header.max_timestamp,
             duplicate: true,
@@ -176,7 +225,7 @@ impl PublishService {
         let unknown = || broker_api::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
         if let Some(closed) = topic.as_gossip().filter(|it| it.is_closed())
-            && let Some(known) = self.receipt_in_logs(&closed, &batch)
+            && let Some(known) = self.find_in_logs(&closed, &batch).await?
         {
             return Ok(known);
         }
@@ -194,8 +243,8 @@ impl PublishService {
 fn allows_next_node(error: &PublishError, batch: &Batch) -> bool {
     use PublishError::{OutcomeUnknown, Partial, Superseded, TooManyIds, TooManyProducers};
     match error {
-        // Without a producer id, a retry on another node could deliver the batch twice.
-        OutcomeUnknown(_) if batch.header().producer.is_none() => false,
+        // Without a producer id or a message id, a retry on another node could deliver the batch twice.
+        OutcomeUnknown(_) if batch.header().producer.is_none() && !is_marked(batch) => false,
         Superseded | Partial { .. } | TooManyIds | TooManyProducers => false,
         _ => error.code().is_transient() || error.code() == model::ErrorCode::StoreStopped,
     }

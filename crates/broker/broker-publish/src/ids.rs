@@ -1,8 +1,8 @@
 //! Publishes records that have message ids.
 //!
 //! The replicas deduplicate them. This module checks that all nodes can do so, and looks for repeats in the predecessors
-//! of a topic whose mode or partition count has just changed. As in [`retries`](super::retries), a predecessor is asked
-//! by appending to it.
+//! of a topic whose mode or partition count has just changed. They are asked as for the [`retries`](super::retries) of
+//! a producer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, ID_WINDOW, Publish, PublishOutcome, id_of};
-use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
+use catalog::SuccessorLink;
 use futures_util::future::BoxFuture;
 use links::prelude::*;
 use model::limits::BATCH_BYTES_MAX;
@@ -25,7 +25,6 @@ use tasks::join_all;
 use super::PublishService;
 use super::batches::with_id;
 use super::check::AppendOptions;
-use super::gossiped::is_drained;
 use super::rpc::{QUERY_TIMEOUT, Request, Response};
 
 /// The time after a change in which the predecessor is asked. It allows for partitions that close late.
@@ -46,7 +45,9 @@ impl PublishService {
             if topic.needs_leaders() {
                 self.remote.require_version(VERSION_OF_QUEUES).await?;
             }
-            let earlier = self.find_ids_in_predecessors(topic, &publish).await?;
+            let mut earlier = self.find_ids_in_predecessors(topic, &publish).await?;
+            self.find_ids_before_growth(topic, &publish, &mut earlier)
+                .await?;
             let mut is_new = earlier.iter().map(Option::is_none);
             publish.records.retain(|_| is_new.next() == Some(true));
             let (mut new, mut refusal) = (Vec::new().into_iter(), None);
@@ -77,29 +78,83 @@ impl PublishService {
     /// Returns, for each record, whether publishing it now would store nothing, because the topic has it under its id. A
     /// partition that cannot be asked counts as not having it.
     pub async fn find_repeats(&self, topic: &Topic, publish: &Publish) -> Vec<bool> {
+        let place = |record: &Record| partition_with_id(topic, publish.partition, record);
+        let found = self.find_records(topic, &publish.records, &place).await;
+        let earlier = self
+            .find_ids_in_predecessors(topic, publish)
+            .await
+            .unwrap_or_default();
+        let is_repeat =
+            |at| found.contains_key(&at) || matches!(earlier.get(at), Some(Some(Ok(_))));
+        (0..publish.records.len()).map(is_repeat).collect()
+    }
+
+    /// Adds the receipts of the repeats whose keys or ids have belonged to other partitions, before some were added in place.
+    async fn find_ids_before_growth(
+        &self,
+        topic: &Topic,
+        publish: &Publish,
+        found: &mut [Option<AppendOutcome>],
+    ) -> Result<(), PublishError> {
+        if publish.partition.is_some() || !topic.places_keys() {
+            return Ok(());
+        }
+        let mut counts = SortedSet::from_iter(topic.former_counts(self.node.now(), LOOKUP_PERIOD));
+        if topic.opened.elapsed() < LOOKUP_PERIOD {
+            // The node may have been down when the partitions were added.
+            counts.extend(self.node.catalog().initial_partitions(topic.id));
+        }
+
+        for count in counts {
+            let place = |record: &Record| {
+                let former = wire::partition_for_key(record.key.as_ref().or(id_of(record))?, count);
+                let leader = topic.partition(former)?.agreed().leader?;
+                let has_moved = partition_with_id(topic, None, record)? != former;
+                (has_moved && self.node.is_up(leader)).then_some(former)
+            };
+            let repeats = self.find_records(topic, &publish.records, &place).await;
+
+            // The former partition answers a repeat with its receipt.
+            for (at, index) in repeats {
+                if let Some((record, found @ None)) = publish.records.get(at).zip(found.get_mut(at))
+                    && let Some(partition) = topic.partition(index)
+                {
+                    let batch = with_id(record, self.node.time(), BATCH_BYTES_MAX)?;
+                    let options = AppendOptions::new(Acks::All);
+                    let receipt = self.append_and_wait(topic, partition, batch, options);
+                    *found = Some(Ok(receipt.await?));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the indexes of the records that are stored under their ids in the partitions that `place` names, with those.
+    async fn find_records(
+        &self,
+        topic: &Topic,
+        records: &[Record],
+        place: &(dyn Fn(&Record) -> Option<PartitionIndex> + Sync),
+    ) -> SortedMap<usize, PartitionIndex> {
         let mut asked = SortedMap::<_, (Vec<usize>, Vec<[u8; 16]>)>::new();
-        for (at, record) in publish.records.iter().enumerate() {
-            let partition = self.partition_with_id(topic, publish.partition, record);
-            if let Some((partition, message)) = partition.zip(Fingerprint::of_record(record)) {
-                let (places, messages) = asked.entry(partition.index).or_default();
+        for (at, record) in records.iter().enumerate() {
+            if let Some(partition) = place(record)
+                && let Some(message) = Fingerprint::of_record(record)
+            {
+                let (places, messages) = asked.entry(partition).or_default();
                 places.push(at);
                 messages.push(message.to_bytes());
             }
         }
+
         let answers = asked
             .into_iter()
             .map(|(index, (places, messages))| async move {
                 let found = self.find_messages(topic, index, messages).await;
                 let found = places.into_iter().zip(found.unwrap_or_default());
-                Vec::from_iter(found.filter_map(|(at, is_found)| is_found.then_some(at)))
+                Vec::from_iter(found.filter_map(|(at, is_found)| is_found.then_some((at, index))))
             });
-        let found = SortedSet::from_iter(join_all(answers).await.into_iter().flatten());
-        let earlier = self
-            .find_ids_in_predecessors(topic, publish)
-            .await
-            .unwrap_or_default();
-        let is_repeat = |at| found.contains(&at) || matches!(earlier.get(at), Some(Some(Ok(_))));
-        (0..publish.records.len()).map(is_repeat).collect()
+        join_all(answers).await.into_iter().flatten().collect()
     }
 
     /// Asks a partition's leader which of these messages it has. Returns `None` if it cannot tell.
@@ -109,7 +164,7 @@ impl PublishService {
         index: PartitionIndex,
         messages: Vec<[u8; 16]>,
     ) -> Option<Vec<bool>> {
-        if topic.led(index).is_some() {
+        if !topic.needs_leaders() || topic.led(index).is_some() {
             return Some(find_locally(topic, index, &messages));
         }
         let (node, partition, revision) = self.remote.leader(topic.id, index).ok()?;
@@ -143,9 +198,10 @@ impl PublishService {
             self.topics.until_open(topic).await;
             // A gossip topic accepts records whichever nodes are unreachable.
             let is_required = is_recent && topic.needs_leaders();
-            match self.topics.by_id(id).filter(|link| link.is_closed()) {
-                Some(link) => {
-                    self.ask_for_ids(&link, publish, &mut found, is_required)
+            let link = self.topics.by_id(id).filter(|link| link.is_closed());
+            match link.zip(catalog.succession(id)) {
+                Some((link, succession)) => {
+                    self.ask_for_ids(&link, succession, publish, &mut found, is_required)
                         .await?;
                 }
                 None if is_required => {
@@ -157,59 +213,52 @@ impl PublishService {
         Ok(found)
     }
 
-    /// Offers a closed topic the records that are not `found` yet. Unless `is_required`, skips unavailable partitions.
+    /// Asks a closed topic for the records that are not `found` yet. Unless `is_required`, skips unavailable partitions.
     async fn ask_for_ids(
         &self,
-        link: &Topic,
+        link: &Arc<Topic>,
+        succession: &SuccessorLink,
         publish: &Publish,
         found: &mut [Option<AppendOutcome>],
         is_required: bool,
     ) -> Result<(), PublishError> {
-        let options = AppendOptions::new(match link.needs_leaders() {
-            true => Acks::All,
-            false => Acks::Leader,
-        });
-        let is_up = |it: &&Partition| it.agreed().leader.is_some_and(|id| self.node.is_up(id));
-        let mut asked = Vec::new();
+        let mut places = Vec::new();
+        let mut lookups = Vec::new();
         for (record, found) in publish.records.iter().zip(found) {
-            let partition = self.partition_with_id(link, publish.partition, record);
-            let partition = partition.filter(|it| found.is_none() && (is_required || is_up(it)));
-            if let Some(partition) = partition {
+            let index = partition_with_id(link, publish.partition, record);
+            if let Some(index) = index.filter(|_| found.is_none()) {
                 let batch = with_id(record, self.node.time(), BATCH_BYTES_MAX)?;
-                let accepted = self.accept(link, partition, batch, options).await;
-                asked.push((found, partition, accepted));
+                lookups.push(self.ask_link(link, succession, index, batch, is_required));
+                places.push(found);
             }
         }
-        for (found, partition, accepted) in asked {
-            let outcome = match accepted {
-                Ok(accepted) => self.outcome(link, partition, accepted, options).await,
-                Err(error) => Err(error),
-            };
-            match outcome {
-                Ok(_) | Err(PublishError::IdReused) => *found = Some(outcome),
-                Err(error) if is_required && is_inconclusive(&error) => return Err(error),
+
+        for (found, lookup) in places.into_iter().zip(join_all(lookups).await) {
+            match lookup {
+                Ok(receipt) => *found = receipt.map(Ok),
+                Err(PublishError::IdReused) => *found = Some(Err(PublishError::IdReused)),
+                Err(error) if is_required => return Err(error),
                 Err(_) => {}
             }
         }
         Ok(())
     }
+}
 
-    /// Returns the partition that would hold a record with an id, had this node published it to `link`.
-    fn partition_with_id<'a>(
-        &self,
-        link: &'a Topic,
-        requested: Option<PartitionIndex>,
-        record: &Record,
-    ) -> Option<&'a Partition> {
-        let id = id_of(record)?;
-        if !link.needs_leaders() {
-            let own = link.partition(self.node.own_slot()?);
-            return own.filter(|own| own.led().is_some());
-        }
-        let key = record.key.as_ref().unwrap_or(id);
-        let by_key = || wire::partition_for_key(key, link.partition_count());
-        link.partition(requested.unwrap_or_else(by_key))
+/// Returns the partition of `link` that would hold a record, or `None` if it has no id. Publishers see a gossip topic as one
+/// partition.
+fn partition_with_id(
+    link: &Topic,
+    requested: Option<PartitionIndex>,
+    record: &Record,
+) -> Option<PartitionIndex> {
+    let id = id_of(record)?;
+    if !link.places_keys() {
+        return Some(PartitionIndex(0));
     }
+    let key = record.key.as_ref().unwrap_or(id);
+    let by_key = || wire::partition_for_key(key, link.partition_count());
+    Some(link.partition(requested.unwrap_or_else(by_key))?.index)
 }
 
 pub(crate) fn find_locally(
@@ -217,17 +266,15 @@ pub(crate) fn find_locally(
     index: PartitionIndex,
     messages: &[[u8; 16]],
 ) -> Vec<bool> {
-    let replica = topic.led(index);
-    let messages = messages.iter().map(|it| Fingerprint::from_bytes(*it));
-    Vec::from_iter(messages.map(|it| replica.as_ref().is_some_and(|log| log.has_message(it))))
-}
-
-/// Returns true if a closed partition's error leaves open whether it knows the id.
-const fn is_inconclusive(error: &PublishError) -> bool {
-    use PublishError::{Full, LeaderUnavailable, OutcomeUnknown, Stopped, TooManyIds};
-    let is_outage = matches!(
-        error,
-        LeaderUnavailable(_) | OutcomeUnknown(_) | Stopped(_) | Full | TooManyIds
-    );
-    is_outage && !is_drained(error)
+    let logs = if topic.needs_leaders() {
+        Vec::from_iter(topic.led(index))
+    } else {
+        Vec::from_iter(topic.replicas())
+    };
+    let is_stored = |message: &[u8; 16]| {
+        let message = Fingerprint::from_bytes(*message);
+        logs.iter()
+            .any(|log| matches!(log.receipt_of_message(message), Ok(Some(_))))
+    };
+    messages.iter().map(is_stored).collect()
 }

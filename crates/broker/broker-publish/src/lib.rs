@@ -16,6 +16,7 @@ mod forwarder;
 mod gossiped;
 mod ids;
 mod merge;
+mod origin_ids;
 pub(crate) mod producer_ids;
 mod records;
 mod republish;
@@ -253,6 +254,17 @@ impl PublishService {
             self.topics.note_producer(replica, &batch).await?;
         }
         let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
+
+        let mut _id_lock = None;
+        if has_id && let Some(lock) = topic.id_lookup() {
+            _id_lock = Some(lock.lock().await);
+            if let Some(outcome) = Box::pin(self.find_id_elsewhere(topic, replica, &batch)).await? {
+                let (reply, receiver) = oneshot::channel();
+                let _ = reply.send(outcome);
+                return Ok(receiver);
+            }
+        }
+
         if self.node.is_closed() {
             // Reject the batch during shutdown: the followers may disconnect before they replicate it.
             return Err(PublishError::stopping());

@@ -114,14 +114,7 @@ impl PublishService {
             .iter()
             .map(|it| it.receipt(&outcomes, uses_append_time))
             .collect();
-        // The last record may be a repeat of an earlier one.
-        if let Some(last) = receipts.iter().flatten().max_by_key(|it| it.offset) {
-            let nodes = self.until_spread(checked, last, 1).await?;
-            receipts
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.add_nodes(&nodes));
-        }
+        self.until_all_spread(checked, &mut receipts).await?;
         let refusal = match (refusal, publish) {
             (Some(cause), Some(rest))
                 if *cause == PublishError::Superseded || is_drained(cause) =>

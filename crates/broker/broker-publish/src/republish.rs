@@ -1,16 +1,19 @@
 //! Republishes the records of an origin log to another topic.
 //!
 //! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
-//! a crash therefore sends the same batches, and the target stores them once. The values for a `compacted` topic are the exception.
+//! a crash therefore sends the same batches, and the target stores them once. The exceptions are the values for a
+//! `compacted` topic, and the last messages `with_ids`.
 
 mod compacted;
 mod newest;
+mod with_ids;
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
+use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::topic::Topic;
 use links::prelude::*;
 use model::{
@@ -48,8 +51,8 @@ impl PublishService {
     ) -> Result<u64, PublishError> {
         let (catalog, source) = (self.node.catalog(), range.log.topic);
         // After a change by an earlier release, the successor cannot be read before the source has republished.
-        let compares_values = catalog.is_compacted(target.id)
-            && (catalog.succession(source).is_none() || catalog.is_continued(source));
+        let can_read = catalog.succession(source).is_none() || catalog.is_continued(source);
+        let compares_values = catalog.is_compacted(target.id) && can_read;
         let mut count = match compares_values {
             true => {
                 self.republish_values(std::slice::from_ref(&range), target)
@@ -60,11 +63,16 @@ impl PublishService {
         // Another batch size, or other skipped batches, move the batch boundaries, and so need their own producer id.
         let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes(target)) as u64);
         let seed = if compares_values { !seed } else { seed };
+        let first_with_id = self.first_with_id(&range).await?.filter(|_| can_read);
         let seed = skipped
             .iter()
+            .chain(&first_with_id)
             .fold(seed, |seed, at| model::mix(seed ^ at.get()));
         let id = ProducerId::drawn(overlay::draw(range.log, seed));
         let mut batcher = self.batcher(target, id).await?;
+
+        // At most one of `batcher` and `with_ids` holds records, which keeps them in order.
+        let mut with_ids = Vec::new();
         while let Some(mut batches) = self.next_batches(&mut range).await? {
             batches.retain(|it| !skipped.contains(&it.header().base_offset));
             for batch in &batches {
@@ -73,6 +81,15 @@ impl PublishService {
                     if compares_values && record.key.is_some() {
                         continue;
                     }
+                    if is_marked(batch) && first_with_id.is_some_and(|first| offset >= first) {
+                        self.append_all_again(target, batcher.flush()).await?;
+                        with_ids.push(record);
+                        continue;
+                    }
+
+                    if !with_ids.is_empty() {
+                        count += self.republish_with_ids(&mut with_ids, target).await?;
+                    }
                     count += 1;
                     if let Some((index, batch)) = batcher.push(offset, &record)? {
                         self.append_again(target, index, batch).await?;
@@ -80,10 +97,21 @@ impl PublishService {
                 }
             }
         }
-        for (index, batch) in batcher.flush() {
+
+        self.append_all_again(target, batcher.flush()).await?;
+        count += self.republish_with_ids(&mut with_ids, target).await?;
+        Ok(count)
+    }
+
+    async fn append_all_again(
+        &self,
+        target: &Arc<Topic>,
+        batches: Vec<(PartitionIndex, Batch)>,
+    ) -> Result<(), PublishError> {
+        for (index, batch) in batches {
             self.append_again(target, index, batch).await?;
         }
-        Ok(count)
+        Ok(())
     }
 
     async fn batcher(&self, target: &Arc<Topic>, id: ProducerId) -> Result<Batcher, PublishError> {

@@ -57,8 +57,10 @@ impl PublishService {
             return Ok(SortedSet::new());
         };
         let is_in_other_log = |at: &Offset| {
-            let other = topic.gossip.duplicates.duplicate_of((log.index, *at));
-            other.is_some_and(|(index, at)| after.end_of(index) > Some(at))
+            let others = topic.gossip.duplicates.other_copies((log.index, *at));
+            others
+                .iter()
+                .any(|it| after.end_of(it.log) > Some(it.offset))
         };
         let offsets = last.values().flatten().map(|(_, at)| *at);
         let mut retried = SortedSet::from_iter(offsets.filter(is_in_other_log));

@@ -11,6 +11,7 @@ use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, Receipt};
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
+use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::SuccessorLink;
@@ -30,7 +31,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(15 * 60);
 const LOOKUP_PERIOD: Duration = Duration::from_secs(24 * 3600);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-type Lookup = Result<Option<Receipt>, PublishError>;
+pub(super) type Lookup = Result<Option<Receipt>, PublishError>;
 pub(super) type Placement<'a> = dyn Fn(&Topic) -> Option<(PartitionIndex, Batch)> + Sync + 'a;
 
 impl PublishService {
@@ -94,17 +95,9 @@ impl PublishService {
                 break;
             };
             let found = match link.as_gossip() {
-                Some(link) => match self.receipt_in_logs(&link, &batch) {
-                    None if is_recent => {
-                        // The call does not cover a log that arrives while it runs, so check the local logs again.
-                        let asked = self.ask_origins(&link, succession, &batch).await;
-                        asked.map(|found| found.or_else(|| self.receipt_in_logs(&link, &batch)))
-                    }
-                    known => Ok(known),
-                },
-                None => {
-                    let end = succession.end_of(index);
-                    self.ask_leader(&link, (index, end), batch, is_required)
+                Some(link) if !is_recent => Ok(self.receipt_in_logs(&link, &batch)),
+                _ => {
+                    self.ask_link(&link, succession, index, batch, is_required)
                         .await
                 }
             };
@@ -115,6 +108,32 @@ impl PublishService {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the original receipt, if a closed topic has a batch. A topic in leader mode would have it in partition `index`.
+    pub(super) async fn ask_link(
+        &self,
+        link: &Arc<Topic>,
+        succession: &SuccessorLink,
+        index: PartitionIndex,
+        batch: Batch,
+        is_required: bool,
+    ) -> Lookup {
+        let Some(link) = link.as_gossip() else {
+            let end = succession.end_of(index);
+            return self
+                .ask_leader(link, (index, end), batch, is_required)
+                .await;
+        };
+
+        if let Some(known) = self.find_in_logs(&link, &batch).await? {
+            return Ok(Some(known));
+        }
+        match self.ask_origins(&link, succession, &batch).await? {
+            // The call does not cover a log that arrives while it runs, so check the local logs again.
+            None => self.find_in_logs(&link, &batch).await,
+            found => Ok(found),
+        }
     }
 
     /// Asks a partition of a leader-mode predecessor, whose final offset is `end` if that is known.
@@ -130,7 +149,10 @@ impl PublishService {
         };
         if let Some(replica) = partition.in_sync_replica() {
             let is_complete = end.is_some_and(|end| replica.end() >= end);
-            let known = replica.receipt_of(&batch);
+            let known = match Fingerprint::of(&batch) {
+                Some(message) => replica.receipt_of_message(message)?,
+                None => replica.receipt_of(&batch),
+            };
             if known.is_some() || is_complete {
                 return Ok(known);
             }
@@ -184,13 +206,14 @@ pub(super) fn written_partition(topic: &Arc<Topic>, index: PartitionIndex) -> Op
     }
 }
 
-/// Interprets the response of a closed partition. Only an outage leaves open whether it has the batch.
+/// Interprets the response of a closed partition. An outage, or an incomplete table of ids, leaves open whether it has the batch.
 fn found(outcome: AppendOutcome) -> Lookup {
-    use PublishError::{LeaderUnavailable, OutcomeUnknown, Stopped};
+    use PublishError::{IdReused, LeaderUnavailable, OutcomeUnknown, Stopped, TooManyIds};
     match outcome {
         Ok(receipt) => Ok(Some(receipt)),
         Err(error) if is_drained(&error) => Ok(None),
         Err(error @ (LeaderUnavailable(_) | OutcomeUnknown(_) | Stopped(_))) => Err(error),
+        Err(error @ (IdReused | TooManyIds)) => Err(error),
         Err(_) => Ok(None),
     }
 }

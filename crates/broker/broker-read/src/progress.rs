@@ -61,7 +61,7 @@ impl<O: ScanOutput> ActiveRead<O> {
     /// Returns true if partitions were added in place since a cursor's read began. The next read includes them.
     pub(super) fn lacks_partitions(&self) -> bool {
         let Scan { topic, purpose, .. } = &self.scan;
-        matches!(purpose, ReadPurpose::Cursor | ReadPurpose::Keys)
+        *purpose == ReadPurpose::Cursor
             && topic.needs_leaders()
             && topic.partition_count() > self.partitions
     }

@@ -51,9 +51,8 @@ impl ReadService {
             scan.reads_followers = true;
             return Ok(false);
         }
-        // A forwarded poll has no group, so of a batch stored in two origin logs it may deliver the wrong copy.
-        let has_duplicates = scan.topic.duplicates().is_some_and(|it| it.has_pairs());
-        if has_duplicates || scan.positions.is_empty() {
+        // This node has its own replica of a gossip topic, and a forwarded poll could skip the primary copy of a retried batch.
+        if !scan.topic.needs_leaders() || scan.positions.is_empty() {
             return Ok(false);
         }
         let poll = PollRequest {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Isolation, ReadMode, ReadPositions, ReadRequest, ReadStart};
+use broker_api::{DuplicatePolicy, Isolation, ReadMode, ReadPositions, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use links::prelude::*;
 use model::{Offset, PartitionIndex, Record};
@@ -68,6 +68,7 @@ impl ReadService {
             };
             let request = ReadRequest {
                 is_repeated: true,
+                duplicates: DuplicatePolicy::All,
                 mode: ReadMode::Passive,
                 isolation: Isolation::Uncommitted,
                 ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)

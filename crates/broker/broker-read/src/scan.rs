@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
 use broker_api::{
-    FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START,
-    is_unresolved,
+    DuplicatePolicy, FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END,
+    UNRESOLVED_START, is_unresolved,
 };
 use broker_partitions::log_reader::BatchVisibility;
 use broker_partitions::replica::Replica;
@@ -33,8 +33,6 @@ const SKIPPED_BYTES_MAX: usize = 4 << 20;
 pub enum ReadPurpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
     Cursor,
-    /// Like `Cursor`, but it skips only the duplicates that have no key.
-    Keys,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
     /// A client that tracks its own offsets. It gets every batch but those that transactions hide, and sees missing records as errors.
@@ -54,6 +52,9 @@ pub struct Scan<O> {
     pub output: O,
     pub(super) purpose: ReadPurpose,
     pub(super) isolation: Isolation,
+    pub(super) duplicates: DuplicatePolicy,
+    /// The positions before the first record in the output. Empty in leader mode.
+    received: Vec<(PartitionIndex, Offset)>,
     pub(super) max_bytes: ReadAllowance,
     /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
     pub(super) reads_followers: bool,
@@ -88,7 +89,9 @@ pub struct ScanRange<'a> {
     /// The local replica. A remote leader has already left out what it withholds.
     replica: Option<&'a Replica>,
     purpose: ReadPurpose,
+    duplicates: DuplicatePolicy,
     topic: &'a Topic,
+    received: &'a [(PartitionIndex, Offset)],
     positions: &'a [(PartitionIndex, Offset)],
     /// The bytes that the pass has skipped, in all partitions.
     skipped: usize,
@@ -121,6 +124,13 @@ impl<O: ScanOutput> Scan<O> {
             output,
             purpose,
             isolation: Isolation::Committed,
+            duplicates: match purpose {
+                ReadPurpose::Group | ReadPurpose::Chain => DuplicatePolicy::Primary,
+                ReadPurpose::Cursor | ReadPurpose::Exact | ReadPurpose::Peer => {
+                    DuplicatePolicy::All
+                }
+            },
+            received: Vec::new(),
             max_bytes,
             beyond_repair: Vec::new(),
             fetched: SortedMap::new(),
@@ -138,6 +148,9 @@ impl<O: ScanOutput> Scan<O> {
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
         (self.skipped, self.ended_in_skipped) = (0, false);
+        if self.output.is_empty() && self.topic.duplicates().is_some() {
+            self.received.clone_from(&before);
+        }
         for served in 0_usize.. {
             let (slot, position) = if let Some(&next) = ready.get(served) {
                 self.output
@@ -301,7 +314,9 @@ impl<O: ScanOutput> Scan<O> {
             isolation: self.isolation,
             replica: local.as_deref(),
             purpose: self.purpose,
+            duplicates: self.duplicates,
             topic: &self.topic,
+            received: &self.received,
             positions: &self.positions,
             skipped: self.skipped,
         };
@@ -347,11 +362,14 @@ impl<O: ScanOutput> Scan<O> {
 }
 
 impl ScanRange<'_> {
-    /// Skips a control batch, an aborted one, or a duplicate that the reader gets from another origin log. Returns true if it did.
+    /// Returns true if the reader does not get a batch: a control batch, an aborted one, or a duplicate. Usually passes it.
     pub(super) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let at = (self.partition, header.base_offset);
-        let duplicates = self.topic.duplicates();
+        if header.base_offset >= self.end {
+            return true;
+        }
+
         let skips = match self.purpose {
             ReadPurpose::Peer => false,
             _ if self.isolation == Isolation::Committed
@@ -363,13 +381,20 @@ impl ScanRange<'_> {
             _ if !BatchVisibility::Published.includes(&header) => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
-            ReadPurpose::Group | ReadPurpose::Chain => {
-                duplicates.is_some_and(|it| it.is_second(at))
-            }
-            ReadPurpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
-            ReadPurpose::Keys => {
-                duplicates.is_some_and(|it| it.is_passed(at, self.positions)) && !has_keys(batch)
-            }
+            _ if !self.topic.has_other_copies(at) => false,
+            _ => match self.duplicates {
+                DuplicatePolicy::All => false,
+                DuplicatePolicy::AllWithKeys if has_keys(batch) => false,
+                DuplicatePolicy::Primary => self.topic.has_primary_copy(at, None),
+                _ if self.topic.has_passed_copy(at, self.received) => true,
+                // The other copy is in this response, but the reader may not get it: a merge by time returns records to their
+                // logs, and a client may resume in the middle. So this log ends here, and the next read decides.
+                _ if self.topic.has_passed_copy(at, self.positions) => {
+                    self.end = header.base_offset;
+                    return true;
+                }
+                DuplicatePolicy::FirstReached | DuplicatePolicy::AllWithKeys => false,
+            },
         };
         if skips {
             self.skipped += header.size;

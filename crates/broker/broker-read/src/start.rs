@@ -44,11 +44,7 @@ impl ReadService {
                     positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
                     positions = each_once(positions);
                 }
-                if request.keeps_keyed_copies {
-                    (topic, positions, ReadPurpose::Keys)
-                } else {
-                    (topic, positions, ReadPurpose::Cursor)
-                }
+                (topic, positions, ReadPurpose::Cursor)
             }
             ReadPositions::Exact(positions) => {
                 let topic = self.topic_to_read(&request.topic, request.mode).await?;
@@ -66,6 +62,7 @@ impl ReadService {
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
         scan.reads_followers |= request.copy == Some(self.node.id());
         scan.isolation = request.isolation;
+        scan.duplicates = request.duplicates;
         Ok(ActiveRead::new(scan, until))
     }
 

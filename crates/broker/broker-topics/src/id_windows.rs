@@ -7,7 +7,8 @@ use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::MessageIdTable;
 use broker_partitions::replica::ids::marker::Fingerprint;
-use model::{Offset, PartitionId};
+use broker_partitions::topic::Topic;
+use model::{Offset, PartitionId, PartitionIndex};
 use seglog::{Bounds, ReadError, Store};
 use wire::Batch;
 
@@ -27,6 +28,22 @@ impl Topics {
             self.snapshots.with_ids.add(replica);
         }
         Ok(())
+    }
+
+    /// Pairs the messages that these newly opened origin logs share with others. A crash may have lost their pairs.
+    pub(super) async fn pair_remembered_ids(&self, topic: &Arc<Topic>, opened: &[PartitionIndex]) {
+        let logs = opened.iter().filter_map(|index| topic.replica(*index));
+        let logs = Vec::from_iter(logs.filter(|log| log.oldest_id().is_some()));
+        let Some(topic) = topic.as_gossip().filter(|_| !logs.is_empty()) else {
+            return;
+        };
+
+        let paired = self.node.on_disk(move |store| {
+            for log in logs {
+                topic.pair_remembered(store, &log);
+            }
+        });
+        let _ = paired.await;
     }
 
     /// Expires old ids, and saves the windows that have moved.

@@ -94,7 +94,7 @@ impl Topics {
     /// Creates and opens the replicas `mine`, and passes changed settings to the store.
     pub fn open_replicas<'a>(
         &'a self,
-        topic: &'a Topic,
+        topic: &'a Arc<Topic>,
         agreed: &'a catalog::Topic,
         mine: &'a [PartitionIndex],
         inventory: &'a mut StoreInventory,
@@ -124,6 +124,7 @@ impl Topics {
                     copy.commit_copied();
                 }
             }
+            self.pair_remembered_ids(topic, mine).await;
             Ok(())
         })
     }

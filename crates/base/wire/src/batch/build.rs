@@ -17,7 +17,8 @@ pub struct BatchBuilder {
     bytes: Vec<u8>,
     now: Timestamp,
     record_count: u32,
-    base_timestamp: Timestamp,
+    /// Set by the first record at the latest.
+    base_timestamp: Option<Timestamp>,
     max_timestamp: Timestamp,
     producer: Option<Producer>,
     bytes_max: usize,
@@ -38,7 +39,7 @@ impl BatchBuilder {
             bytes,
             now,
             record_count: 0,
-            base_timestamp: Timestamp::default(),
+            base_timestamp: None,
             max_timestamp: Timestamp::default(),
             producer: None,
             bytes_max,
@@ -49,6 +50,14 @@ impl BatchBuilder {
     #[must_use]
     pub const fn producer(mut self, producer: Producer) -> Self {
         self.producer = Some(producer);
+        self
+    }
+
+    /// Makes `now` the base timestamp of an empty builder, instead of the first record's timestamp.
+    #[must_use]
+    pub const fn based_on_now(mut self) -> Self {
+        debug_assert!(self.is_empty(), "the records have deltas from another base");
+        self.base_timestamp = Some(self.now);
         self
     }
 
@@ -66,18 +75,14 @@ impl BatchBuilder {
             });
         }
         let timestamp = record.timestamp.unwrap_or(self.now);
-        let base = if self.record_count == 0 {
-            timestamp
-        } else {
-            self.base_timestamp
-        };
+        let base = self.base_timestamp.unwrap_or(timestamp);
         let place = Deltas {
             // Both timestamps are at least 0, so the difference cannot overflow.
             timestamp_delta: timestamp.as_millis() - base.as_millis(),
             offset_delta: i64::from(self.record_count),
         };
         self.write(record, &place)?;
-        self.base_timestamp = base;
+        self.base_timestamp = Some(base);
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.record_count += 1;
         Ok(())
@@ -162,7 +167,7 @@ impl BatchBuilder {
             crc: 0,
             attributes: compression.code(),
             last_offset_delta: record_count - 1,
-            base_timestamp: self.base_timestamp.as_millis(),
+            base_timestamp: self.base_timestamp?.as_millis(),
             max_timestamp: self.max_timestamp.as_millis(),
             producer_id: -1,
             producer_epoch: -1,

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError, TopicError};
-use broker_api::{Acks, PollResponse, Publish, ReadStart, RedriveOutcome, is_unresolved};
+use broker_api::{
+    Acks, DuplicatePolicy, PollResponse, Publish, ReadStart, RedriveOutcome, is_unresolved,
+};
 use broker_partitions::node::tenants::on_behalf_of;
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{PartitionId, Record, TopicName};
@@ -17,6 +19,7 @@ use wire::Cursor;
 
 use super::reader::message;
 use super::records::Lookup;
+use super::records::QueueRead;
 use super::{QueueHost, QueueService, copy};
 
 const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -97,9 +100,14 @@ impl QueueHost {
             true => &Cursor::awaiting(),
             false => cursor,
         };
-        let (mut polled, _) = self
-            .poll(&failed, cursor, None, (max, 0), Duration::ZERO)
-            .await?;
+        let read = QueueRead {
+            partitions: None,
+            max_records: max,
+            batch_records_max: 0,
+            wait: Duration::ZERO,
+            duplicates: DuplicatePolicy::Primary,
+        };
+        let (mut polled, _) = self.poll(&failed, cursor, read).await?;
         let is_at_end = polled.cursor == *cursor;
         if is_at_end && !polled.unavailable.is_empty() {
             return Err(FetchError::LeaderUnavailable(Outage::NoLeader));

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use broker_api::DuplicatePolicy;
 use broker_api::error::FetchError;
 use broker_remote::version::VERSION_OF_PARKING;
 use model::limits::TAKE_RECORDS_MAX;
@@ -87,7 +88,8 @@ impl QueueHost {
             return Ok(false);
         };
         let count = range.to.since(from).min(TAKE_RECORDS_MAX as u64) as usize;
-        let (polled, next) = self.poll_partition(&name, id, from, count).await?;
+        let read = self.poll_partition(&name, id, from, count, DuplicatePolicy::Primary);
+        let (polled, next) = read.await?;
         let mut end = next.min(range.to);
         let found = polled.records.iter().map(|it| (message(id.topic, it), it));
         let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, PartitionOutage, PollResponse};
+use broker_api::{Delivered, DuplicatePolicy, Gap, PartitionOutage, PollResponse};
 use broker_partitions::node::tenants::on_behalf_of;
 use broker_partitions::revision::RevisionCounter;
 use broker_read::{WholeBatch, detached};
@@ -24,6 +24,7 @@ use super::QueueHost;
 use super::cache::{Cached, RecordCache};
 use super::host::HostState;
 use super::key_filter::key_filter;
+use super::records::QueueRead;
 
 const READ_RECORDS_MIN: usize = 32;
 const POLL_WAIT: Duration = Duration::from_secs(30);
@@ -130,15 +131,15 @@ impl QueueHost {
                 wake.await;
                 continue;
             };
-            let wait = read.catch_up.map_or(POLL_WAIT, |_| Duration::ZERO);
-            let (partitions, tenant) = (read.partitions.clone(), read.tenant.clone());
-            let poll = self.poll(
-                &read.topic,
-                &read.cursor,
-                partitions,
-                (read.max_records, read.batch_records_max),
-                wait,
-            );
+            let tenant = read.tenant.clone();
+            let ahead = QueueRead {
+                partitions: read.partitions.clone(),
+                max_records: read.max_records,
+                batch_records_max: read.batch_records_max,
+                wait: read.catch_up.map_or(POLL_WAIT, |_| Duration::ZERO),
+                duplicates: DuplicatePolicy::Primary,
+            };
+            let poll = self.poll(&read.topic, &read.cursor, ahead);
             let mut polled = tokio::select! {
                 biased;
                 polled = on_behalf_of(tenant.clone(), poll) => polled,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Delivered, PollResponse, ReadAllowance, ReadOrder, ReadPositions, ReadRequest, ReadStart,
+    Delivered, DuplicatePolicy, PollResponse, ReadAllowance, ReadOrder, ReadPositions, ReadRequest,
+    ReadStart,
 };
 use broker_read::{WholeBatch, detached};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
@@ -28,17 +29,33 @@ pub(super) enum Lookup {
     Unavailable,
 }
 
+/// One read of a queue's topic.
+#[derive(Debug)]
+pub(super) struct QueueRead {
+    /// `None` for all.
+    pub(super) partitions: Option<Vec<PartitionIndex>>,
+    pub(super) max_records: usize,
+    /// The records of the largest stored batch to [read whole](broker_read::ReadService::poll_with_batches).
+    pub(super) batch_records_max: usize,
+    pub(super) wait: Duration,
+    pub(super) duplicates: DuplicatePolicy,
+}
+
 impl QueueHost {
-    /// Reads some or all partitions at a cursor, without counting the records as delivered. Also returns the stored batches
-    /// of up to `batch_records_max` records that it has [read whole](broker_read::ReadService::poll_with_batches).
+    /// Reads at a cursor, without counting the records as delivered. Also returns the batches that it has read whole.
     pub(super) async fn poll(
         &self,
         topic: &TopicName,
         cursor: &Cursor,
-        partitions: Option<Vec<PartitionIndex>>,
-        (max_records, batch_records_max): (usize, usize),
-        wait: Duration,
+        read: QueueRead,
     ) -> Result<(PollResponse, Vec<WholeBatch>), FetchError> {
+        let QueueRead {
+            partitions,
+            max_records,
+            batch_records_max,
+            wait,
+            duplicates,
+        } = read;
         let is_partial = partitions.is_some();
         let (key_order, is_draining) = {
             let state = self.state.lock();
@@ -57,6 +74,7 @@ impl QueueHost {
             max_records,
             max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,
+            duplicates,
             // With order by key, a mix of partitions has more keys to work on.
             prefers_runs: is_draining && !key_order,
             ..ReadRequest::new(topic.clone(), positions, wait)
@@ -75,16 +93,17 @@ impl QueueHost {
         id: PartitionId,
         from: Offset,
         count: usize,
+        duplicates: DuplicatePolicy,
     ) -> Result<(PollResponse, Offset), FetchError> {
         let cursor = Cursor::new(id.topic, [(id.index, from)]);
-        let read = self.poll(
-            name,
-            &cursor,
-            Some(vec![id.index]),
-            (count, 0),
-            Duration::ZERO,
-        );
-        let (polled, _) = read.await?;
+        let read = QueueRead {
+            partitions: Some(vec![id.index]),
+            max_records: count,
+            batch_records_max: 0,
+            wait: Duration::ZERO,
+            duplicates,
+        };
+        let (polled, _) = self.poll(name, &cursor, read).await?;
         if polled.cursor.topic() != id.topic {
             // The read has left a finished predecessor, so no record of the partition is left.
             return Ok((PollResponse::before_topic(), Offset::MAX));
@@ -156,7 +175,9 @@ impl QueueHost {
                 .range(first..first.saturating_add(TAKE_RECORDS_MAX as u64))
                 .next_back();
             let count = near.map_or(0, |(last, _)| last.since(first)) as usize + 1;
-            let (polled, end) = self.poll_partition(&name, id, first, count).await?;
+            // A message stays open even if its primary copy arrives later.
+            let read = self.poll_partition(&name, id, first, count, DuplicatePolicy::All);
+            let (polled, end) = read.await?;
             next = end;
             if next <= first {
                 break;

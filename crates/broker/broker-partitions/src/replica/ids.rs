@@ -9,10 +9,12 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use broker_api::Receipt;
 use broker_api::error::PublishError;
 use model::Offset;
 use tokio::sync::oneshot;
 
+use self::marker::Fingerprint;
 pub use self::table::{MessageIdPool, MessageIdTable};
 use super::{AppendOutcome, Replica};
 
@@ -33,10 +35,28 @@ impl Replica {
         self.log.lock().ids.start()
     }
 
-    /// Returns true if this message is committed, and its id is still remembered.
-    pub fn has_message(&self, message: marker::Fingerprint) -> bool {
-        let found = self.log.lock().ids.find(message);
-        matches!(found, Ok(Some(original)) if original.offset < self.end())
+    pub fn has_had_ids(&self) -> bool {
+        self.snapshot.id_window_start.lock().is_some()
+    }
+
+    pub fn remembered_ids(&self) -> Vec<(Fingerprint, Offset)> {
+        self.lock_log().ids.entries().collect()
+    }
+
+    /// Returns the offset of a message whose id is still remembered. The message may be on its way to the disk.
+    pub fn offset_of_message(&self, message: Fingerprint) -> Option<Offset> {
+        let original = self.lock_log().ids.find(message).ok()??;
+        Some(original.offset)
+    }
+
+    /// Returns the receipt of a committed message whose id is still remembered. It names only this node. Fails if the id belongs to
+    /// another message, or may be one that the table left out.
+    pub fn receipt_of_message(
+        &self,
+        message: Fingerprint,
+    ) -> Result<Option<Receipt>, PublishError> {
+        let original = self.lock_log().ids.find(message)?;
+        Ok(original.and_then(|it| self.receipt_of_retry(it.offset, it.timestamp)))
     }
 
     /// Ignores the ids before `start`, which have left the leader's window.

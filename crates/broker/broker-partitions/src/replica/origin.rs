@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use broker_api::error::PublishError;
-use broker_api::{Acks, Receipt};
+use broker_api::{Acks, ID_WINDOW, Receipt};
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::{Store, StoreError};
@@ -13,6 +13,7 @@ use sorted::SortedSet;
 use tokio::sync::{Notify, oneshot};
 use wire::{Batch, BatchHeader, EpochStart};
 
+use super::ids::marker::{Fingerprint, accepted_at};
 use super::jumps::marker_of;
 use super::producers::Verdict;
 use super::replication::WriteCompletion;
@@ -88,6 +89,7 @@ impl Replica {
         store: &dyn Store,
         start: Offset,
         batches: Vec<Batch>,
+        now: Timestamp,
     ) -> Result<Option<WriteCompletion>, StoreError> {
         let mut log = self.lock_log();
         let at = self.restart_offset(start, &batches);
@@ -96,17 +98,18 @@ impl Replica {
             self.measure(store);
             self.update(|machine| machine.synced(at));
         }
-        Ok(self.take_into(&mut log, store, batches))
+        Ok(self.take_into(&mut log, store, batches, now))
     }
 
-    /// Appends batches of another node's origin log or closed partition, skipping known ones and stopping at a gap. Only the
-    /// node that accepted a message remembers its id.
+    /// Appends batches of another node's origin log or closed partition, skipping known ones and stopping at a gap. Remembers
+    /// the message ids whose window has not passed.
     pub fn take(
         self: &Arc<Self>,
         store: &dyn Store,
         batches: Vec<Batch>,
+        now: Timestamp,
     ) -> Option<WriteCompletion> {
-        self.take_into(&mut self.log.lock(), store, batches)
+        self.take_into(&mut self.log.lock(), store, batches, now)
     }
 
     fn take_into(
@@ -114,19 +117,25 @@ impl Replica {
         log: &mut Log,
         store: &dyn Store,
         batches: Vec<Batch>,
+        now: Timestamp,
     ) -> Option<WriteCompletion> {
         self.apply_losses(log);
         let mut last = None;
         for batch in batches {
+            let header = batch.header();
             let size = batch.bytes().len() as u64;
-            if batch.header().last_offset < log.next {
+            if header.last_offset < log.next {
                 self.context.counts.bytes_copied_again.add(size);
                 continue;
             }
             self.context.counts.bytes_copied.add(size);
+
+            let is_recent = now < accepted_at(&header).after(ID_WINDOW);
+            let id = is_recent.then(|| Fingerprint::of(&batch)).flatten();
             let Some(copied) = self.store_replicated(log, store, batch) else {
                 break;
             };
+            id.inspect(|id| log.ids.record(*id, &header));
             last = Some(copied);
         }
         last
@@ -142,10 +151,21 @@ impl Replica {
         else {
             return None;
         };
-        (original.base_offset < self.end()).then(|| Receipt {
+        self.receipt_of_retry(original.base_offset, original.timestamp)
+    }
+
+    /// Returns `None` unless the batch at `offset` is committed.
+    pub(super) fn receipt_of_retry(&self, offset: Offset, timestamp: Timestamp) -> Option<Receipt> {
+        (offset < self.end()).then(|| Receipt {
             duplicate: true,
-            ..self.receipt(original.base_offset, original.timestamp)
+            ..self.receipt(offset, timestamp)
         })
+    }
+
+    /// Waits until the write of the batch at `offset` of an origin log has succeeded or failed.
+    pub async fn until_written(&self, offset: Offset) {
+        let is_over = || offset < self.end() || self.next_offset() <= offset;
+        self.until(is_over).await;
     }
 
     /// Returns true if a batch from another node may follow a log that ends at `end`.

@@ -1,10 +1,15 @@
 //! Detects batches that are stored in two origin logs of a gossip topic.
 //!
 //! A publisher that gets no response retries on another node, although the first node may have the batch or accept it
-//! later. Origin logs have one writer and are append-only, so both copies stay. A reader whose cursor has passed one
-//! copy skips the other.
+//! later. Origin logs have one writer and are append-only, so both copies stay. Each node pairs them, and readers get one.
+//!
+//! This module finds the copies of an idempotent producer's batches, and [`ids`] those of messages with an id.
 
 mod codec;
+pub mod ids;
+mod pairs;
+mod reading;
+mod search;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,22 +22,25 @@ use sorted::SortedMap;
 use wire::BatchHeader;
 use wire::batch::Producer;
 
+pub use self::pairs::OtherCopy;
+use self::pairs::{Pair, PairTable};
+pub use self::search::find_copies;
 use crate::log_reader::{BatchVisibility, LogReader};
 
 const PRODUCERS_MAX: usize = 10_000;
 /// The number of batches that can be paired before they are on disk.
 const RECENT_MAX: usize = 64;
-const PAIRS_MAX: usize = 100_000;
-/// A producer that changes its node starts a new run. Only its last few batches can be retried.
+const PAIRS_MAX: usize = 50_000;
+/// A producer that changes its node starts a new run. Beyond this number, older runs are joined.
 const RUNS_PER_PRODUCER_MAX: usize = 8;
 /// The approximate memory of the entries, in chunks that are half full.
 const PRODUCER_BYTES: usize = 192;
-const PAIR_BYTES: usize = 64;
-/// The size and the maximum number of reads when searching another log for a batch.
-const READS_MAX: usize = 16;
+const PAIR_BYTES: usize = 192;
+/// The number of possible copies that a replay collects for one search.
+const SEARCHED_MAX: usize = 1_000;
 
 /// An origin log and an offset in it.
-pub(crate) type Spot = (PartitionIndex, Offset);
+pub type Spot = (PartitionIndex, Offset);
 
 /// One topic's sequence ranges per producer and log, and its known pairs of duplicates.
 #[derive(Debug, Default)]
@@ -46,16 +54,23 @@ pub struct DuplicateTracker {
 #[derive(Debug, Default)]
 struct DuplicateTable {
     runs: SortedMap<(ProducerId, ProducerEpoch), Vec<Run>>,
-    /// Each pair is stored in both directions.
-    pairs: SortedMap<Spot, Spot>,
+    pairs: PairTable,
     /// The latest batches with their places, oldest first.
-    recent: VecDeque<(Producer, Spot)>,
+    recent: VecDeque<(BatchIdentity, Spot)>,
     /// The end offset of each log when the table was saved.
     ends: SortedMap<PartitionIndex, Offset>,
     memory: Option<PoolShare>,
 }
 
-/// A contiguous range of one producer's sequence numbers in one log.
+/// The fields in which the copies of a producer's batch agree. A producer may split a batch that was refused, so the sequence
+/// number alone is not enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct BatchIdentity {
+    producer: Producer,
+    record_count: u32,
+}
+
+/// A range of one producer's sequence numbers, of which one log has all. If runs were joined, it may have only some.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     log: PartitionIndex,
@@ -63,40 +78,50 @@ struct Run {
     to: u32,
 }
 
+impl BatchIdentity {
+    fn of(header: &BatchHeader) -> Option<Self> {
+        Some(Self {
+            producer: header.producer?,
+            record_count: header.record_count,
+        })
+    }
+}
+
 impl DuplicateTable {
-    pub(crate) fn note(
-        &mut self,
-        log: PartitionIndex,
-        header: &BatchHeader,
-    ) -> Option<PartitionIndex> {
-        let producer = header.producer?;
+    fn note(&mut self, log: PartitionIndex, header: &BatchHeader) -> Vec<PartitionIndex> {
+        let Some(producer) = header.producer else {
+            return Vec::new();
+        };
         let from = producer.base_sequence.to_wire().cast_unsigned();
         let to = from.saturating_add(header.record_count);
         let key = (producer.id, producer.epoch);
         if !self.runs.contains_key(&key) {
             self.make_room();
         }
+
         let runs = self.runs.entry(key).or_default();
         let has_it = |run: &&Run| run.from <= from && to <= run.to;
-        let other = runs.iter().filter(has_it).find(|run| run.log != log);
-        let other = other.map(|run| run.log);
+        let logs = runs.iter().filter(has_it).map(|run| run.log);
+        let others = logs.filter(|other| *other != log).collect();
+
         if !runs.iter().filter(has_it).any(|run| run.log == log) {
             match runs.iter_mut().find(|run| run.log == log && run.to == from) {
                 Some(run) => run.to = to,
                 None => runs.push(Run { log, from, to }),
             }
         }
-        runs.drain(..runs.len().saturating_sub(RUNS_PER_PRODUCER_MAX));
-        other
+        while runs.len() > RUNS_PER_PRODUCER_MAX {
+            join_oldest(runs);
+        }
+        others
     }
 
-    fn pair(&mut self, a: Spot, b: Spot) {
-        self.pairs.insert(a, b);
-        self.pairs.insert(b, a);
+    fn pair(&mut self, pair: Pair) {
+        self.pairs.insert(pair);
         while self.pairs.len() > PAIRS_MAX
-            || self.is_short(PoolShare::is_overdrawn) && self.pairs.len() > 2
+            || self.is_short(PoolShare::is_overdrawn) && self.pairs.len() > 1
         {
-            self.pairs.pop_first();
+            self.pairs.remove_oldest();
         }
     }
 
@@ -118,6 +143,22 @@ impl DuplicateTable {
     }
 }
 
+/// Joins the oldest run with the next one of its log, or else drops it.
+///
+/// Behind a load balancer, a producer has a run for each batch. A node that catches up on one log after the other must still find the
+/// copies among them.
+fn join_oldest(runs: &mut Vec<Run>) {
+    let has_next = |at: &usize| {
+        let mut later = runs.iter().skip(*at).map(|run| run.log);
+        later.next().is_some_and(|log| later.any(|it| it == log))
+    };
+    let oldest = runs.remove((0..runs.len()).find(has_next).unwrap_or(0));
+    if let Some(next) = runs.iter_mut().find(|run| run.log == oldest.log) {
+        next.from = next.from.min(oldest.from);
+        next.to = next.to.max(oldest.to);
+    }
+}
+
 impl DuplicateTracker {
     /// Makes the table count towards a budget, and evict producers when that is used up.
     #[must_use]
@@ -128,65 +169,51 @@ impl DuplicateTracker {
         self
     }
 
-    /// Records a batch appended to `log`, and returns another log that also has it.
-    pub fn note(&self, log: PartitionIndex, batch: &BatchHeader) -> Option<PartitionIndex> {
-        let other = self.known.lock().note(log, batch);
+    /// Records a batch appended to `log`, and returns the other logs that may have it too.
+    pub fn note(&self, log: PartitionIndex, batch: &BatchHeader) -> Vec<PartitionIndex> {
+        let others = self.known.lock().note(log, batch);
         self.is_changed.store(true, Ordering::Relaxed);
-        other
+        others
     }
 
-    /// Records the place of a batch, and pairs it with a recent copy in another log. That copy may still be on its way to the
-    /// disk, where a search would miss it.
+    /// Records the place of a batch, and pairs it with the recent copies in other logs. Those may still be on their way to the
+    /// disk, where a search would miss them.
     pub fn pair_recent(&self, log: PartitionIndex, batch: &BatchHeader) {
-        let Some(producer) = batch.producer else {
+        let Some(identity) = BatchIdentity::of(batch) else {
             return;
         };
-        let (spot, mut known) = ((log, batch.base_offset), self.known.lock());
-        let other = known
-            .recent
-            .iter()
-            .find(|it| it.0 == producer && it.1.0 != log)
-            .map(|it| it.1);
+        let spot = (log, batch.base_offset);
+
+        let mut known = self.known.lock();
+        let copies = known.recent.iter().filter(|(other, _)| *other == identity);
+        let others = Vec::from_iter(copies.map(|(_, at)| *at).filter(|at| at.0 != log));
         if known.recent.len() == RECENT_MAX {
             known.recent.pop_front();
         }
-        known.recent.push_back((producer, spot));
+        known.recent.push_back((identity, spot));
         drop(known);
-        other.inspect(|other| self.pair(spot, *other));
+
+        for other in others {
+            self.pair(Pair::by_log(spot, other));
+        }
     }
 
-    pub(super) fn pair(&self, a: Spot, b: Spot) {
-        self.known.lock().pair(a, b);
+    fn pair(&self, pair: Pair) {
+        self.known.lock().pair(pair);
         self.has_pairs.store(true, Ordering::Release);
         self.is_changed.store(true, Ordering::Relaxed);
     }
 
-    pub fn has_pairs(&self) -> bool {
+    fn has_pairs(&self) -> bool {
         self.has_pairs.load(Ordering::Acquire)
     }
 
-    /// Returns the place of the same batch in another log.
-    pub fn duplicate_of(&self, spot: Spot) -> Option<Spot> {
-        self.has_pairs()
-            .then(|| self.known.lock().pairs.get(&spot).copied())?
-    }
-
-    pub fn has_duplicate(&self, spot: Spot) -> bool {
-        self.duplicate_of(spot).is_some()
-    }
-
-    /// Returns true if a reader at `positions` has already read the same batch in another log.
-    pub fn is_passed(&self, spot: Spot, positions: &[Spot]) -> bool {
-        let Some((log, at)) = self.duplicate_of(spot) else {
-            return false;
-        };
-        let position = positions.iter().find(|(index, _)| *index == log);
-        position.is_some_and(|(_, next)| *next > at && !broker_api::is_unresolved(*next))
-    }
-
-    /// Returns true if the same batch is also in a log with a lower index. Groups read only that copy.
-    pub fn is_second(&self, spot: Spot) -> bool {
-        self.duplicate_of(spot).is_some_and(|(log, _)| log < spot.0)
+    /// Returns the copies in other logs of the batch at `spot`.
+    pub fn other_copies(&self, spot: Spot) -> Vec<OtherCopy> {
+        if !self.has_pairs() {
+            return Vec::new();
+        }
+        self.known.lock().pairs.other_copies(spot).collect()
     }
 
     /// Replays the batches appended to a log since the table was saved.
@@ -198,44 +225,39 @@ impl DuplicateTracker {
     ) -> Result<(), ReadError> {
         let saved = self.known.lock().ends.get(&id.index).copied();
         let since = saved.unwrap_or_default().max(bounds.start)..bounds.end;
-        LogReader::new(store, id, since, BatchVisibility::Stored).replay(|batch| {
+
+        let mut candidates = Vec::new();
+        let reader = LogReader::new(store, id, since, BatchVisibility::Stored);
+        let replayed = reader.replay(|batch| {
             let header = batch.header();
-            if let Some(other) = self.note(id.index, &header) {
-                self.find_and_pair(store, id, other, &header);
+            let others = self.note(id.index, &header).into_iter();
+            candidates.extend(others.map(|log| (log, header)));
+            if candidates.len() >= SEARCHED_MAX {
+                self.find_and_pair(store, id, std::mem::take(&mut candidates));
             }
-        })
+        });
+        self.find_and_pair(store, id, candidates);
+        replayed
     }
 
-    /// Finds a batch's duplicate in the log `other`, and records the pair. May block.
+    /// Searches for batches of the log `id`, each in the other log that may have it, and records the pairs. May block.
     pub fn find_and_pair(
         &self,
         store: &dyn Store,
         id: PartitionId,
-        other: PartitionIndex,
-        batch: &BatchHeader,
-    ) -> Option<Offset> {
-        let there = find(store, id.topic, other, batch)?;
-        let local = (id.index, batch.base_offset);
-        self.pair(local, (other, there));
-        Some(there)
-    }
-}
+        candidates: Vec<(PartitionIndex, BatchHeader)>,
+    ) {
+        let mut by_log = SortedMap::<PartitionIndex, Vec<BatchHeader>>::new();
+        for (log, batch) in candidates {
+            by_log.entry(log).or_default().push(batch);
+        }
 
-/// Returns the offset of the duplicate of `wanted` in a log. Searches by timestamp, which duplicates share.
-pub fn find(
-    store: &dyn Store,
-    topic: TopicId,
-    log: PartitionIndex,
-    wanted: &BatchHeader,
-) -> Option<Offset> {
-    let id = PartitionId { topic, index: log };
-    let start = store.find_time(id, wanted.max_timestamp).ok()??;
-    let batches = LogReader::new(store, id, start..Offset::MAX, BatchVisibility::Stored);
-    let mut headers = batches
-        .limit_reads(READS_MAX)
-        .map_while(|it| Some(it.ok()?.header()));
-    let found = headers.find(|header| header.producer == wanted.producer)?;
-    Some(found.base_offset)
+        for (index, batches) in by_log {
+            for (batch, there) in find_copies(store, PartitionId { index, ..id }, batches) {
+                self.pair(Pair::by_log((id.index, batch.base_offset), (index, there)));
+            }
+        }
+    }
 }
 
 /// Returns the pseudo-partition under which `hark.db` stores a topic's duplicates table.
@@ -262,7 +284,7 @@ mod tests {
             ("the producer moves on", b, produced(7, 5, 2), None),
             ("a retry in another log", b, produced(7, 3, 2), Some(a)),
         ] {
-            assert_eq!(duplicates.note(log, &batch), expected, "{case}");
+            assert_eq!(duplicates.note(log, &batch), expected.as_slice(), "{case}");
         }
     }
 
@@ -272,55 +294,69 @@ mod tests {
         let topics = [(); 20].map(|()| DuplicateTracker::default().within(pool.share()));
         for id in 0..3_000 {
             let batch = produced(id, 0, 1);
-            assert!(topics.iter().all(|it| it.note(a, &batch).is_none()));
+            assert!(topics.iter().all(|it| it.note(a, &batch).is_empty()));
         }
         let producers: usize = topics.iter().map(|it| it.known.lock().runs.len()).sum();
         assert!(producers * PRODUCER_BYTES <= pool.capacity());
         assert!(
             topics
                 .iter()
-                .all(|it| it.note(b, &produced(2_900, 0, 1)) == Some(a))
+                .all(|it| it.note(b, &produced(2_900, 0, 1)) == [a])
         );
     }
 
     #[test]
-    fn a_reader_skips_batches_it_has_read_in_another_log() {
-        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
-        duplicates.pair((a, at(10)), (b, at(70)));
-        for (spot, positions, is_passed) in [
-            ((a, at(10)), [(a, at(10)), (b, at(70))], false),
-            ((a, at(10)), [(a, at(10)), (b, at(71))], true),
-            ((b, at(70)), [(a, at(11)), (b, at(70))], true),
-            ((b, at(71)), [(a, at(11)), (b, at(71))], false),
-        ] {
-            assert_eq!(
-                duplicates.is_passed(spot, &positions),
-                is_passed,
-                "{spot:?}"
-            );
+    fn a_producer_may_change_its_node_for_each_batch() {
+        let duplicates = DuplicateTracker::default();
+        let [a, b] = [0, 1].map(PartitionIndex);
+        for sequence in (0..100).step_by(2) {
+            duplicates.note(a, &produced(7, sequence, 1));
         }
-        assert!(
-            !duplicates.is_passed((a, at(10)), &[(a, at(10))]),
-            "the reader reads only one log"
-        );
-        assert_eq!(
-            [(a, at(10)), (b, at(70)), (b, at(71))].map(|spot| duplicates.is_second(spot)),
-            [false, true, false]
-        );
+        for sequence in (1..50).step_by(2) {
+            duplicates.note(b, &produced(7, sequence, 1));
+        }
+
+        assert_eq!(duplicates.note(b, &produced(7, 50, 1)), [a]);
+        assert_eq!(duplicates.note(b, &produced(7, 100, 1)), []);
+    }
+
+    #[test]
+    fn a_part_of_a_batch_is_no_copy_of_it() {
+        let duplicates = DuplicateTracker::default();
+        let [a, b, c] = [0, 1, 2].map(PartitionIndex);
+        let whole = produced(7, 0, 4);
+        duplicates.pair_recent(a, &produced(7, 0, 2));
+        duplicates.pair_recent(b, &whole);
+        duplicates.pair_recent(c, &whole);
+
+        let others = duplicates.other_copies((b, whole.base_offset));
+        assert_eq!(Vec::from_iter(others.iter().map(|it| it.log)), [c]);
     }
 
     #[test]
     fn the_duplicates_table_round_trips() {
-        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
-        duplicates.note(a, &produced(7, 0, 3));
-        duplicates.pair((a, at(10)), (b, at(70)));
-        let bytes = duplicates.encode([(a, at(13))].into_iter());
-        let back = DuplicateTracker::decode(&bytes).unwrap();
-        assert_eq!(back.note(b, &produced(7, 0, 3)), Some(a));
-        assert!(back.is_passed((a, at(10)), &[(b, at(71))]));
-        assert_eq!(back.known.lock().ends, SortedMap::from([(a, at(13))]));
-        for end in 0..bytes.len() {
-            assert!(DuplicateTracker::decode(&bytes[..end]).is_none(), "{end}");
+        let [a, b] = [0, 1].map(PartitionIndex);
+        for (primary, secondary) in [(a, b), (b, a)] {
+            let duplicates = DuplicateTracker::default();
+            duplicates.note(a, &produced(7, 0, 3));
+            duplicates.pair(Pair {
+                primary: (primary, at(10)),
+                secondary: (secondary, at(70)),
+            });
+
+            let bytes = duplicates.encode([(a, at(13))].into_iter());
+            let back = DuplicateTracker::decode(&bytes).unwrap();
+            assert_eq!(back.note(b, &produced(7, 0, 3)), [a]);
+            let expected = OtherCopy {
+                log: primary,
+                offset: at(10),
+                is_primary: true,
+            };
+            assert_eq!(back.other_copies((secondary, at(70))), [expected]);
+            assert_eq!(back.known.lock().ends, SortedMap::from([(a, at(13))]));
+            for end in 0..bytes.len() {
+                assert!(DuplicateTracker::decode(&bytes[..end]).is_none(), "{end}");
+            }
         }
     }
 }

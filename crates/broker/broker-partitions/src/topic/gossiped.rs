@@ -31,6 +31,11 @@ pub struct GossipState {
     /// The index of this node's origin log plus one while that is open for writing, or else 0.
     own: AtomicU32,
     pub duplicates: Arc<DuplicateTracker>,
+    /// Held from the lookup of message ids in the other logs until one log has taken the messages. So the later of two copies
+    /// always finds the earlier one.
+    pub id_lookup: tokio::sync::Mutex<()>,
+    /// Like `id_lookup`, for the search of the disk for older ids.
+    pub id_search: tokio::sync::Mutex<()>,
     pub demand: ImplicitSubscription,
     /// True if the topic has an assigned replica on another node.
     pub has_other_replicas: AtomicBool,

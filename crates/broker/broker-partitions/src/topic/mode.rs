@@ -63,6 +63,11 @@ impl Topic {
         self.gossip_state().map(|state| &state.duplicates)
     }
 
+    /// Returns the [lock](GossipState::id_lookup) for message ids, if several logs share them.
+    pub fn id_lookup(&self) -> Option<&tokio::sync::Mutex<()>> {
+        self.gossip_state().map(|state| &state.id_lookup)
+    }
+
     pub fn clock(&self) -> Option<&TopicClock> {
         self.gossip_state().map(|state| &state.clock)
     }

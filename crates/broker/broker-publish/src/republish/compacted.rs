@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, PublishError};
-use broker_api::{ReadMode, ReadRequest, ReadStart};
+use broker_api::{DuplicatePolicy, ReadMode, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use model::ProducerId;
 use wire::Cursor;
@@ -99,7 +99,7 @@ impl PublishService {
         while !matches!(&*unread, ReadStart::Cursor(it) if it.has_reached(&end)) {
             let mut request = ReadRequest::new(name.clone(), unread.clone().into(), READ_WAIT);
             request.is_repeated = true;
-            request.keeps_keyed_copies = true;
+            request.duplicates = DuplicatePolicy::All;
             let polled = self.read.poll(request).await?.unless_unavailable()?;
             let link = polled.cursor.topic();
             for it in &polled.records {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{PollResponse, ReadAllowance, ReadMode, ReadRequest, ReadStart};
+use broker_api::{DuplicatePolicy, PollResponse, ReadAllowance, ReadMode, ReadRequest, ReadStart};
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
@@ -190,7 +190,7 @@ impl ReadService {
             max_records: READ_RECORDS_MAX,
             max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,
-            keeps_keyed_copies: true,
+            duplicates: DuplicatePolicy::All,
             mode,
             ..ReadRequest::new(
                 topic.name.clone(),

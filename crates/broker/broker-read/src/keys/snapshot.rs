@@ -12,7 +12,9 @@
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart, deadline, truncate_records};
+use broker_api::{
+    DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline, truncate_records,
+};
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use tokio::time::Instant;
@@ -98,7 +100,7 @@ impl ReadService {
                 positions: ReadStart::Cursor(next.clone().with_snapshot(None)).into(),
                 max_records,
                 is_repeated: true,
-                keeps_keyed_copies: true,
+                duplicates: DuplicatePolicy::AllWithKeys,
                 wait: match has_completed {
                     true => Duration::ZERO,
                     false => wait_until.saturating_duration_since(Instant::now()),

@@ -246,8 +246,7 @@ impl Retention {
         let is_companion = topic.name.as_str().ends_with(RETAINED_SUFFIX);
         let expired_by = is_companion.then(|| self.node.time());
         let read = self.node.try_on_disk(move |store| {
-            let duplicates = topic.duplicates();
-            let is_pinned = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
+            let is_pinned = |base| topic.has_other_copies((id.index, base));
             let filter = RecordFilter {
                 newest: &newest,
                 limits,

@@ -73,11 +73,11 @@ impl<'a> Client {
         Ok(())
     }
 
-    /// Returns true if the cursor's topic has a record in two logs. Readers at different positions then get different copies.
+    /// Returns true if a record after the cursor lies in two logs. Readers at different positions then get different copies.
     pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         let topic = services.topics.by_id(cursor.topic());
-        Ok(topic.is_some_and(|it| it.duplicates().is_some_and(|it| it.has_pairs())))
+        Ok(topic.is_some_and(|it| it.has_copies_after(cursor)))
     }
 
     /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.

@@ -67,7 +67,7 @@ impl Services {
 
     /// Creates an empty copy of each closed partition whose leader has committed everything, also the markers that end its
     /// transactions. Returns false if it has to ask a leader again.
-    async fn begin_copies(&self, link: &Topic, succession: &SuccessorLink) -> bool {
+    async fn begin_copies(&self, link: &Arc<Topic>, succession: &SuccessorLink) -> bool {
         let mut missing = succession.ends.clone();
         missing.retain(|(index, _)| {
             link.replica(*index).is_none() && self.foreign_leader(link, *index).is_some()
@@ -87,7 +87,11 @@ impl Services {
         missing.iter().all(|(it, _)| link.replica(*it).is_some())
     }
 
-    async fn open_copies(&self, link: &Topic, due: &[PartitionIndex]) -> Result<(), TopicError> {
+    async fn open_copies(
+        &self,
+        link: &Arc<Topic>,
+        due: &[PartitionIndex],
+    ) -> Result<(), TopicError> {
         // A replica that was moved away may have batches that were never committed.
         self.topics.drop_moved().await;
         let mut inventory = self.topics.applied.inventory.lock().await;

@@ -1,15 +1,18 @@
-//! A batch that two nodes accept at the same time is delivered once, to plain consumers and to groups.
+//! A batch that two nodes accept is delivered once if its reader can know that, and at least once in any case.
+
+mod ids;
 
 use std::time::Duration;
 
-use broker::GroupPollRequest;
+use broker::{GroupPollRequest, PollRequest, ReadStart};
 use futures_util::future::join;
+use model::{PartitionIndex, TopicName};
 use sorted::SortedMap;
 use test_broker::Retry;
 
 use crate::calls::Calls as _;
-use crate::cluster::Hub;
-use crate::fixtures::{group_poll, producer_batch, texts};
+use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{after, by_time, group_poll, offset, poll, producer_batch, texts};
 use crate::gossip::Reader;
 
 const COUNT: i32 = 100;
@@ -51,4 +54,63 @@ async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
         }
     }
     assert!(read.values().all(|times| *times == 1), "{read:?}");
+}
+
+/// Stores "copy" in the logs of nodes 0 and 1, followed in each by a message that names the node.
+async fn store_twice(hub: &Hub, nodes: &[ClusterNode], name: &TopicName) {
+    let grant = nodes[0].new_producer_for(name).await.unwrap().grant;
+    let batch = producer_batch(grant, 0, &["copy"]);
+    hub.part([nodes[0].id]);
+    for (number, node) in nodes[..2].iter().enumerate() {
+        node.send_batch(name, batch.clone()).await;
+        node.send_texts(name, &[number.to_string()]).await;
+    }
+
+    hub.part([]);
+    for node in nodes {
+        Reader::of(node, name, 3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_by_time_gets_one_copy_whatever_the_size_of_its_polls() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    store_twice(&hub, &nodes, &name).await;
+
+    for max_records in 1..=4 {
+        let mut read = Vec::new();
+        let mut start = ReadStart::Earliest;
+        for node in nodes.iter().cycle().take(6) {
+            let poll = PollRequest {
+                max_records,
+                wait: Duration::from_secs(1),
+                ..poll(&name, start)
+            };
+            let polled = node.poll(by_time(poll)).await.unwrap();
+            read.extend(texts(&polled.records));
+            start = after(&polled);
+        }
+        read.sort();
+        assert_eq!(read, ["0", "1", "copy"], "{max_records}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_is_not_skipped_in_favour_of_a_deleted_one() {
+    for deleted in 0..2 {
+        let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+        store_twice(&hub, &nodes, &name).await;
+        let node = &nodes[0];
+        node.delete_before(&name, PartitionIndex(deleted), offset(1))
+            .await;
+
+        assert!(
+            Reader::of(node, &name, 3)
+                .await
+                .all()
+                .contains(&"copy".to_owned())
+        );
+        let polled = node.poll_until(group_poll(&name, "one"), 2).await.polled;
+        assert!(texts(&polled.records).contains(&"copy".to_owned()));
+    }
 }

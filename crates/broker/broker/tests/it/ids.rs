@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, Publish, PublishError, Receipt, set_id,
+    Acks, Broker, ChangeMode, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, Publish, PublishError, Receipt,
+    set_id,
 };
 use futures_util::future::join3;
 use model::{Header, Mode, NodeId, PartitionId, PartitionIndex, Record, TopicName};
@@ -230,6 +231,32 @@ async fn repeats_are_recognised_after_changes_of_partitions_and_mode() {
         }
         let other = send(broker, &name, with_id("0", "other")).await;
         assert_eq!(other, Err(PublishError::IdReused));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_are_recognised_after_partitions_were_added_in_place() {
+    let (hub, mut nodes) = Hub::without_balancer(2).await;
+    let name = nodes[0].add_topic("t", 2).await;
+    let publish = |count: usize| {
+        let records = (0..count).map(|id| with_id(&id.to_string(), "v"));
+        Publish::new(&name, records.collect())
+    };
+    let repeats = |receipts: Vec<Receipt>| receipts.iter().filter(|it| it.duplicate).count();
+    nodes[0].submit(publish(20)).await;
+
+    let added = nodes[0].add_partitions(&name, 3, &[], ChangeMode::Apply);
+    added.await.unwrap();
+    let crashed = hub.crash(nodes.remove(1));
+    nodes.push(hub.restart(crashed, options()).await);
+    until_applied(&nodes).await;
+    assert_eq!(repeats(nodes[1].submit(publish(40)).await), 20);
+
+    let added = nodes[0].add_partitions(&name, 5, &[], ChangeMode::Apply);
+    added.await.unwrap();
+    until_applied(&nodes).await;
+    for node in &nodes {
+        assert_eq!(repeats(node.submit(publish(40)).await), 40);
     }
 }
 

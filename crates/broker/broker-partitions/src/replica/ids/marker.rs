@@ -2,16 +2,17 @@
 //!
 //! A marked batch has one uncompressed record, no producer id, and the bytes `ID` in the producer epoch, which Kafka
 //! ignores in a batch without a producer id. The marker separates these batches from raw ones that merely carry the
-//! header, and lets a replica skip all other batches without parsing a record.
+//! header, and lets a replica skip all other batches without parsing a record. The base timestamp is the time at which a node
+//! accepted the message.
 
 use std::ops::Range;
 
 use broker_api::{has_foreign_id, id_of, is_id, is_trace_context};
 use bytes::BytesMut;
 use crc32c::{crc32c, crc32c_append};
-use model::Record;
+use model::{Record, Timestamp};
 use ring::digest::{SHA256, digest};
-use wire::{Batch, BatchError};
+use wire::{Batch, BatchError, BatchHeader};
 
 /// Positions in the [batch header](wire::BatchHeader). The checksum covers all bytes after it.
 const CHECKSUM: Range<usize> = 17..21;
@@ -60,6 +61,11 @@ impl Fingerprint {
 pub fn is_marked(batch: &Batch) -> bool {
     batch.bytes().get(PRODUCER_EPOCH) == Some(MARKER.as_slice())
         && batch.header().producer.is_none()
+}
+
+/// Returns the time at which a node accepted a marked batch. Up to release 0.4.0, that is the record's timestamp.
+pub const fn accepted_at(header: &BatchHeader) -> Timestamp {
+    header.base_timestamp
 }
 
 /// Marks a batch that holds one record with an id.

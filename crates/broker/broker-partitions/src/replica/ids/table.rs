@@ -144,6 +144,11 @@ impl MessageIdTable {
             .insert(message, Original { offset, timestamp });
     }
 
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Fingerprint, Offset)> {
+        let entries = self.generations.iter().flat_map(|it| &it.entries);
+        entries.map(|(message, original)| (*message, original.offset))
+    }
+
     /// Returns the offset of the oldest id.
     pub(crate) fn start(&self) -> Option<Offset> {
         Some(self.generations.front()?.offsets.start)

@@ -1,21 +1,25 @@
 //! The encoding of the duplicates table in `hark.db`.
 //!
-//! Integers are big-endian. A version byte (1) is followed by three lists, each prefixed with its length (u32):
+//! Integers are big-endian. A version byte is followed by three lists, each prefixed with its length (u32):
 //!
 //! | item | bytes |
 //! |---|---|
 //! | a log's end | log 4, offset 8 |
 //! | a run | producer id 8, epoch 2, log 4, first sequence 4, one past the last 4 |
-//! | a pair | log 4, offset 8, log 4, offset 8 |
+//! | a pair | the primary's log 4 and offset 8, the secondary's log 4 and offset 8 |
+//!
+//! The version is 1 if each primary is in the lower log, and 2 otherwise. Release 0.4.0 would skip the wrong copy of such a pair. It
+//! cannot read version 2, and rebuilds its table from the logs.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use wire::codec::Format;
 
-use super::{DuplicateTable, DuplicateTracker, Run, Spot};
+use super::{DuplicateTable, DuplicateTracker, Pair, Run, Spot};
 
-const VERSION: u8 = 1;
+const VERSION_BY_LOG: u8 = 1;
+const VERSION: u8 = 2;
 
 #[derive(Debug)]
 struct Saved;
@@ -37,35 +41,39 @@ impl DuplicateTracker {
     pub fn encode(&self, ends: impl Iterator<Item = Spot>) -> Vec<u8> {
         let ends: Vec<Spot> = ends.collect();
         let known = self.known.lock();
+        let is_by_log = known.pairs.iter().all(Pair::is_by_log);
+
         let mut to = Writer::default();
-        to.u8(VERSION).put(&ends);
+        to.u8(if is_by_log { VERSION_BY_LOG } else { VERSION });
+        to.put(&ends);
         to.count(known.runs.values().map(Vec::len).sum());
         for (producer, runs) in &known.runs {
             for run in runs {
                 to.put(producer).put(run);
             }
         }
-        // The map has each pair in both directions.
-        let pairs = || known.pairs.iter().filter(|(a, b)| a < b);
-        to.count(pairs().count());
-        for (a, b) in pairs() {
-            to.put(a).put(b);
+        to.count(known.pairs.len());
+        for pair in known.pairs.iter() {
+            to.put(pair);
         }
         to.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut from = Reader::new(bytes).version(VERSION).ok()?;
+        let version = bytes.first().copied()?.clamp(VERSION_BY_LOG, VERSION);
+        let mut from = Reader::new(bytes).version(version).ok()?;
+
         let mut known = DuplicateTable::default();
         known.ends.extend(from.get::<Vec<Spot>>().ok()?);
         for (producer, run) in from.get::<Vec<_>>().ok()? {
             known.runs.entry(producer).or_default().push(run);
         }
-        for (a, b) in from.last::<Vec<(Spot, Spot)>>().ok()? {
-            known.pairs.extend([(a, b), (b, a)]);
+        for pair in from.last::<Vec<Pair>>().ok()? {
+            known.pairs.insert(pair);
         }
+
         Some(Self {
-            has_pairs: AtomicBool::new(!known.pairs.is_empty()),
+            has_pairs: AtomicBool::new(known.pairs.len() > 0),
             known: Mutex::new(known),
             is_changed: AtomicBool::new(false),
         })
@@ -73,6 +81,7 @@ impl DuplicateTracker {
 }
 
 wire::coded! { Saved: struct Run { log, from, to } }
+wire::coded! { Saved: struct Pair { primary, secondary } }
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,60 @@
+//! Decides which copy of a batch a reader gets. A copy is skipped only if the reader is sure to get another one.
+
+use broker_api::Isolation;
+use model::Offset;
+use wire::Cursor;
+
+use super::{OtherCopy, Spot};
+use crate::topic::Topic;
+
+impl Topic {
+    pub fn has_other_copies(&self, spot: Spot) -> bool {
+        self.duplicates()
+            .is_some_and(|it| !it.other_copies(spot).is_empty())
+    }
+
+    /// Returns true if this node can deliver a primary copy of the batch at `spot`. `ends` limits the read of each log.
+    ///
+    /// The first of all copies has no primary, so no reader skips it, whichever nodes have advanced the reader's positions.
+    pub fn has_primary_copy(&self, spot: Spot, ends: Option<&[Offset]>) -> bool {
+        let is_readable = |copy: &OtherCopy| {
+            let log = self.replica(copy.log);
+            log.is_some_and(|log| copy.offset < log.visible_end(Isolation::Committed))
+        };
+        let is_included = |copy: &OtherCopy| {
+            ends.is_none_or(|ends| ends.get(copy.log.0 as usize) > Some(&copy.offset))
+        };
+        self.retained_copies(spot)
+            .any(|copy| copy.is_primary && is_readable(&copy) && is_included(&copy))
+    }
+
+    /// Returns true if a reader at `positions` has passed another copy of the batch at `spot`.
+    pub fn has_passed_copy(&self, spot: Spot, positions: &[Spot]) -> bool {
+        self.retained_copies(spot).any(|copy| {
+            let position = positions.iter().find(|(log, _)| *log == copy.log);
+            position
+                .is_some_and(|(_, next)| *next > copy.offset && !broker_api::is_unresolved(*next))
+        })
+    }
+
+    /// Returns true if a reader at `cursor` has yet to read a batch that has another copy.
+    pub fn has_copies_after(&self, cursor: &Cursor) -> bool {
+        let Some(tracker) = self.duplicates().filter(|it| it.has_pairs()) else {
+            return false;
+        };
+        self.replicas().any(|log| {
+            let next = cursor.position(log.id.index).unwrap_or_default();
+            let from = (log.id.index, next.max(log.start()));
+            tracker.known.lock().pairs.has_copy_from(from)
+        })
+    }
+
+    /// Leaves out deleted copies. A reader passes those without receiving them.
+    fn retained_copies(&self, spot: Spot) -> impl Iterator<Item = OtherCopy> {
+        let copies = self.duplicates().map(|it| it.other_copies(spot));
+        copies.into_iter().flatten().filter(|copy| {
+            let log = self.replica(copy.log);
+            log.is_some_and(|log| log.start() <= copy.offset)
+        })
+    }
+}

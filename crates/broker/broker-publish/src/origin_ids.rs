@@ -1,0 +1,78 @@
+//! Looks for a message id in all origin logs that this node has of a gossip topic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{Outage, PublishError};
+use broker_partitions::replica::ids::marker::Fingerprint;
+use broker_partitions::replica::{AppendOutcome, Replica};
+use broker_partitions::topic::{GossipTopic, Topic};
+use tokio::time::timeout;
+use wire::Batch;
+
+use super::PublishService;
+use super::retries::Lookup;
+
+/// The longest wait for the local write of a message that is repeated.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl PublishService {
+    /// Returns the outcome of a batch that `own` must not take, because another log has its id. The caller holds the topic's
+    /// `id_lookup` lock until it has appended the batch.
+    pub(super) async fn find_id_elsewhere(
+        &self,
+        topic: &Topic,
+        own: &Replica,
+        batch: &Batch,
+    ) -> Result<Option<AppendOutcome>, PublishError> {
+        let others = topic.replicas().filter(|log| log.id != own.id);
+        let others = Vec::from_iter(others.filter(|log| log.has_had_ids()));
+        if others.is_empty() {
+            return Ok(None);
+        }
+
+        let message = Fingerprint::of(batch).filter(|it| own.offset_of_message(*it).is_none());
+        let Some(message) = message else {
+            return Ok(None);
+        };
+        match self.find_id_in(others, message).await {
+            // An error of the publish would also stop its later batches.
+            Err(PublishError::IdReused) => {
+                self.count_refusal();
+                Ok(Some(Err(PublishError::IdReused)))
+            }
+            found => Ok(found?.map(Ok)),
+        }
+    }
+
+    /// Looks in the logs of a closed topic. A late message does not count, because it is republished under its id.
+    pub(super) async fn find_id_in_logs(
+        &self,
+        topic: &GossipTopic,
+        message: Fingerprint,
+    ) -> Lookup {
+        let is_late = |log: &Replica| {
+            log.offset_of_message(message) >= Some(self.topics.read_limit(topic, log.id.index))
+        };
+        let logs = topic.replicas().filter(|log| !is_late(log));
+        self.find_id_in(logs.collect(), message).await
+    }
+
+    /// Returns the message's receipt from the first log that has it. Nodes that could not know of each other may have given its
+    /// id to several messages, so a log's refusal counts only if no log has this one.
+    async fn find_id_in(&self, logs: Vec<Arc<Replica>>, message: Fingerprint) -> Lookup {
+        let mut refusal = None;
+        for log in logs {
+            if let Some(offset) = log.offset_of_message(message) {
+                let written = timeout(WRITE_TIMEOUT, log.until_written(offset)).await;
+                written.map_err(|_| PublishError::OutcomeUnknown(Outage::DiskTimeout))?;
+            }
+            match log.receipt_of_message(message) {
+                Ok(Some(receipt)) => return Ok(Some(self.with_origin(receipt))),
+                Ok(None) => {}
+                Err(error) => refusal = Some(error),
+            }
+        }
+        refusal.map_or(Ok(None), Err)
+    }
+}
