@@ -12,6 +12,7 @@ mod plant;
 mod queues;
 mod rare_faults;
 mod replicas;
+mod retries;
 mod scheduled;
 mod seeds;
 mod storage;
@@ -28,11 +29,12 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 12] = [
+const SCENARIOS: [(&str, &[Mutant]); 13] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
     ("gossip", gossip::MUTANTS),
+    ("retries", retries::MUTANTS),
     ("new-topics", new_topics::MUTANTS),
     ("offsets", offsets::MUTANTS),
     ("access", access::MUTANTS),

@@ -10,7 +10,7 @@ use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|transactions|edge|mqtt|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -27,6 +27,7 @@ replicas
 quick-replicas
         a sample of replicas
 gossip  brokers with a gossip topic, COUNT seeds from N on
+retries brokers whose publishers retry on other nodes of a gossip topic, COUNT seeds from N on
 new-topics
         brokers that create topics without a majority, COUNT seeds from N on
 access  brokers whose users lose their rights, COUNT seeds from N on
@@ -112,9 +113,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
     while let Some(word) = words.next() {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
-            | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "transactions" | "edge" | "mqtt" | "offsets"
-            | "rare-faults" => {
+            | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "retries"
+            | "new-topics" | "access" | "queues" | "scheduled" | "transactions" | "edge"
+            | "mqtt" | "offsets" | "rare-faults" => {
                 what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -243,6 +244,7 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
             sum(|it| it.gaps),
             slowest.unwrap_or_default()
         ),
+        Scenario::Retries => format!("{acked} batches, {} deliveries", sum(|it| it.deliveries)),
         Scenario::NewTopics => format!(
             "{acked} messages acknowledged, {} topics merged",
             sum(|it| it.merged)

@@ -25,6 +25,7 @@ mod origins;
 mod publishers;
 mod queues;
 mod readers;
+mod retries;
 mod scheduled;
 mod startup;
 mod store;
@@ -95,6 +96,7 @@ pub struct Report {
 pub enum Scenario {
     Replicas,
     Gossip,
+    Retries,
     NewTopics,
     Access,
     Queues,
@@ -105,9 +107,10 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Replicas,
         Self::Gossip,
+        Self::Retries,
         Self::NewTopics,
         Self::Access,
         Self::Queues,
@@ -122,6 +125,7 @@ impl Scenario {
         match self {
             Self::Replicas => "replicas",
             Self::Gossip => "gossip",
+            Self::Retries => "retries",
             Self::NewTopics => "new-topics",
             Self::Access => "access",
             Self::Queues => "queues",
@@ -145,6 +149,7 @@ impl Scenario {
         simulate(seed, trace, self, async |world| match self {
             Self::Replicas => live(world, seed).await,
             Self::Gossip | Self::Edge => gossip::live(world).await,
+            Self::Retries => retries::live(world).await,
             Self::NewTopics => new_topics::live(world).await,
             Self::Access => access::live(world).await,
             Self::Queues => queues::live(world).await,
@@ -157,7 +162,7 @@ impl Scenario {
     /// Returns the mode of the topics that a seed tests.
     const fn mode(self, seed: u64) -> Mode {
         match self {
-            Self::Gossip | Self::NewTopics | Self::Edge => Mode::Gossip,
+            Self::Gossip | Self::Retries | Self::NewTopics | Self::Edge => Mode::Gossip,
             Self::Mqtt if !seed.is_multiple_of(3) => Mode::Gossip,
             Self::Queues | Self::Scheduled if seed.is_multiple_of(4) => Mode::Gossip,
             _ => Mode::Leader,

@@ -64,6 +64,13 @@ fn edge_nodes_survive_seeded_faults() {
 }
 
 #[test]
+fn retries_on_other_nodes_survive_seeded_faults() {
+    let reports = run(Scenario::Retries, seeds(1, 100..106), 2);
+    let batches = sum(&reports, |it| it.acknowledged);
+    assert!(batches > scaled(0, 1_000), "{batches}");
+}
+
+#[test]
 fn topics_created_without_a_majority_survive_seeded_faults() {
     let reports = run(Scenario::NewTopics, seeds(1, 100..114), 6);
     let messages = sum(&reports, |it| it.acknowledged);

@@ -24,6 +24,8 @@
 //! | G11 | a reader gets a gap for the batches that were lost with their disks, and for no others | `gossip::replacing` |
 //! | N1 | nodes with the same records give the specified value for each key, whatever the timestamps | `gossip::values` |
 //! | N2 | a reader that began with a snapshot ends with those values, even when it switches nodes | `gossip::values` |
+//! | R1 | every kind of reader gets each acknowledged batch, in however many origin logs it lies | `retries` |
+//! | R2 | after faults stop, a new reader on any node gets such a batch once | `retries` |
 //! | E1 | an edge node whose uplink is cut serves every record on its disk | `gossip::away` |
 //! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
 //! | Q1 | every job of a queue ends acknowledged, or failed with a cause; a redrive delivers the failed ones | `queues` |
@@ -81,6 +83,8 @@ pub(super) const Q2: &str = "Q2";
 pub(super) const Q3: &str = "Q3";
 pub(super) const Q4: &str = "Q4";
 pub(super) const Q5: &str = "Q5";
+pub(super) const R1: &str = "R1";
+pub(super) const R2: &str = "R2";
 pub(super) const T1: &str = "T1";
 pub(super) const T2: &str = "T2";
 pub(super) const T3: &str = "T3";

@@ -92,15 +92,7 @@ impl World {
 
     /// Publishes a record until it has two receipts. The history checks that they, and all readers, see one offset.
     async fn deliver_with_id(&self, topic: &Topic, index: PartitionIndex, number: BatchNumber) {
-        let id = Header {
-            name: ID_HEADER.into(),
-            value: Some(number.to_string().into()),
-        };
-        let record = Record {
-            value: Some(value(number, 0)),
-            headers: vec![id],
-            ..Record::default()
-        };
+        let record = record_with_id(number);
         {
             let mut state = self.lock();
             let known = state.history.of(topic.partition(index));
@@ -213,6 +205,18 @@ impl World {
     pub(super) async fn think(&self, millis: u64) {
         let time = self.below(2 * millis);
         sleep(Duration::from_millis(1 + time)).await;
+    }
+}
+
+pub(super) fn record_with_id(number: BatchNumber) -> Record {
+    let id = Header {
+        name: ID_HEADER.into(),
+        value: Some(number.to_string().into()),
+    };
+    Record {
+        value: Some(value(number, 0)),
+        headers: vec![id],
+        ..Record::default()
     }
 }
 
