@@ -64,6 +64,7 @@ impl<'a> NewestRecords<'a> {
         }
     }
 
+    #[expect(clippy::iter_over_hash_type, reason = "keys are independent")]
     pub(super) fn finish_log(&mut self) {
         for (key, version) in std::mem::take(&mut self.last_in_log) {
             let known = self.candidates.entry(key).or_insert(Candidate {
