@@ -83,6 +83,8 @@ pub struct Report {
     pub moves: u64,
     /// MQTT publishes that were sent again on a new connection, by a client or a node.
     pub resent: u64,
+    /// Acknowledged records that compaction had removed from a node at the end.
+    pub compacted: u64,
     /// Disks that were full, and had space again.
     pub full_disks: u64,
     /// Changes of a topic's mode.

@@ -48,7 +48,12 @@ fn gossip_topics_survive_seeded_faults() {
         starts > scaled(0, 50) && emptied >= 4 * reports.len() as u64,
         "{starts} {emptied}"
     );
-    assert!(sum(&reports, |it| it.full_disks) >= scaled(0, 1));
+    let full_disks = sum(&reports, |it| it.full_disks);
+    let compacted = sum(&reports, |it| it.compacted);
+    assert!(
+        full_disks >= scaled(0, 1) && compacted >= scaled(0, 1),
+        "{full_disks} {compacted}"
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Lookups at random moments let each node index the logs in another order. Half of the seeds compact the topic.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, Publish, ReadStart, Reconfiguration};
@@ -36,6 +37,7 @@ pub(super) struct Values {
     oldest_timestamp: Timestamp,
     /// The last record of each key in each origin log, as far as receipts and reads have shown.
     last_records: Arc<Mutex<SortedMap<(Bytes, PartitionIndex), (Offset, Value)>>>,
+    acknowledged: Arc<AtomicU64>,
     /// The table of each reader that began with a snapshot.
     tables: [Arc<Mutex<Table>>; 3],
 }
@@ -66,6 +68,7 @@ impl World {
             topic,
             oldest_timestamp: self.wall().before(TIMESTAMP_AGE),
             last_records: Arc::default(),
+            acknowledged: Arc::default(),
             tables: Default::default(),
         })
     }
@@ -96,10 +99,15 @@ impl World {
         loop {
             self.pass(POLL_WAIT).await?;
             let mut ends = Vec::new();
+            let mut fewest = u64::MAX;
             for broker in &brokers {
-                ends.push(values.read_all(broker).await?);
+                let (end, count) = values.read_all(broker).await?;
+                ends.push(end);
+                fewest = fewest.min(count);
             }
             if ends.iter().all(|a| ends.iter().all(|b| a.has_reached(b))) {
+                let acknowledged = values.acknowledged.load(SeqCst);
+                self.lock().report.compacted = acknowledged.saturating_sub(fewest);
                 break;
             }
             ensure(self.now() < until, N1, || {
@@ -141,6 +149,7 @@ impl World {
             let Some(receipt) = answer.and_then(|it| it.ok()?.pop()) else {
                 continue;
             };
+            values.acknowledged.fetch_add(1, SeqCst);
             record.timestamp = Some(receipt.timestamp);
             values.note(&Delivered {
                 partition: receipt.partition,
@@ -215,15 +224,17 @@ impl Values {
         }
     }
 
-    /// Notes the records of one node, including those whose receipts were lost. Returns the end of its logs.
-    async fn read_all(&self, broker: &Broker) -> Result<Cursor, Violation> {
+    /// Notes the records of one node, including those whose receipts were lost. Returns the end of its logs, and their number.
+    async fn read_all(&self, broker: &Broker) -> Result<(Cursor, u64), Violation> {
+        let mut count = 0;
         let mut start = ReadStart::Earliest;
         loop {
             let poll = poll_of(&self.topic.name, start, 1_000, Duration::ZERO);
             let polled = broker.poll(poll).await.or_violate(N1)?;
             if polled.records.is_empty() {
-                return Ok(polled.cursor);
+                return Ok((polled.cursor, count));
             }
+            count += polled.records.len() as u64;
             polled.records.iter().for_each(|it| self.note(it));
             start = ReadStart::Cursor(polled.cursor);
         }
