@@ -292,19 +292,25 @@ async fn check_history(seed: u64) {
     for ((_, value), key) in ranked {
         expected.insert(key, value);
     }
-    for node in &nodes {
-        for (key, value) in &expected {
-            assert_eq!(
-                look_up(node, &name, key).await,
-                *value,
-                "{key}, seed {seed}"
-            );
+    check_values(&nodes, &name, followers, &expected, seed).await;
+}
+
+async fn check_values(
+    nodes: &[ClusterNode],
+    name: &TopicName,
+    mut followers: Vec<Follower>,
+    expected: &Table,
+    seed: u64,
+) {
+    for node in nodes {
+        for (key, value) in expected {
+            assert_eq!(look_up(node, name, key).await, *value, "{key}, seed {seed}");
         }
-        followers.push(Follower::begin(node, &name).await);
+        followers.push(Follower::begin(node, name).await);
     }
     for (follower, node) in followers.iter_mut().zip(nodes.iter().cycle()) {
-        while follower.step(node, &name).await {}
-        assert_eq!(follower.table, expected, "seed {seed}");
+        while follower.step(node, name).await {}
+        assert_eq!(follower.table, *expected, "seed {seed}");
     }
 }
 

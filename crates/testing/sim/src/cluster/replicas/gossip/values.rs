@@ -36,12 +36,13 @@ pub(super) struct Values {
     topic: Topic,
     oldest_timestamp: Timestamp,
     /// The last record of each key in each origin log, as far as receipts and reads have shown.
-    last_records: Arc<Mutex<SortedMap<(Bytes, PartitionIndex), (Offset, Value)>>>,
+    last_records: Arc<Mutex<LastRecords>>,
     acknowledged: Arc<AtomicU64>,
     /// The table of each reader that began with a snapshot.
     tables: [Arc<Mutex<Table>>; 3],
 }
 
+type LastRecords = SortedMap<(Bytes, PartitionIndex), (Offset, Value)>;
 type Table = SortedMap<Bytes, Value>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
