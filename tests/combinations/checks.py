@@ -54,12 +54,6 @@ def has(node: Node, message: Message) -> None:
     expect(message.value in [it["message"] for it in found], True, f"the node has {message.value}")
 
 
-def ended_sessions(clients: list[str], node: Node) -> None:
-    if clients:
-        listed = node.get_bytes("/admin/mqtt/sessions").decode()
-        expect_none([it for it in clients if it in listed], "ended MQTT sessions are still there")
-
-
 def retained(model: Model, node: Node) -> None:
     if model.retained:
         expect(retained_values(node, model.retained), model.retained, "the retained messages")

@@ -49,8 +49,8 @@ class Fixture(ABC):
         self.era = 0
         # The mode of the topic `mqtt`, if it exists. In gossip mode, each node stores the sessions of its clients.
         self.session_mode: str | None = None
-        # The MQTT clients whose sessions a clean start has ended.
-        self.ended_sessions: list[str] = []
+        # The MQTT clients whose sessions a clean start has ended, with the nodes that had them.
+        self.ended_sessions: dict[str, Node] = {}
         self.model = Model("leader", 0)
         self._create("leader")
 

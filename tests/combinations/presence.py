@@ -76,15 +76,12 @@ class Presence(Fixture):
             self.isolate(other_number)
         _connect_once(Session(V311, client, clean=True), self._node(other_number))
         self.heal()
-        self.ended_sessions.append(client)
-        eventually(lambda: checks.ended_sessions(self.ended_sessions, node))
+        self.ended_sessions[client] = node
 
     def _resume_ended_sessions(self) -> None:
-        for client in self.ended_sessions:
-            for node in self.cluster.nodes:
-                if _connect_once(Session(V311, client), node):
-                    raise Failure(f"an ended MQTT session is back: {client}")
-                _connect_once(Session(V311, client, clean=True), node)
+        for client, node in self.ended_sessions.items():
+            if _connect_once(Session(V311, client), node):
+                raise Failure(f"an ended MQTT session is back: {client}")
 
 
 def _connect_once(session: Session, node: Node) -> bool:

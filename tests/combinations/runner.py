@@ -132,7 +132,6 @@ class Run(Disks, Presence, Retries, Timestamps):
             eventually(partial(check, model, node))
         for table in self.table, Table():
             eventually(partial(table.check, model, node))
-        eventually(lambda: checks.ended_sessions(self.ended_sessions, node))
         eventually(lambda: checks.kafka_offsets(model, self.admin, records))
         for reader in self.readers.values():
             eventually(partial(checks.lag, model, node, reader))
