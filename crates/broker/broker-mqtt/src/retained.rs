@@ -4,6 +4,7 @@
 
 mod cache;
 mod replay;
+mod unread;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

@@ -217,6 +217,12 @@ impl MessageId {
 }
 
 impl RetainedCopy {
+    /// Returns the copy that the record of a retained message names.
+    pub fn of(record: &Record) -> Option<Self> {
+        let header = record.headers.iter().find(|it| it.name == COPY);
+        Self::parse(header?.value.as_deref()?)
+    }
+
     pub fn to_header(self) -> Header {
         let value = format!(
             "{}.{}.{}",

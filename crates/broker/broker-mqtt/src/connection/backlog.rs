@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use model::{Instant, TopicName};
 use mqtt::session::Input;
-use mqtt::{Filter, Refusal, StartCursors};
+use mqtt::{Filter, Refusal, RetainedReplay, StartCursors};
 use wire::Cursor;
 
 use super::MqttConnection;
+use super::sources::start_of;
 use crate::lookup::local_end;
 
 /// A feed wakes a session only for a message, not for passing the end of a backlog.
@@ -25,6 +26,8 @@ pub(super) struct Backlog {
     ends: StartCursors,
     /// True if the SUBSCRIBE in flight has a backlog.
     precedes_subscribe: bool,
+    /// True if an older subscription may match the names of the present replays, as for those that a disconnect has interrupted.
+    has_overlap: bool,
     /// The time of the latest delivery, while the session is behind `ends`.
     last_delivery: Option<Instant>,
     /// True if the session took no messages at the last check. That time is no stall.
@@ -38,6 +41,7 @@ impl Backlog {
         Self {
             ends: ends.clone(),
             precedes_subscribe: false,
+            has_overlap: true,
             last_delivery: (!ends.is_empty()).then_some(now),
             was_full: false,
             before_claims: None,
@@ -63,9 +67,27 @@ impl MqttConnection {
         let session = &self.session;
         let overlaps = |new: &Filter| session.subscriptions().any(|it| it.filter.overlaps(new));
         let pairs = filters.len() * session.subscription_count();
+        let has_overlap = pairs > COMPARISONS_MAX || filters.iter().any(overlaps);
+
         // A replay that has begun must stay ahead of its live messages.
-        self.sources.backlog.precedes_subscribe =
-            !session.has_replays() && (pairs > COMPARISONS_MAX || filters.iter().any(overlaps));
+        let backlog = &mut self.sources.backlog;
+        backlog.precedes_subscribe = has_overlap && !session.has_replays();
+        backlog.has_overlap = has_overlap || (backlog.has_overlap && session.has_replays());
+    }
+
+    /// Returns the position from which the session gets all messages of a replay's names, if an older subscription may match them.
+    pub(super) fn overlap_from(&self, replay: &RetainedReplay) -> Option<Cursor> {
+        if !self.sources.backlog.has_overlap {
+            return None;
+        }
+        let mut subscriptions = self.session.subscriptions();
+        let subscription = subscriptions.find(|it| it.filter == replay.filter)?;
+        let start = start_of(subscription, &replay.topic);
+
+        let (feed, id) = self.sources.feed_of(&replay.topic)?;
+        let cursor = feed.fanout.lock().cursor(id)?;
+        let has_begun = self.has_passed(&replay.topic, &start);
+        Some(if has_begun { cursor } else { start })
     }
 
     /// Begins the subscriptions of a SUBSCRIBE. Their retained messages wait for its backlog.

@@ -107,9 +107,17 @@ impl MqttConnection {
                 // A bridge that has published on since then would retain the echo of an older value.
                 let hidden_from = (self.session.is_no_local(&replay.filter))
                     .then(|| (self.handle().client.clone(), self.connected_at));
+                let overlap_from = self.overlap_from(&replay);
                 Box::pin(async move {
                     let reader = (&publisher.rights, &publisher.tenant);
                     let mut page = service.replay(reader, replay, max, freshness).await?;
+                    if let Some(cursor) = overlap_from
+                        && let Input::Retained {
+                            replay, entries, ..
+                        } = &mut page
+                    {
+                        Box::pin(service.drop_premature(&replay.topic, cursor, entries)).await?;
+                    }
                     if let Some((client, since)) = hidden_from
                         && let Input::Retained { entries, .. } = &mut page
                     {

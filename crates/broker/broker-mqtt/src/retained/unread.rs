@@ -1,0 +1,75 @@
+//! Keeps a replayed value from overtaking its predecessors, which an older subscription must still get.
+//!
+//! They may wait behind an open transaction, or were published during the replay. The replay then leaves the value out, and the
+//! session gets it as a live message, in order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{Isolation, ReadRequest};
+use model::TopicName;
+use mqtt::{Refusal, RetainedCopy, SharedMessage};
+use sorted::{SortedMap, SortedSet};
+use tokio::time::sleep;
+use wire::Cursor;
+
+use crate::Mqtt;
+use crate::lookup::request;
+
+/// The time for which a new value waits for its message, which is stored after it.
+const MESSAGE_DELAY: Duration = Duration::from_millis(100);
+/// Bounds the search for each page of a replay.
+const SEARCHED_RECORDS_MAX: usize = 10_000;
+
+impl Mqtt {
+    /// Removes each value whose message lies after `cursor`, behind another retained message of its name.
+    pub(crate) async fn drop_premature(
+        &self,
+        topic: &TopicName,
+        mut cursor: Cursor,
+        values: &mut Vec<Arc<SharedMessage>>,
+    ) -> Result<(), Refusal> {
+        let Some(newest) = values.iter().map(|it| it.timestamp).max() else {
+            return Ok(());
+        };
+        if newest.after(MESSAGE_DELAY) > self.node.time() {
+            sleep(MESSAGE_DELAY).await;
+        }
+
+        let by_name = values
+            .iter()
+            .map(|it| (it.message.name.as_bytes(), it.position));
+        let by_name = SortedMap::from_iter(by_name);
+        let mut with_predecessor = SortedSet::new();
+        let mut premature = SortedSet::new();
+        let mut searched = 0;
+        while searched < SEARCHED_RECORDS_MAX {
+            let read = self.read_stored(ReadRequest {
+                isolation: Isolation::Uncommitted,
+                ..request(topic, &cursor, Duration::ZERO)
+            });
+            let polled = read.await?;
+            if polled.cursor == cursor {
+                break;
+            }
+            searched += polled.records.len().max(1);
+            cursor = polled.cursor;
+
+            for record in polled.records.iter().map(|it| &it.record) {
+                let value = record.key.as_ref().and_then(|it| by_name.get(&it).copied());
+                let Some((value, copy)) = value.zip(RetainedCopy::of(record)) else {
+                    continue;
+                };
+                if (copy.partition, copy.offset) != (value.partition, value.offset) {
+                    with_predecessor.insert(value);
+                } else if with_predecessor.contains(&value) {
+                    premature.insert(value);
+                }
+            }
+        }
+
+        drop(by_name);
+        values.retain(|it| !premature.contains(&it.position));
+        Ok(())
+    }
+}
