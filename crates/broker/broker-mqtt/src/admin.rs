@@ -143,7 +143,9 @@ impl Mqtt {
             let is_local = index == LOCAL_PARTITION;
             let request = Request::Export(client.clone());
             match self.call_if_exists(index, request).await {
-                Ok(Reply::Session(session)) => copies.push(SessionCopy { session, is_local }),
+                Ok(Reply::Session(session)) if !session.header.is_tombstone() => {
+                    copies.push(SessionCopy { session, is_local });
+                }
                 Ok(_) => {}
                 Err(why) => outage = Some(why),
             }

@@ -97,8 +97,7 @@ impl Mqtt {
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
                 self.verify_packet_ids(&download, &mut stored.progress);
-                Box::pin(self.announce(&handle.client, &stored.header, download.replaced, began))
-                    .await;
+                Box::pin(self.announce(&handle.client, &stored.header, began)).await;
             }
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await

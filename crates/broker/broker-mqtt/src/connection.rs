@@ -242,13 +242,24 @@ impl MqttConnection {
             self.jobs = Jobs::default();
             let service = Arc::clone(self.service());
             let handle = Arc::clone(&self.registration.handle);
-            disconnection.discards_will |= handle
-                .eviction()
-                .is_some_and(|it| !matches!(it, Eviction::TakenOver | Eviction::CutOff));
+            let eviction = handle.eviction();
+            disconnection.discards_will |=
+                matches!(eviction, Some(Eviction::Superseded | Eviction::Deleted));
+            let update = self.session.last_update();
+
+            // The device may be dead, so it keeps its will unless it connects again.
+            if eviction == Some(Eviction::Outdated)
+                && disconnection == Disconnection::default()
+                && handle.is_local()
+                && let Some(local) = service.coordinators.get(handle.home)
+            {
+                local.dismiss(&handle, update.clone());
+            }
+
             let request = Request::Disconnect {
                 client: handle.client.clone(),
                 connection: handle.id,
-                update: self.session.last_update(),
+                update,
                 disconnection,
             };
             let disconnect = service.call(handle.home, request);

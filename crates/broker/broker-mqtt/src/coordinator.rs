@@ -16,12 +16,13 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use memory::PoolShare;
-use model::{Header, PartitionIndex, Timestamp};
+use model::{Header, PartitionIndex};
 use mqtt::coordinator::{
-    CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
+    COORDINATORS, CallId, Input, LogKind, Output, ROUND_INTERVAL, Reply, Request, SessionTable,
+    StateRecord, WriteId,
 };
-use mqtt::presence::{Cause, ConnectionInfo};
-use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader, Tombstone};
+use mqtt::presence::{Cause, ConnectionInfo, Reason};
+use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader, SessionUpdate, Tombstone};
 use parking_lot::Mutex;
 use quota::TenantRegistry as _;
 use sorted::SortedMap;
@@ -29,12 +30,15 @@ use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
-use crate::route::deletion;
+use crate::registry::Handle;
 use crate::tracker::Tracker;
 
 /// The wall clock may be set during a longer sleep.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const CONCURRENT_WILLS_MAX: usize = 256;
+/// Tombstones take at most this fraction of the memory for sessions in the local log, and as much in all logs of the cluster. No
+/// quota counts them.
+const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
@@ -70,7 +74,7 @@ impl CoordinatedService<Coordinator> for Mqtt {
             if index == LOCAL_PARTITION {
                 let mark = |client: &ClientId| self.mirror.mark(client, None);
                 coordinator.query(|it| it.sessions(None).for_each(|(client, _)| mark(client)));
-                coordinator.track(|it| it.tombstones.clients().for_each(mark));
+                coordinator.query(|it| it.ended_clients().for_each(mark));
             }
             let running = Arc::clone(&coordinator);
             let driver: CoordinatorTask = Box::pin(async move {
@@ -125,9 +129,14 @@ impl Coordinator {
         own: NodeRun,
         tracker: Tracker,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
+        let tombstone_bytes = node.options.memory.sessions / TOMBSTONE_MEMORY_DIVISOR;
+        let table = match log.index() {
+            LOCAL_PARTITION => SessionTable::new(LogKind::Local, tombstone_bytes),
+            _ => SessionTable::new(LogKind::Cluster, tombstone_bytes / COORDINATORS as usize),
+        };
         let replayed = log.replay(
             (
-                SessionTable::new(node.tenants.clone()),
+                table.with_tenants(node.tenants.clone()),
                 node.tenants.clone(),
                 tracker,
             ),
@@ -137,7 +146,7 @@ impl Coordinator {
                 if tenants.of_record(&record).name() == Some(DELETED_USER) {
                     decoded.set_user(DELETED_USER);
                 }
-                tracker.replay(&record, &decoded);
+                tracker.replay(&record, &decoded, table);
                 table.apply(decoded);
                 Ok(())
             },
@@ -165,6 +174,9 @@ impl Coordinator {
             log,
         });
         this.feed(Input::Tick);
+        for (client, tombstone) in this.track(|it| std::mem::take(&mut it.legacy_tombstones)) {
+            this.feed(Input::End(client, tombstone));
+        }
         Ok((this, writes, pending_jobs))
     }
 
@@ -228,40 +240,45 @@ impl Coordinator {
         is_new
     }
 
+    /// Returns a client's tombstone, unless the session that it ends is still waiting for its will.
     pub(crate) fn tombstone_of(&self, client: &str) -> Option<Tombstone> {
         let machine = self.machine.lock();
-        let tombstone = machine.tracker.tombstones.get(client);
-        tombstone.filter(|it| !it.awaits_will(machine.header_of(client)))
+        let tombstone = machine.coordinator.table().tombstone(client)?;
+        let header = machine.header_of(client);
+        let awaits_will = header.is_some_and(|it| tombstone.covers(it));
+        (!awaits_will).then(|| tombstone.clone())
     }
 
-    /// Replaces a connection's session with a tombstone, in one record. Returns false if there is no such session.
-    pub(crate) fn write_tombstone(&self, client: &ClientId, connection: ConnectionId) -> bool {
+    /// Replaces a connection's session with a tombstone of the node `own`. Returns false if there is no such session.
+    pub(crate) fn delete(&self, client: &ClientId, connection: ConnectionId, own: NodeRun) -> bool {
         let machine = &mut *self.machine.lock();
         let header = machine.header_of(client);
-        let deleted = header.filter(|it| it.connection == connection);
-        let tombstone = deleted.map(Tombstone::of);
-        if tombstone.is_some() {
-            machine.tracker.tombstones.set(client, tombstone);
-            let request = deletion(client, connection);
-            drop(self.submit(machine, request, ConnectionInfo::default()));
-        }
-        tombstone.is_some()
+        let Some(header) = header.filter(|it| it.connection == connection) else {
+            return false;
+        };
+
+        let input = Input::End(client.clone(), Tombstone::of_deletion(header, own));
+        let cause = Cause::closing(connection, ConnectionInfo::default(), Reason::Deleted);
+        self.step(machine, input, &cause);
+        true
     }
 
-    /// Removes a tombstone, unless a later one has replaced it.
-    pub(crate) fn remove_tombstone(&self, client: &ClientId, tombstone: Tombstone) {
-        let machine = &mut *self.machine.lock();
-        if machine.tracker.tombstones.get(client) == Some(tombstone) {
-            machine.tracker.tombstones.set(client, None);
-            self.step(machine, Input::Restate(client.clone()), &Cause::default());
-        }
+    /// Ends a connection whose client is expected to connect again.
+    pub(crate) fn dismiss(&self, handle: &Handle, update: Option<SessionUpdate>) {
+        let input = Input::Dismiss {
+            client: handle.client.clone(),
+            connection: handle.id,
+            update,
+        };
+        let cause = Cause::closing(handle.id, handle.info(), Reason::Unavailable);
+        self.step(&mut self.machine.lock(), input, &cause);
     }
 
     pub(crate) fn index(&self) -> PartitionIndex {
         self.log.index()
     }
 
-    fn feed(&self, input: Input) {
+    pub(crate) fn feed(&self, input: Input) {
         self.step(&mut self.machine.lock(), input, &Cause::timer());
     }
 
@@ -304,7 +321,7 @@ impl Coordinator {
         let timers =
             |it: &mqtt::coordinator::Coordinator| (it.deadline(), it.table().owners().count());
         let before = timers(&machine.coordinator);
-        machine.handle(self.node.time(), input);
+        machine.coordinator.handle(self.node.time(), input);
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
@@ -338,21 +355,6 @@ impl Coordinator {
 }
 
 impl Machine {
-    /// Also notes the end of a local session, so that the record that ends it has the tombstone.
-    fn handle(&mut self, time: Timestamp, input: Input) {
-        let client = match &input {
-            Input::Request(_, request) if self.tracker.is_local => request.ending_client(),
-            _ => None,
-        };
-        let before = client.and_then(|it| Some((it.clone(), self.header_of(it)?.clone())));
-        self.coordinator.handle(time, input);
-        if let Some((client, before)) = before
-            && let Some(tombstone) = Tombstone::of_change(&before, self.header_of(&client))
-        {
-            self.tracker.add_tombstone(&client, tombstone);
-        }
-    }
-
     fn header_of(&self, client: &str) -> Option<&SessionHeader> {
         Some(&self.coordinator.table().get(client)?.header)
     }
@@ -376,11 +378,8 @@ impl LogOwner for Coordinator {
     fn rewrite(&self) {
         let machine = self.machine.lock();
         let (table, tracker) = (machine.coordinator.table(), &machine.tracker);
-        // A tombstone travels with its client's present session, if there is one.
-        let deleted = (tracker.tombstones.clients()).filter(|it| table.get(it).is_none());
-        let ended = deleted.cloned().map(StateRecord::Ended);
-        let records = table.live_records().chain(ended);
-        let mut values = records.map(|it| self.encode(&it, Some(tracker.restate(&it))));
+        let records = table.live_records();
+        let mut values = records.map(|it| self.encode(&it, tracker.restate(&it)));
         self.log.rewrite(&mut values);
     }
 }

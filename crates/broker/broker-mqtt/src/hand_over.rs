@@ -7,8 +7,8 @@ use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::NodeId;
+use mqtt::ClientId;
 use mqtt::coordinator::{Disconnection, Request, SessionTable};
-use mqtt::{ClientId, SessionExpiry};
 use tasks::Backoff;
 use tokio::time::{sleep, timeout};
 
@@ -48,10 +48,7 @@ impl Mqtt {
                     client: client.clone(),
                     connection,
                     update: None,
-                    disconnection: Disconnection {
-                        discards_will: false,
-                        expiry: Some(SessionExpiry::AT_DISCONNECT),
-                    },
+                    disconnection: Disconnection::ENDING_SESSION,
                 };
                 let _ = self.call_once(LOCAL_PARTITION, end).await;
             }

@@ -28,7 +28,8 @@ impl Mqtt {
             idle_at = Instant::now();
             sleep(HEARTBEAT_INTERVAL).await;
         }
-        join_all(all_logs().map(|index| self.send_heartbeats_to(index, idle_at))).await;
+        let heartbeats = all_logs().map(|index| self.send_heartbeats_to(index, idle_at));
+        tokio::join!(biased; join_all(heartbeats), self.upload_after_outages());
     }
 
     /// Returns true once an MQTT client has connected to the cluster.

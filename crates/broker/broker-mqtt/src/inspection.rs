@@ -27,11 +27,7 @@ impl Mqtt {
             }
             _ => return None,
         };
-        let handle = self.connections.get(connection)?;
-        Some(ConnectionInfo {
-            endpoint: Some(handle.endpoint),
-            last_disconnect: handle.end.get().copied(),
-        })
+        Some(self.connections.get(connection)?.info())
     }
 
     pub(crate) fn knows_connection_info(&self, node: NodeId) -> bool {

@@ -14,8 +14,8 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
 use model::{PartitionIndex, Timestamp};
-use mqtt::coordinator::{Disconnection, Reply, Request};
-use mqtt::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession};
+use mqtt::coordinator::{Disconnection, HEARTBEAT_INTERVAL, Input, Reply, Request};
+use mqtt::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession, Tombstone};
 use tasks::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -44,6 +44,24 @@ impl Mqtt {
             } else {
                 self.mirror.wake.notify_one();
                 sleep(FAILURE_PAUSE).await;
+            }
+        }
+    }
+
+    /// Offers the offline sessions to the cluster whenever this node rejoins it. Their clients may have ended them meanwhile.
+    pub(crate) async fn upload_after_outages(&self) {
+        let mut had_majority = true;
+        loop {
+            sleep(HEARTBEAT_INTERVAL).await;
+            let has_majority = self.node.cluster.has_majority();
+            let has_rejoined = has_majority && !had_majority;
+            had_majority = has_majority;
+
+            if has_rejoined && let Some(local) = self.coordinators.get(LOCAL_PARTITION) {
+                local.query(|table| {
+                    let offline = table.sessions(None).filter(|it| !it.1.header.is_online());
+                    offline.for_each(|(client, _)| self.mirror.mark(client, None));
+                });
             }
         }
     }
@@ -83,19 +101,13 @@ impl Mqtt {
         is_uploaded
     }
 
-    /// Uploads the session of a connect that `began` at this time. The connect waits if the session or its will must outlive this
-    /// node. The copy that a clean start has `replaced` ends only now, because its will had to be published first.
-    pub(crate) async fn announce(
-        &self,
-        client: &ClientId,
-        header: &SessionHeader,
-        replaced: Option<ConnectionId>,
-        began: Instant,
-    ) {
-        if let Some(replaced) = replaced {
-            self.ask_cluster(client, deletion(client, replaced)).await;
-        }
-        if header.expiry.is_persistent() || header.will.is_some() {
+    /// Uploads the session of a connect that `began` at this time. The connect waits if the session, its will, or the end of an
+    /// earlier session must outlive this node.
+    pub(crate) async fn announce(&self, client: &ClientId, header: &SessionHeader, began: Instant) {
+        let local = self.coordinators.get(LOCAL_PARTITION);
+        let tombstone = local.and_then(|it| it.tombstone_of(client));
+        let has_ended_session = tombstone.is_some_and(|it| it.is_confirmed);
+        if header.expiry.is_persistent() || header.will.is_some() || has_ended_session {
             self.upload_soon(client, began).await;
         } else {
             self.mirror.mark(client, None);
@@ -139,12 +151,19 @@ impl Mqtt {
         client: &ClientId,
         closed: Option<ConnectionId>,
     ) -> Result<(), Outage> {
+        // The cluster must drop an ended session before it gets the client's next one, or it merges the two.
         let mut local = self.export_own(client).await?;
-        // The cluster must drop a deleted session before it gets the client's next one, or it merges the two.
         while let Some(tombstone) = self.tombstone_of(client).await? {
+            let implied = local
+                .as_ref()
+                .and_then(|it| Tombstone::implied_by(&it.header));
+            if implied.as_ref() == Some(&tombstone) {
+                break;
+            }
             self.upload_tombstone(client, tombstone).await?;
             local = self.export_own(client).await?;
         }
+
         // A hand-over may have removed the mark, and then the local session, since the caller read it. That is not the session's end.
         let marked = self.mirror.mark_of(client).and_then(|it| it.closed);
         match (local, closed.filter(|it| marked == Some(*it))) {
@@ -164,6 +183,7 @@ impl Mqtt {
     async fn export_own(&self, client: &ClientId) -> Result<Option<Box<StoredSession>>, Outage> {
         let export = Request::Export(client.clone());
         Ok(match self.call_once(LOCAL_PARTITION, export).await? {
+            Reply::Session(it) if it.header.is_tombstone() => None,
             Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
             _ => None,
         })
@@ -204,6 +224,7 @@ impl Mqtt {
             defer_will(&mut session.header, is_will_copied, time);
         }
         let has_will = session.header.will.is_some();
+        let implied = Tombstone::implied_by(&session.header);
         let is_uploaded = |it: &Arc<Handle>| it.is_uploaded.load(SeqCst);
         let is_known = is_will_copied || handle.as_ref().is_some_and(is_uploaded);
         let request = Request::Import {
@@ -219,10 +240,16 @@ impl Mqtt {
             Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
-                self.import_locally(client, *earlier).await?;
+                // The client's next connect downloads a merged session. Release 0.4.0 leaves the merge to this node.
+                if is_closed || earlier.header.connection != id {
+                    self.import_locally(client, *earlier).await?;
+                }
                 self.mirror.mark(client, None);
             }
             reply => {
+                if let Some(tombstone) = implied {
+                    local.feed(Input::TombstoneUploaded(client.clone(), tombstone));
+                }
                 if has_will {
                     self.record_will_copied(&local, client, id).await?;
                 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::task::AtomicWaker;
 use model::{NodeId, PartitionIndex};
-use mqtt::presence::{Disconnect, Endpoint};
+use mqtt::presence::{ConnectionInfo, Disconnect, Endpoint};
 use mqtt::{ClientId, ConnectionId, Refusal, RefusalReason};
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -174,6 +174,13 @@ impl Drop for Registration {
 impl Handle {
     pub(crate) fn is_local(&self) -> bool {
         self.home == LOCAL_PARTITION
+    }
+
+    pub(crate) fn info(&self) -> ConnectionInfo {
+        ConnectionInfo {
+            endpoint: Some(self.endpoint),
+            last_disconnect: self.end.get().copied(),
+        }
     }
 
     pub(crate) fn evict(&self, why: Eviction) {

@@ -1,32 +1,35 @@
-//! Follows the records of one coordinator: keeps the facts of its connections and its tombstones, and queues their events.
+//! Follows the records of one coordinator: keeps the facts of its connections, and queues their events.
 //!
 //! All are stored in a header of the records, which release 0.3.0 ignores. So they raise no version, and a new coordinator
 //! knows which events its predecessor may not have published.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::node::Node;
 use model::{Header, PartitionIndex, Record, Timestamp};
-use mqtt::coordinator::{StateRecord, WriteId};
-use mqtt::presence::{Annotation, Cause, ConnectionInfo, Event, EventQueue, Presence, Reason};
-use mqtt::{ClientId, Tombstone, Tombstones};
+use mqtt::coordinator::{SessionTable, StateRecord, WriteId};
+use mqtt::presence::{
+    Annotation, Cause, ConnectionInfo, Event, EventQueue, LegacyTombstone, Presence, Reason,
+};
+use mqtt::{ClientId, Tombstone};
+use sorted::SortedMap;
 
 use crate::Mqtt;
 use crate::activity::Activity;
 use crate::events::{Events, are_wanted};
 
 const ANNOTATION_HEADER: &[u8] = b"hark-connection";
-/// Clients' tombstones take at most this fraction of the memory for sessions, because no quota counts them.
-const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(crate) presence: Presence,
     pub(crate) queue: EventQueue,
-    pub(crate) tombstones: Tombstones,
-    pub(crate) is_local: bool,
+    /// The tombstones of release 0.4.0 in the replayed records.
+    pub(crate) legacy_tombstones: SortedMap<ClientId, Tombstone>,
+    is_local: bool,
     node: Arc<Node>,
     activity: Arc<Activity>,
     events: Arc<Events>,
@@ -37,7 +40,7 @@ impl Tracker {
         Self {
             presence: Presence::default(),
             queue: EventQueue::new(service.event_bytes_max()),
-            tombstones: Tombstones::default(),
+            legacy_tombstones: SortedMap::new(),
             is_local: index == LOCAL_PARTITION,
             node: Arc::clone(&service.node),
             activity: Arc::clone(&service.activity),
@@ -45,8 +48,9 @@ impl Tracker {
         }
     }
 
-    pub(crate) fn replay(&mut self, stored: &Record, record: &StateRecord) {
-        if matches!(record, StateRecord::Updated(..)) {
+    /// Follows a stored record, before `table` applies it.
+    pub(crate) fn replay(&mut self, stored: &Record, record: &StateRecord, table: &SessionTable) {
+        if !is_annotated(record) {
             return;
         }
         let header = (stored.headers.iter()).find(|it| it.name == ANNOTATION_HEADER);
@@ -57,7 +61,7 @@ impl Tracker {
         if annotation.is_will_copied {
             self.presence.set_will_copied(record.client());
         }
-        self.tombstones.set(record.client(), annotation.tombstone);
+        self.replay_tombstone(record, annotation.tombstone, table);
         for mut event in change.ended.into_iter().chain(change.began) {
             event.is_repeated = true;
             if self.is_own(&event) {
@@ -74,7 +78,7 @@ impl Tracker {
         cause: &Cause,
         write: WriteId,
     ) -> Option<Header> {
-        if matches!(record, StateRecord::Updated(..)) {
+        if !is_annotated(record) {
             return None;
         }
         let change = self.presence.apply(record, cause, self.node.time());
@@ -91,12 +95,12 @@ impl Tracker {
     }
 
     /// Returns the header of a record that replaces the session's earlier ones.
-    pub(crate) fn restate(&self, record: &StateRecord) -> Header {
-        let info = match record {
-            StateRecord::Session(client, it) => self.presence.info_of(client, it.header.connection),
-            _ => ConnectionInfo::default(),
+    pub(crate) fn restate(&self, record: &StateRecord) -> Option<Header> {
+        let StateRecord::Session(client, session) = record else {
+            return None;
         };
-        self.header(record, info, 0)
+        let info = self.presence.info_of(client, session.header.connection);
+        Some(self.header(record, info, 0))
     }
 
     pub(crate) fn push(&mut self, write: WriteId, event: Event) {
@@ -106,15 +110,32 @@ impl Tracker {
         }
     }
 
-    /// Keeps the tombstone of a session that its client has ended, if there is room.
-    pub(crate) fn add_tombstone(&mut self, client: &ClientId, tombstone: Tombstone) {
-        if self.tombstones.bytes() < self.node.options.memory.sessions / TOMBSTONE_MEMORY_DIVISOR {
-            self.tombstones.set(client, Some(tombstone));
-        }
+    pub(crate) const fn bytes(&self) -> usize {
+        self.presence.bytes() + self.queue.bytes()
     }
 
-    pub(crate) const fn bytes(&self) -> usize {
-        self.presence.bytes() + self.queue.bytes() + self.tombstones.bytes()
+    /// Converts a tombstone of release 0.4.0. It names no user, so that is taken from the session that it has replaced.
+    fn replay_tombstone(
+        &mut self,
+        record: &StateRecord,
+        legacy: Option<LegacyTombstone>,
+        table: &SessionTable,
+    ) {
+        let client = record.client();
+        let earlier = self.legacy_tombstones.remove(client);
+        let Some(legacy) = legacy else {
+            return;
+        };
+
+        let replaced = table.get(client).and_then(|it| it.header.user.clone());
+        let user = earlier.and_then(|it| it.user).or(replaced);
+        let tombstone = Tombstone {
+            before: legacy.connected_at.after(Duration::from_millis(1)),
+            connection: legacy.connection,
+            user: user.or_else(|| record.user().map(Into::into)),
+            is_confirmed: true,
+        };
+        self.legacy_tombstones.insert(client.clone(), tombstone);
     }
 
     /// Returns false for the cluster's copy of a local session, whose node reports all but its own death.
@@ -129,11 +150,15 @@ impl Tracker {
             info,
             unpublished,
             is_will_copied: self.presence.is_will_copied(record.client()),
-            tombstone: self.tombstones.get(record.client()),
+            tombstone: None,
         };
         Header {
             name: ANNOTATION_HEADER.into(),
             value: Some(annotation.encode().into()),
         }
     }
+}
+
+fn is_annotated(record: &StateRecord) -> bool {
+    !matches!(record, StateRecord::Updated(..)) && record.tombstone().is_none()
 }

@@ -111,8 +111,10 @@ impl Mqtt {
             return Ok(());
         }
         // The will replaces the value that this node has, and not one that is still on its way from another.
-        let next = latest.map(|it| it.timestamp.after(Duration::from_millis(1)));
-        let date = next.max(Some(header.connected_at)).filter(|_| is_dated);
+        let date = match latest.filter(|_| is_dated) {
+            Some(latest) => Some(self.date_after(latest, due, header).await?),
+            None => is_dated.then_some(header.connected_at),
+        };
         self.append_will(due, header, date).await?;
         if let Some(from) = checked_at
             && let Err(why) = self
@@ -122,6 +124,25 @@ impl Mqtt {
             tracing::warn!(client = %due.client, %why, "an MQTT will may have replaced a newer retained message");
         }
         Ok(())
+    }
+
+    /// Returns the date of a will that replaces `latest`. If that is the same will, the repeat gets its date, and so its id.
+    async fn date_after(
+        &self,
+        latest: LatestRecord,
+        due: &DueWill,
+        header: &SessionHeader,
+    ) -> Result<Timestamp, Refusal> {
+        if latest.timestamp < header.connected_at {
+            return Ok(header.connected_at);
+        }
+        let record = self.record_at(latest.position).await?;
+        let is_same_will =
+            |it: Record| is_will(&it) && publisher_of(&it) == Some(due.client.as_bytes());
+        if record.is_some_and(is_same_will) {
+            return Ok(latest.timestamp);
+        }
+        Ok(latest.timestamp.after(Duration::from_millis(1)))
     }
 
     /// Returns true if the will that the cluster has published for a client does not replace the value that this node has stored.
@@ -150,7 +171,7 @@ impl Mqtt {
         Some(is_own && latest.timestamp >= header.connected_at)
     }
 
-    /// Appends a will if its user still has the right. Its id keeps a new coordinator from storing it again.
+    /// Appends a will if its user still has the right. Its id keeps readers from getting it again from another coordinator.
     async fn append_will(
         &self,
         due: &DueWill,
@@ -176,7 +197,7 @@ impl Mqtt {
         };
         let will = Publication {
             message: due.will.message.clone(),
-            id: Some(due.connection.will_id()),
+            id: Some(due.connection.will_id(date)),
             search_from: self.search_start(due, header).await,
         };
         if let Some(Err(why)) = self.store(&publisher, &[will]).await?.pop() {
@@ -199,9 +220,14 @@ impl Mqtt {
         let Some(record) = self.record_at(latest.position).await? else {
             return Ok(false);
         };
-        if has_other_guard(&record, due.connection) {
+
+        // With leaders the coordinator knows the client's latest connection, so its value is a late one from an earlier connection.
+        let is_own = publisher_of(&record) == Some(due.client.as_bytes());
+        let is_from_earlier = is_own && companion.needs_leaders();
+        if has_other_guard(&record, due.connection) && !is_from_earlier {
             return Ok(true);
         }
+
         let was_stored_here = match companion.needs_leaders() {
             true => self.node.catalog().nodes().nth(1).is_none(),
             false => self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0),
@@ -218,7 +244,7 @@ impl Mqtt {
             // A gossip topic accepts messages for however long its coordinators are unavailable.
             None => None,
         };
-        let is_foreign = !is_will(&record) && publisher_of(&record) != Some(due.client.as_bytes());
+        let is_foreign = !is_will(&record) && !is_own;
         Ok(is_foreign && Some(latest.timestamp) > open_until)
     }
 

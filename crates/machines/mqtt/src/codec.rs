@@ -20,12 +20,14 @@ use wire::mqtt::check_stored_name;
 use crate::coordinator::{
     ConnectRequest, Disconnection, Reply, Request, SessionSummary, StateRecord,
 };
-use crate::presence::{Annotation, ConnectionInfo, Disconnect, Endpoint, Protocol, Reason};
+use crate::presence::{
+    Annotation, ConnectionInfo, Disconnect, Endpoint, LegacyTombstone, Protocol, Reason,
+};
 use crate::{
     ClientId, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId, NodeRun,
     PacketId, PacketIdState, Position, Properties, PublishIntent, PublishStage, Qos,
     RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
-    Subscription, SubscriptionChange, SubscriptionOptions, Tombstone, Will,
+    Subscription, SubscriptionChange, SubscriptionOptions, Will,
 };
 
 const VERSION: u8 = 1;
@@ -103,7 +105,7 @@ wire::coded! { SessionFormat:
     struct RetainedReplay { filter, topic, after }
 
     struct Annotation { info, unpublished, is_will_copied, tombstone }
-    struct Tombstone { connection, connected_at, lineage }
+    struct LegacyTombstone { connection, connected_at, lineage }
     struct ConnectionInfo { endpoint, last_disconnect }
     struct Endpoint { address, protocol, keep_alive_seconds, is_local }
     enum Protocol { 3 => V31, 4 => V311, 5 => V5 }

@@ -21,6 +21,7 @@ use quota::Budget;
 use sorted::SortedSet;
 
 use self::connecting::ClosedConnections;
+pub use self::connecting::RETURN_TIMEOUT;
 pub use self::listing::{SessionFilter, SessionSummary};
 use self::liveness::Liveness;
 pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
@@ -28,7 +29,7 @@ pub use self::protocol::{
     CallId, ConnectRequest, Disconnection, DueWill, Input, Output, Reply, Request, StateRecord,
     WriteId,
 };
-pub use self::table::SessionTable;
+pub use self::table::{LogKind, SessionTable};
 use crate::{ClientId, ConnectionId, NodeRun, SessionHeader};
 
 /// The number of logs over which a cluster spreads its sessions.
@@ -93,10 +94,21 @@ impl Coordinator {
             }
             Input::Persisted(write) => self.persisted = self.persisted.max(write),
             Input::WillPublished(client, connection) => self.on_will_published(&client, connection),
-            Input::Restate(client) if self.table.get(&client).is_none() => {
-                self.write(StateRecord::Ended(client));
-            }
             Input::Restate(client) => self.change_header(&client, |_| {}),
+            Input::Dismiss {
+                client,
+                connection,
+                update,
+            } => {
+                if let Some(update) = update {
+                    self.save(&client, connection, update);
+                }
+                self.dismiss(&client, connection);
+            }
+            Input::End(client, tombstone) => drop(self.import_tombstone(&client, tombstone)),
+            Input::TombstoneUploaded(client, tombstone) => {
+                self.table.forget_tombstone(&client, &tombstone);
+            }
             Input::Round { down } => self.on_round(&down),
             Input::Tick => {}
         }
@@ -148,7 +160,7 @@ impl Coordinator {
                 session,
                 is_known,
             } => self.import(client, *session, is_known),
-            Request::Delete { client, connection } => self.delete(client, connection),
+            Request::Delete { client, connection } => self.delete(&client, connection),
             Request::List { prefix, after, max } => self.list(&prefix, after.as_deref(), max),
             Request::Backup { after } => self.back_up(after.as_deref()),
             Request::Restore {

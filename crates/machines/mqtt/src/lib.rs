@@ -17,6 +17,7 @@ pub mod coordinator;
 mod entry;
 pub mod fanout;
 pub mod limits;
+mod merge;
 mod message;
 mod meter;
 mod page;
@@ -34,6 +35,7 @@ pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
 pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
+pub use self::merge::SessionCopies;
 pub use self::message::{
     Message, MessageId, Properties, Qos, RetainedCopy, has_other_guard, is_will, mark_as_guarded,
     mark_as_will, publisher_of,
@@ -54,7 +56,7 @@ pub use self::stored::{
 pub use self::subscription::{
     SharedSubscription, SharedSubscriptionError, StartCursors, Subscription, SubscriptionOptions,
 };
-pub use self::tombstone::{Tombstone, Tombstones};
+pub use self::tombstone::Tombstone;
 
 pub type ClientId = alloc::sync::Arc<str>;
 pub type PacketId = core::num::NonZeroU16;

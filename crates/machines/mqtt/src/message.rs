@@ -207,7 +207,7 @@ impl MessageId {
 
     /// Returns true for the [id of a will](crate::ConnectionId::will_id).
     pub const fn is_of_will(self) -> bool {
-        self.1 == 0
+        self.1.trailing_zeros() >= 32
     }
 
     /// Returns the value of the id header, in the form of the ids that nodes generate.

@@ -17,7 +17,7 @@ pub use self::event::{Event, RefusalEvent, RefusedPacket};
 pub use self::queue::EventQueue;
 pub use self::reason::Reason;
 use crate::coordinator::{Request, StateRecord};
-use crate::{ClientId, ConnectionId, SessionHeader, Tombstone};
+use crate::{ClientId, ConnectionId, SessionHeader};
 
 /// The memory of one session's entry. It shares its texts with the session.
 const ENTRY_BYTES: usize = 224;
@@ -67,8 +67,16 @@ pub struct Annotation {
     pub unpublished: usize,
     /// True in a local log once the cluster has accepted the will of this connection.
     pub is_will_copied: bool,
-    /// In a local log, a deleted session of this client that the cluster may still have.
-    pub tombstone: Option<Tombstone>,
+    /// Only release 0.4.0 sets it.
+    pub tombstone: Option<LegacyTombstone>,
+}
+
+/// In a local log, the last connection of a deleted session that the cluster may still have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LegacyTombstone {
+    pub connection: ConnectionId,
+    pub connected_at: Timestamp,
+    pub lineage: u64,
 }
 
 /// The input that made a coordinator write a record.
@@ -102,6 +110,7 @@ struct Entry {
 impl Presence {
     pub fn apply(&mut self, record: &StateRecord, cause: &Cause, time: Timestamp) -> Change {
         let (client, header) = match record {
+            _ if record.tombstone().is_some() => return Change::default(),
             StateRecord::Session(client, session) => (client, Some(&session.header)),
             StateRecord::Header(client, header) => (client, Some(header)),
             StateRecord::Ended(client) => (client, None),
@@ -208,6 +217,15 @@ impl Cause {
         Self {
             reason: Some(Reason::NodeLost),
             ..Self::default()
+        }
+    }
+
+    /// Describes the end of a connection that its own node has closed.
+    pub const fn closing(connection: ConnectionId, info: ConnectionInfo, reason: Reason) -> Self {
+        Self {
+            connection: Some(connection),
+            info,
+            reason: Some(reason),
         }
     }
 

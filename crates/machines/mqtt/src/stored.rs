@@ -59,6 +59,7 @@ pub struct SessionHeader {
     pub lacks_predecessor: bool,
     /// The number of the connection's latest update.
     pub revision: u64,
+    /// Lies ahead while the client of a [dismissed](crate::coordinator::Input::Dismiss) connection has time to return.
     pub offline_since: Option<Timestamp>,
     pub expiry: SessionExpiry,
     /// Stays until it is published or cancelled.
@@ -139,8 +140,12 @@ pub enum SubscriptionChange {
 
 impl ConnectionId {
     /// Returns the id under which this connection's will is published. It differs from those of its QoS 2 messages.
-    pub const fn will_id(self) -> MessageId {
-        MessageId(self.seed(), 0)
+    ///
+    /// A retained will in a gossip topic has a `date`, just after the value that it replaces. It is a new message if the device has
+    /// published another value since, because subscribers would otherwise end with that one.
+    pub fn will_id(self, date: Option<Timestamp>) -> MessageId {
+        let millis = date.map_or(0, |it| it.as_millis().unsigned_abs());
+        MessageId(self.seed(), millis << 32)
     }
 
     /// Returns a number that no other connection is likely to have.
@@ -203,6 +208,14 @@ impl SessionHeader {
 }
 
 impl StoredSession {
+    pub(crate) fn empty(header: SessionHeader) -> Self {
+        Self {
+            header,
+            subscriptions: SortedMap::new(),
+            progress: SessionProgress::default(),
+        }
+    }
+
     /// Returns the approximate size of the subscriptions and the progress in memory.
     pub fn size(&self) -> usize {
         let subscriptions = self.subscriptions.values().map(|it| it.size());
@@ -214,7 +227,6 @@ impl StoredSession {
     pub fn detached(mut self, time: Timestamp) -> Self {
         self.header.offline_since.get_or_insert(time);
         self.header.will = None;
-        self.header.lacks_predecessor = false;
         self
     }
 }
@@ -239,8 +251,10 @@ impl SessionProgress {
     }
 
     pub(crate) fn set_cursor(&mut self, topic: &TopicName, cursor: Cursor) {
-        self.cursors.retain(|it| it.0 != *topic);
-        self.cursors.push((topic.clone(), cursor));
+        match self.cursors.iter_mut().find(|it| it.0 == *topic) {
+            Some((_, current)) => *current = cursor,
+            None => self.cursors.push((topic.clone(), cursor)),
+        }
     }
 
     /// Moves a cursor back to the first open publish of each partition.
@@ -272,6 +286,13 @@ impl SessionProgress {
         }
         adopted.append(&mut self.outgoing);
         self.outgoing = adopted;
+    }
+
+    /// Forgets the client's open QoS 2 publishes, so that a resend is stored as a new message. Call it if the client may have
+    /// completed them at another node: it can then reuse a packet id for the same name and payload.
+    pub fn forget_incoming(&mut self) {
+        self.received.clear();
+        self.intents.clear();
     }
 
     /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,

@@ -1,77 +1,169 @@
-//! The sessions that a client or an operator has ended in a local log, while the cluster may still have copies of them.
+//! The ends of sessions, which a coordinator remembers because a node that is out of reach may still have a copy.
+
+use alloc::sync::Arc;
+use core::time::Duration;
 
 use model::Timestamp;
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 
-use crate::{ClientId, ConnectionId, SessionHeader};
+use crate::{ClientId, ConnectionId, NodeRun, SessionExpiry, SessionHeader, StoredSession};
 
-/// The memory of a tombstone, without its client id.
-const TOMBSTONE_BYTES: usize = 128;
+/// The memory of a tombstone and its index entry, without the client id and the user's name.
+const TOMBSTONE_BYTES: usize = 224;
+/// The revision of a tombstone's header. No connection reaches it.
+const FINAL_REVISION: u64 = u64::MAX;
 
-/// Identifies a deleted session by its last connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The end of all copies of a user's session whose last connection began before a time.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tombstone {
-    pub(crate) connection: ConnectionId,
-    pub(crate) connected_at: Timestamp,
-    pub(crate) lineage: u64,
+    pub before: Timestamp,
+    /// The connection that has ended its own session. Otherwise it has the number 0, and names only the node.
+    pub connection: ConnectionId,
+    pub user: Option<Arc<str>>,
+    /// True if a persistent session is known to have ended. Most clean starts end none.
+    pub is_confirmed: bool,
 }
 
+/// The tombstones of one log. Beyond a size it forgets the oldest, beginning with those that are not confirmed.
 #[derive(Debug, Default)]
-pub struct Tombstones {
+pub(crate) struct Tombstones {
     by_client: SortedMap<ClientId, Tombstone>,
+    eviction_order: SortedSet<(bool, Timestamp, ClientId)>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Tombstone {
-    pub const fn of(deleted: &SessionHeader) -> Self {
+    /// Returns the tombstone of a persistent session that its last connection has ended.
+    pub fn of(ended: &SessionHeader) -> Self {
         Self {
-            connection: deleted.connection,
-            connected_at: deleted.connected_at,
-            lineage: deleted.lineage,
+            before: ended.connected_at.after(Duration::from_millis(1)),
+            connection: ended.connection,
+            user: ended.user.clone(),
+            is_confirmed: true,
         }
     }
 
-    /// Returns a tombstone if a client's request has ended a persistent session, or has made it end with its connection.
-    pub fn of_change(before: &SessionHeader, after: Option<&SessionHeader>) -> Option<Self> {
-        let continues =
-            after.is_some_and(|it| it.lineage == before.lineage && it.expiry.is_persistent());
-        (before.expiry.is_persistent() && !continues).then(|| Self::of(before))
+    /// Returns the tombstone of a session that `node` deletes, without its will.
+    pub fn of_deletion(deleted: &SessionHeader, node: NodeRun) -> Self {
+        Self {
+            connection: placeholder(node),
+            ..Self::of(deleted)
+        }
     }
 
-    /// Returns true while the local log keeps the ended session, which it does until the will is published.
-    pub fn awaits_will(self, local: Option<&SessionHeader>) -> bool {
-        local.is_some_and(|it| it.connection == self.connection)
+    /// Returns the tombstone for the copies before a connection, if that is a clean start, or its session ends with it.
+    pub fn implied_by(header: &SessionHeader) -> Option<Self> {
+        let is_clean_start = !header.is_resumed && !header.lacks_predecessor;
+        (is_clean_start || !header.expiry.is_persistent()).then(|| Self {
+            before: header.connected_at,
+            connection: placeholder(header.connection.owner),
+            user: header.user.clone(),
+            is_confirmed: false,
+        })
     }
 
-    /// Returns true for a copy of the deleted session, and for one of an earlier session that the same node has replaced.
-    pub fn covers(self, copy: &SessionHeader) -> bool {
-        let is_related = copy.lineage == self.lineage
-            || copy.connection.owner.node == self.connection.owner.node;
-        copy.connection == self.connection || (is_related && copy.connected_at < self.connected_at)
+    /// Reads the result of [`Self::to_header`].
+    pub fn from_header(header: &SessionHeader) -> Option<Self> {
+        header.is_tombstone().then(|| Self {
+            before: header.connected_at,
+            connection: header.connection,
+            user: header.user.clone(),
+            is_confirmed: header.is_resumed,
+        })
+    }
+
+    /// Returns the header of a session that has ended with its connection. Tombstones are stored and sent in this form, for
+    /// which release 0.4.0 ends its copy too.
+    pub fn to_header(&self) -> SessionHeader {
+        SessionHeader {
+            user: self.user.clone(),
+            connection: self.connection,
+            connected_at: self.before,
+            is_resumed: self.is_confirmed,
+            lineage: 0,
+            lacks_predecessor: false,
+            revision: FINAL_REVISION,
+            offline_since: Some(self.before),
+            expiry: SessionExpiry::AT_DISCONNECT,
+            will: None,
+        }
+    }
+
+    pub fn to_session(&self) -> StoredSession {
+        StoredSession::empty(self.to_header())
+    }
+
+    /// Returns true if this tombstone ends a copy. A session without a user may be ended by any.
+    pub fn covers(&self, copy: &SessionHeader) -> bool {
+        copy.connected_at < self.before && (copy.user.is_none() || copy.user == self.user)
+    }
+
+    /// Returns the later tombstone, which stands for both.
+    #[must_use]
+    pub fn merged(self, other: Self) -> Self {
+        let is_confirmed = self.is_confirmed || other.is_confirmed;
+        Self {
+            is_confirmed,
+            ..self.max(other)
+        }
+    }
+
+    fn size(&self, client: &str) -> usize {
+        TOMBSTONE_BYTES + client.len() + self.user.as_ref().map_or(0, |it| it.len())
+    }
+}
+
+impl SessionHeader {
+    pub const fn is_tombstone(&self) -> bool {
+        self.revision == FINAL_REVISION && !self.expiry.is_persistent()
     }
 }
 
 impl Tombstones {
-    pub fn get(&self, client: &str) -> Option<Tombstone> {
-        self.by_client.get(client).copied()
-    }
-
-    pub fn set(&mut self, client: &ClientId, tombstone: Option<Tombstone>) {
-        let size = TOMBSTONE_BYTES + client.len();
-        if self.by_client.remove(client).is_some() {
-            self.bytes -= size;
-        }
-        if let Some(tombstone) = tombstone {
-            self.by_client.insert(client.clone(), tombstone);
-            self.bytes += size;
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            ..Self::default()
         }
     }
 
-    pub fn clients(&self) -> impl Iterator<Item = &ClientId> {
-        self.by_client.keys()
+    pub(crate) fn get(&self, client: &str) -> Option<&Tombstone> {
+        self.by_client.get(client)
     }
 
-    pub const fn bytes(&self) -> usize {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&ClientId, &Tombstone)> {
+        self.by_client.iter()
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
+
+    pub(crate) fn insert(&mut self, client: ClientId, tombstone: Tombstone) {
+        self.remove(&client);
+        self.bytes += tombstone.size(&client);
+        let rank = (tombstone.is_confirmed, tombstone.before, client.clone());
+        self.eviction_order.insert(rank);
+        self.by_client.insert(client, tombstone);
+
+        while self.bytes > self.bytes_max
+            && let Some((_, _, oldest)) = self.eviction_order.pop_first()
+        {
+            self.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, client: &ClientId) {
+        if let Some(tombstone) = self.by_client.remove(client) {
+            self.bytes -= tombstone.size(client);
+            let rank = (tombstone.is_confirmed, tombstone.before, client.clone());
+            self.eviction_order.remove(&rank);
+        }
+    }
+}
+
+/// Returns an id that no connection has, because a node numbers them from 1.
+const fn placeholder(owner: NodeRun) -> ConnectionId {
+    ConnectionId { owner, number: 0 }
 }

@@ -7,7 +7,10 @@ use std::sync::atomic::AtomicBool;
 
 use model::NodeId;
 use mqtt::coordinator::{Reply, Request};
-use mqtt::{ClientId, ConnectionId, PacketIdState, Refusal, SessionHeader, SessionProgress};
+use mqtt::{
+    ClientId, PacketIdState, Refusal, SessionHeader, SessionProgress, StoredSession, Tombstone,
+};
+use tokio::time::Instant;
 
 use crate::connect::{check_awaited, other_user};
 use crate::registry::Eviction;
@@ -15,14 +18,12 @@ use crate::{Mqtt, unavailable};
 
 #[derive(Debug, Default)]
 pub(crate) struct Download {
-    /// For a clean start, the connection of the cluster's copy.
-    pub(crate) replaced: Option<ConnectionId>,
     /// The other nodes that have handed their copies over. Empty after a failure.
     consulted: Vec<NodeId>,
 }
 
 impl Mqtt {
-    /// Also closes the session's connection elsewhere. For a clean start, it imports nothing.
+    /// Also closes the session's connection elsewhere. A clean start imports the session too, so that it is dated after it.
     pub(crate) async fn download(
         &self,
         client: &ClientId,
@@ -31,26 +32,32 @@ impl Mqtt {
         is_abandoned: &AtomicBool,
     ) -> Result<Download, Refusal> {
         let export = || self.ask_cluster(client, Request::Export(client.clone()));
-        let is_needless = |copy: &SessionHeader| !is_clean && self.has_locally(client, copy);
-        let tombstone = self.tombstone_of(client).await.map_err(unavailable)?;
-        let mut copy = match export().await {
-            Some(Reply::Session(copy)) if !tombstone.is_some_and(|it| it.covers(&copy.header)) => {
-                copy
-            }
-            _ => return Ok(Download::default()),
+        let Some(Reply::Session(mut copy)) = export().await else {
+            return Ok(Download::default());
         };
+        let tombstone = self.tombstone_of(client).await.map_err(unavailable)?;
+        if tombstone.is_some_and(|it| it.covers(&copy.header)) {
+            return Ok(Download::default());
+        }
         if copy.header.is_closed_to(user, self.node.time()) {
             return Err(other_user());
         }
         check_awaited(is_abandoned)?;
-        let mut is_outdated = copy.header.is_online() && !is_needless(&copy.header);
+        if self.give_up_predecessor(client, &copy.header).await
+            && let Some(Reply::Session(merged)) = export().await
+        {
+            copy = merged;
+        }
+
+        let is_needless = !is_clean && self.has_locally(client, &copy.header);
+        let mut is_outdated = copy.header.is_online() && !is_needless;
         if is_outdated {
             self.evict(copy.header.connection, Eviction::TakenOver)
                 .await;
         }
         let mut download = Download::default();
         let mut is_final = true;
-        while is_final {
+        while is_final && !copy.header.is_tombstone() {
             check_awaited(is_abandoned)?;
             let mut nodes = vec![copy.header.connection.owner.node];
             if !is_clean {
@@ -76,34 +83,73 @@ impl Mqtt {
         if !is_final {
             download.consulted.clear();
         }
-        if is_needless(&copy.header) {
-            return Ok(download);
+        if !self.has_locally(client, &copy.header) {
+            self.import_download(client, *copy, is_final).await;
         }
+        Ok(download)
+    }
+
+    /// Leaves an earlier local session to the cluster, if `copy` would inherit it. Only the cluster knows whether it has ended.
+    /// Returns true after an upload.
+    async fn give_up_predecessor(&self, client: &ClientId, copy: &SessionHeader) -> bool {
+        let is_predecessor = |it: &SessionHeader| {
+            copy.lacks_predecessor
+                && it.lineage != copy.lineage
+                && it.connected_at < copy.connected_at
+        };
+        let Some(local) = self.local_header(client).filter(is_predecessor) else {
+            return false;
+        };
+        if local.connection.owner.node == self.node.id() {
+            return self.upload_soon(client, Instant::now()).await;
+        }
+        let _ = self.delete_locally(client, local.connection).await;
+        false
+    }
+
+    /// Imports the cluster's copy. Unless it `is_final`, its client may have continued with a node that is out of reach.
+    async fn import_download(&self, client: &ClientId, mut copy: StoredSession, is_final: bool) {
         let local = self.local_header(client);
         let is_own = |it: &SessionHeader| it.connection.owner.node == self.node.id();
         if !is_final || local.as_ref().is_some_and(is_own) {
             copy.progress.packet_ids = PacketIdState::Unknown;
         }
-        // The client id has passed to another user since this node last served it.
-        if let Some(stale) = local
-            .filter(|it| it.user != copy.header.user && it.connected_at < copy.header.connected_at)
-        {
-            let _ = self.delete_locally(client, stale.connection).await;
+        if !is_final {
+            copy.progress.forget_incoming();
         }
-        if is_clean {
-            download.replaced = Some(copy.header.connection);
-        } else if copy.header.expiry.is_persistent() {
-            let _ = self.import_locally(client, *copy).await;
+
+        if !copy.header.is_tombstone() {
+            // The client id has passed to another user since this node last served it.
+            let is_stale = |it: &SessionHeader| {
+                it.user != copy.header.user && it.connected_at < copy.header.connected_at
+            };
+            if let Some(stale) = local.filter(is_stale) {
+                let _ = self.delete_locally(client, stale.connection).await;
+            }
+            // The session has ended with its connection.
+            if !copy.header.expiry.is_persistent() {
+                let mut tombstone = Tombstone::of(&copy.header);
+                tombstone.is_confirmed = false;
+                copy = tombstone.to_session();
+            }
         }
-        Ok(download)
+        let _ = self.import_locally(client, copy).await;
     }
 
-    /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers.
+    /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers. Does the same
+    /// for the open publishes from its client, unless all hubs are in reach.
     pub(crate) fn verify_packet_ids(&self, download: &Download, progress: &mut SessionProgress) {
         let is_consulted =
             |it: Option<NodeId>| it.is_some_and(|it| self.has_consulted(download, it));
         if !self.issuers(progress).into_iter().all(is_consulted) {
             progress.packet_ids = PacketIdState::Unknown;
+        }
+
+        // The client may have visited a hub that cannot report that. A site that is offline keeps its own devices.
+        let catalog = self.node.catalog();
+        let reaches_hubs = catalog.hubs().all(|it| self.node.is_up(it.id));
+        if !reaches_hubs && !catalog.is_edge(self.node.id()) {
+            progress.forget_incoming();
         }
     }
 
@@ -111,12 +157,17 @@ impl Mqtt {
         node == self.node.id() || download.consulted.contains(&node)
     }
 
-    /// Returns true if the cluster's copy is from the local log, and adds nothing to it.
+    /// Returns true if the cluster's copy adds nothing to the local log.
     fn has_locally(&self, client: &str, copy: &SessionHeader) -> bool {
-        let covers =
-            |it: SessionHeader| it.connection == copy.connection && it.revision >= copy.revision;
-        copy.connection.owner.node == self.node.id()
-            && self.local_header(client).is_some_and(covers)
+        let local = self.local_header(client);
+        if !copy.expiry.is_persistent() && local.is_none() {
+            return copy.connected_at < self.node.time();
+        }
+        let covers = |it: SessionHeader| {
+            let is_same = it.connection == copy.connection && it.lineage == copy.lineage;
+            is_same && it.revision >= copy.revision
+        };
+        copy.connection.owner.node == self.node.id() && local.is_some_and(covers)
     }
 
     /// Returns the nodes that have issued the ids of the open QoS 2 messages. `None` is one that is not in the catalog.

@@ -1,15 +1,15 @@
-//! Takes the deletion of a local session to the cluster, also across a restart.
+//! Takes the end of a local session to the cluster, also across a restart.
 
 use std::sync::Arc;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
-use mqtt::coordinator::{Reply, Request};
+use mqtt::coordinator::{Input, Reply, Request};
 use mqtt::{ClientId, ConnectionId, Tombstone};
 
 use crate::Mqtt;
 use crate::coordinator::Coordinator;
-use crate::route::deletion;
+use crate::registry::Eviction;
 
 impl Mqtt {
     /// Deletes a connection's session from the local log. Returns false if that lacks it.
@@ -19,7 +19,7 @@ impl Mqtt {
         id: ConnectionId,
     ) -> Result<bool, Outage> {
         let local = self.local_coordinator(client).await?;
-        let was_local = local.is_some_and(|it| it.write_tombstone(client, id));
+        let was_local = local.is_some_and(|it| it.delete(client, id, self.owner()));
         if was_local {
             self.mirror.mark(client, None);
             self.wait_for_local_writes(client).await?;
@@ -35,21 +35,30 @@ impl Mqtt {
         Ok(local.and_then(|it| it.tombstone_of(client)))
     }
 
+    /// Sends a tombstone to the cluster, unless it came from there.
     pub(super) async fn upload_tombstone(
         &self,
         client: &ClientId,
         tombstone: Tombstone,
     ) -> Result<(), Outage> {
-        let index = self.prepare_upload(client).await?;
-        let export = Request::Export(client.clone());
-        if let Reply::Session(copy) = self.call_once(index, export).await?
-            && tombstone.covers(&copy.header)
-        {
-            let request = deletion(client, copy.header.connection);
-            self.call_once(index, request).await?;
+        if tombstone.connection.owner.node == self.node.id() {
+            let index = self.prepare_upload(client).await?;
+            let request = Request::Import {
+                client: client.clone(),
+                session: Box::new(tombstone.to_session()),
+                is_known: false,
+            };
+            // This node closes its own connections when it ends their sessions.
+            if let Reply::Occupied(ended) = self.call_once(index, request).await?
+                && ended.owner.node != self.node.id()
+            {
+                self.evict(ended, Eviction::TakenOver).await;
+            }
         }
+
         let local = self.coordinators.get(LOCAL_PARTITION);
-        (local.ok_or(Outage::NoLeader)?).remove_tombstone(client, tombstone);
+        let local = local.ok_or(Outage::NoLeader)?;
+        local.feed(Input::TombstoneUploaded(client.clone(), tombstone));
         Ok(())
     }
 

@@ -34,6 +34,10 @@ impl Coordinator {
         topics: &[TopicName],
     ) -> Reply {
         let present = self.table.get(&client);
+        // The operator's restore overrides an end that the session has had since the backup.
+        if let Some(tombstone) = self.table.tombstone(&client).filter(|_| present.is_none()) {
+            saved.header.connected_at = saved.header.connected_at.max(tombstone.before);
+        }
         let Some(present) = present.filter(|it| it.header.lineage == saved.header.lineage) else {
             saved.header.offline_since = Some(self.time);
             saved.progress.packet_ids = PacketIdState::Unknown;

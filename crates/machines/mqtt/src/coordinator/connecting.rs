@@ -2,17 +2,21 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::time::Duration;
 
+use model::Timestamp;
 use sorted::{SortedMap, SortedSet};
 
 use super::table::header_size;
 use super::{ConnectRequest, Coordinator, Disconnection, Output, Reply, StateRecord, after};
 use crate::limits::RECEIVE_MAX;
 use crate::{
-    ClientId, ConnectionId, Filter, PublishIntent, SessionExpiry, SessionHeader, SessionProgress,
-    SessionUpdate, SharedSubscription, StoredSession, SubscriptionChange,
+    ClientId, ConnectionId, Filter, PublishIntent, SessionHeader, SessionProgress, SessionUpdate,
+    SharedSubscription, StoredSession, SubscriptionChange, Tombstone,
 };
 
+/// The time that a client has to connect again after its node has closed its connection for that purpose.
+pub const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 const CLOSED_PER_GENERATION: usize = 4096;
 
 /// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
@@ -33,10 +37,12 @@ impl Coordinator {
         let old = self.table.get(&connect.client).map(|it| &it.header);
         let resumed = old.filter(|it| !connect.is_clean && !it.has_ended(self.time));
         let is_resumed = resumed.is_some();
+        let after_old = old.map_or(self.time, |it| after(it.connected_at, self.time));
+        let ended_before = self.table.tombstone(&connect.client).map(|it| it.before);
         let header = SessionHeader {
             user: connect.user,
             connection: connect.connection,
-            connected_at: old.map_or(self.time, |it| after(it.connected_at, self.time)),
+            connected_at: after_old.max(ended_before.unwrap_or_default()),
             is_resumed,
             lineage: resumed.map_or_else(|| connect.connection.seed(), |it| it.lineage),
             lacks_predecessor: resumed.map_or(!connect.is_clean, |it| it.lacks_predecessor),
@@ -45,7 +51,9 @@ impl Coordinator {
             expiry: connect.expiry,
             will: connect.will,
         };
+
         let client = connect.client;
+        let was_persistent = old.is_some_and(|it| it.expiry.is_persistent());
         let freed = old.map_or(0, |it| header_size(&client, it));
         let bytes = header_size(&client, &header).saturating_sub(freed);
         let is_counted = old.is_some_and(|it| it.expiry.is_persistent() && it.user == header.user);
@@ -53,9 +61,16 @@ impl Coordinator {
         if !self.admit_session(&client, &header, count, bytes) {
             return Reply::Full;
         }
-        self.write(match is_resumed {
-            true => StateRecord::Header(client.clone(), header),
-            false => StateRecord::Session(client.clone(), empty_session(header)),
+
+        // A local log may have a session that this connection ends, also after a change to leader mode.
+        if let Some(mut tombstone) = Tombstone::implied_by(&header) {
+            tombstone.is_confirmed = was_persistent;
+            self.write_tombstone(&client, tombstone);
+        }
+        self.write(if is_resumed {
+            StateRecord::Header(client.clone(), header)
+        } else {
+            StateRecord::Session(client.clone(), Box::new(StoredSession::empty(header)))
         });
         self.export(&client)
     }
@@ -117,7 +132,7 @@ impl Coordinator {
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
             if self.table.get(client).is_some_and(has_will) {
-                self.change_header(client, |it| apply(disconnection, it));
+                self.apply_disconnection(client, disconnection, None);
             }
             return Reply::Fenced;
         }
@@ -130,13 +145,42 @@ impl Coordinator {
     }
 
     pub(super) fn go_offline(&mut self, client: &ClientId, disconnection: Disconnection) {
-        let time = self.time;
-        if let Some(session) = self.table.get(client) {
-            self.closed.insert(session.header.connection);
+        self.apply_disconnection(client, disconnection, Some(self.time));
+    }
+
+    /// Ends a connection whose client is expected to return. Only a will needs the time for that.
+    pub(super) fn dismiss(&mut self, client: &ClientId, connection: ConnectionId) {
+        let Some(session) = self.session_of(client, connection) else {
+            return;
+        };
+        let offline_since = match session.header.will {
+            Some(_) => self.time.after(RETURN_TIMEOUT),
+            None => self.time,
+        };
+        self.apply_disconnection(client, Disconnection::default(), Some(offline_since));
+    }
+
+    /// Applies the end of a session's last connection. `offline_since` is `None` if that is offline already.
+    fn apply_disconnection(
+        &mut self,
+        client: &ClientId,
+        disconnection: Disconnection,
+        offline_since: Option<Timestamp>,
+    ) {
+        let Some(header) = self.table.get(client).map(|it| &it.header) else {
+            return;
+        };
+        self.closed.insert(header.connection);
+
+        let expiry = disconnection.expiry.unwrap_or(header.expiry);
+        if header.expiry.is_persistent() && !expiry.is_persistent() {
+            self.write_tombstone(client, Tombstone::of(header));
         }
+
         self.change_header(client, |header| {
-            header.offline_since = Some(time);
-            apply(disconnection, header);
+            header.offline_since = offline_since.or(header.offline_since);
+            header.expiry = expiry;
+            header.will.take_if(|_| disconnection.discards_will);
         });
     }
 
@@ -161,7 +205,7 @@ impl Coordinator {
         }
         let old = &self.table.get(client)?.header;
         if connect.is_clean && old.will.is_some() && old.expiry.is_persistent() {
-            self.change_header(client, |it| it.expiry = SessionExpiry::AT_DISCONNECT);
+            self.apply_disconnection(client, Disconnection::ENDING_SESSION, None);
         }
         let due = self.table.get(client)?.header.will_due_at()?;
         let is_pending = self.publishing.contains(client) || due <= self.time;
@@ -186,11 +230,6 @@ impl ClosedConnections {
         }
         newer.insert(connection.seed());
     }
-}
-
-fn apply(disconnection: Disconnection, header: &mut SessionHeader) {
-    header.expiry = disconnection.expiry.unwrap_or(header.expiry);
-    header.will.take_if(|_| disconnection.discards_will);
 }
 
 /// Returns the subscriptions that an update has and the session lacks, with their sizes.
@@ -218,12 +257,4 @@ fn growth_beyond_window(before: &SessionProgress, after: &SessionProgress) -> Op
     };
     let has_grown = open(after) > open(before).max(RECEIVE_MAX.into());
     has_grown.then(|| after.size().saturating_sub(before.size()))
-}
-
-fn empty_session(header: SessionHeader) -> Box<StoredSession> {
-    Box::new(StoredSession {
-        header,
-        subscriptions: SortedMap::new(),
-        progress: SessionProgress::default(),
-    })
 }

@@ -1,19 +1,22 @@
 //! Moves whole sessions between coordinators: the one of a node that must work alone, and the cluster's.
 //!
-//! The latest connection wins. If it began without finding its session, the earlier session is merged into it.
+//! [`SessionCopies`] decides what the session is afterwards. This file stores that, and says which connection must close.
 
 use alloc::boxed::Box;
-use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::table::header_size;
-use super::{Coordinator, Disconnection, Reply, StateRecord};
-use crate::fanout::earliest;
-use crate::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession};
+use super::{Coordinator, Reply, StateRecord};
+use crate::{
+    ClientId, ConnectionId, PacketIdState, SessionCopies, SessionExpiry, SessionHeader,
+    StoredSession, Tombstone,
+};
 
 impl Coordinator {
     pub(super) fn export(&self, client: &str) -> Reply {
-        let session = self.table.get(client);
-        session.map_or(Reply::Missing, |it| Reply::Session(Box::new(it.clone())))
+        let session = self.table.get(client).cloned();
+        let ended = || self.table.tombstone(client).map(Tombstone::to_session);
+        (session.or_else(ended)).map_or(Reply::Missing, |it| Reply::Session(Box::new(it)))
     }
 
     pub(super) fn import(
@@ -22,127 +25,184 @@ impl Coordinator {
         mut copy: StoredSession,
         is_known: bool,
     ) -> Reply {
-        let new = &copy.header;
-        if new.is_online() {
-            self.liveness.hear(new.connection.owner, self.time);
+        if let Some(tombstone) = Tombstone::from_header(&copy.header) {
+            return self.import_tombstone(&client, tombstone);
         }
-        let awaits_will = new.will.is_some() && (new.is_online() || is_known);
-        let is_missing = self.table.get(&client).is_none() && !(is_known && awaits_will);
-        // Another coordinator has accepted the session, so no quota refuses it.
-        if is_missing && !self.admit_session(&client, new, 0, size(&client, &copy)) {
-            return Reply::Full;
+        let offered = copy.header.clone();
+        if offered.is_online() {
+            self.liveness.hear(offered.connection.owner, self.time);
         }
-        let mut reply = Reply::Done;
-        match self.table.get(&client) {
-            None if is_known && awaits_will => return Reply::Lost,
-            None => {}
-            Some(old) if old.header.connection == new.connection => {
-                // One of the two copies may have been merged since the last exchange.
-                if self.lacks(new, &old.header) {
-                    return self.export(&client);
-                }
-                if self.lacks(&old.header, new) && new.revision <= old.header.revision {
-                    return self.merge(client, old.clone(), copy);
-                }
-                let old = &old.header;
-                if new.revision < old.revision {
-                    return Reply::Done;
-                }
-                let is_publishing = self.publishing.contains(&client);
-                if awaits_will && (old.will.is_none() || is_publishing) {
-                    return Reply::Lost;
-                }
-                // The sender has dropped its will, because this coordinator publishes it.
-                if is_publishing {
-                    copy.header.will.clone_from(&old.will);
-                }
-            }
-            Some(old) if rank(&old.header) > rank(new) => {
-                return match self.lacks(&old.header, new) {
-                    true => self.merge(client, old.clone(), copy),
-                    false => Reply::Fenced,
-                };
-            }
-            Some(old) if old.header.is_closed_to(new.user.as_deref(), self.time) => {
-                return Reply::Fenced;
-            }
-            Some(old) if self.lacks(new, &old.header) => return self.export(&client),
-            Some(old) if old.header.is_online() => reply = Reply::Occupied(old.header.connection),
-            Some(_) => {}
+        if let Some(refusal) = self.refuse_copy(&client, &copy, is_known) {
+            return refusal;
         }
+
         // The copy may lack exchanges that this coordinator has begun.
         if copy.progress.packet_ids != PacketIdState::Inherited {
             copy.progress.packet_ids = PacketIdState::Unknown;
         }
-        self.write(StateRecord::Session(client, Box::new(copy)));
-        reply
-    }
-
-    pub(super) fn delete(&mut self, client: ClientId, connection: Option<ConnectionId>) -> Reply {
-        let header = self.table.get(&client).map(|it| &it.header);
-        let reply = match header.filter(|it| connection.is_none_or(|only| only == it.connection)) {
-            Some(header) if header.is_online() => Reply::Occupied(header.connection),
-            Some(_) => Reply::Done,
-            None => return Reply::Missing,
+        let previous = self.table.get(&client).map(|it| it.header.clone());
+        let has_changed = self.merge(&client, SessionCopies::of(copy), Some(&offered));
+        let Some(current) = self.table.get(&client).map(|it| it.header.clone()) else {
+            return Reply::Fenced;
         };
-        self.write(StateRecord::Ended(client));
-        reply
-    }
 
-    /// Stores the union of two sessions. An open connection loses the session, without its will.
-    fn merge(&mut self, client: ClientId, later: StoredSession, earlier: StoredSession) -> Reply {
-        let (connection, is_online) = (later.header.connection, later.header.is_online());
-        let session = Box::new(merged(later, earlier));
-        self.write(StateRecord::Session(client.clone(), session));
-        if !is_online {
+        // An open connection does not see what a merge has added to its session, so its client must resume that.
+        if current.connection != offered.connection {
+            if has_changed && current.is_online() {
+                self.dismiss(&client, current.connection);
+                return Reply::Merged(current.connection);
+            }
             return Reply::Fenced;
         }
-        self.go_offline(&client, Disconnection::WITHOUT_WILL);
-        Reply::Merged(connection)
+        if offered.is_online() && current.lineage != offered.lineage {
+            return self.export(&client);
+        }
+        let replaced = previous.filter(|it| it.is_online() && it.connection != current.connection);
+        replaced.map_or(Reply::Done, |it| Reply::Occupied(it.connection))
     }
 
-    /// Returns true if `later` would have resumed `earlier`, had it been found.
-    fn lacks(&self, later: &SessionHeader, earlier: &SessionHeader) -> bool {
-        later.lacks_predecessor
-            && later.lineage != earlier.lineage
-            && later.user == earlier.user
-            && later.expiry.is_persistent()
-            && earlier.expiry.is_persistent()
-            && !earlier.has_ended(self.time)
-    }
-}
+    pub(super) fn delete(&mut self, client: &ClientId, connection: Option<ConnectionId>) -> Reply {
+        let header = self.table.get(client).map(|it| it.header.clone());
+        let Some(header) = header.filter(|it| connection.is_none_or(|only| only == it.connection))
+        else {
+            return Reply::Missing;
+        };
 
-fn rank(header: &SessionHeader) -> impl Ord {
-    (header.connected_at, header.connection)
+        // A local log only gives up its copy, which may live on in the cluster.
+        let is_final = !self.table.is_local() && header.expiry.is_persistent();
+        if is_final && !header.has_ended(self.time) {
+            let tombstone = Tombstone::of_deletion(&header, self.liveness.own());
+            self.write_tombstone(client, tombstone);
+        }
+        self.write(StateRecord::Ended(client.clone()));
+        closing(&header)
+    }
+
+    pub(super) fn import_tombstone(&mut self, client: &ClientId, tombstone: Tombstone) -> Reply {
+        let previous = self.table.get(client).map(|it| it.header.clone());
+        if let Some(header) = &previous {
+            if header.is_closed_to(tombstone.user.as_deref(), self.time) {
+                return Reply::Done;
+            }
+            // The sender has dropped the will, because this coordinator publishes it.
+            if header.connection == tombstone.connection && self.publishing.contains(client) {
+                self.write_tombstone(client, tombstone);
+                self.change_header(client, |it| it.expiry = SessionExpiry::AT_DISCONNECT);
+                return Reply::Done;
+            }
+        }
+
+        self.merge(client, SessionCopies::ended(tombstone), None);
+        match (previous, self.table.get(client)) {
+            (Some(ended), None) => closing(&ended),
+            _ => Reply::Done,
+        }
+    }
+
+    /// Stores a tombstone, unless the client has a later one.
+    pub(super) fn write_tombstone(&mut self, client: &ClientId, tombstone: Tombstone) {
+        let known = self.table.tombstone(client).cloned();
+        let merged = known.iter().cloned().fold(tombstone, Tombstone::merged);
+        if known.as_ref() != Some(&merged) {
+            self.write(StateRecord::of_tombstone(client, &merged));
+        }
+    }
+
+    /// Returns the reply to a copy that must not be merged.
+    fn refuse_copy(&mut self, client: &str, copy: &StoredSession, is_known: bool) -> Option<Reply> {
+        let offered = &copy.header;
+        let awaits_will = offered.will.is_some() && (offered.is_online() || is_known);
+        let Some(stored) = self.table.get(client).map(|it| &it.header) else {
+            let tombstone = self.table.tombstone(client);
+            if tombstone.is_some_and(|it| it.covers(offered)) {
+                return Some(Reply::Fenced);
+            }
+            if is_known && awaits_will {
+                return Some(Reply::Lost);
+            }
+            // Another coordinator has accepted the session, so no quota refuses it.
+            let fits = self.admit_session(client, offered, 0, size(client, copy));
+            return (!fits).then_some(Reply::Full);
+        };
+
+        if stored.connection != offered.connection {
+            let is_taken = stored.is_closed_to(offered.user.as_deref(), self.time);
+            return is_taken.then_some(Reply::Fenced);
+        }
+        let is_published = stored.will.is_none() || self.publishing.contains(client);
+        let is_current = offered.revision >= stored.revision;
+        (is_current && awaits_will && is_published).then_some(Reply::Lost)
+    }
+
+    /// Merges `copies` into a client's state, and returns true if its session has changed. `offered` is the header of the new copy.
+    fn merge(
+        &mut self,
+        client: &ClientId,
+        copies: SessionCopies,
+        offered: Option<&SessionHeader>,
+    ) -> bool {
+        let copies = self.table.copies_of(client).merged(copies);
+        let mut session = copies.session(self.time);
+        if let Some(session) = &mut session {
+            self.update_connection(client, &mut session.header, offered);
+        }
+        let stored = self.table.get(client);
+        let has_changed = session.as_ref() != stored;
+
+        if let Some(mut tombstone) = copies.tombstone().cloned() {
+            let is_ended = |it: &SessionHeader| it.expiry.is_persistent() && tombstone.covers(it);
+            let has_ended = stored.is_some_and(|it| is_ended(&it.header));
+            tombstone.is_confirmed |= has_ended;
+            self.write_tombstone(client, tombstone);
+        }
+        if has_changed {
+            self.write(match session {
+                Some(session) => StateRecord::Session(client.clone(), Box::new(session)),
+                None => StateRecord::Ended(client.clone()),
+            });
+        }
+
+        let parts = Vec::from_iter(copies.parts(self.time));
+        self.table.set_parts(client, &parts);
+        has_changed
+    }
+
+    /// Gives a merged header the current state of its connection: whether it is open, and its will. That state changes without a
+    /// new revision, and the connection's own node knows it best.
+    fn update_connection(
+        &self,
+        client: &str,
+        merged: &mut SessionHeader,
+        offered: Option<&SessionHeader>,
+    ) {
+        let stored = self.table.get(client).map(|it| &it.header);
+        let Some(stored) = stored.filter(|it| it.connection == merged.connection) else {
+            return;
+        };
+        let is_own = merged.connection.owner.node == self.liveness.own().node;
+        let reported = offered
+            .filter(|it| it.connection == stored.connection && it.revision >= stored.revision)
+            .filter(|_| !(is_own && self.table.is_local()));
+
+        let current = reported.unwrap_or(stored);
+        merged.offline_since = current.offline_since;
+        merged.expiry = current.expiry;
+        // The sender has dropped a will that this coordinator is publishing.
+        let is_publishing = self.publishing.contains(client);
+        let holder = if is_publishing { stored } else { current };
+        merged.will.clone_from(&holder.will);
+    }
 }
 
 pub(super) fn size(client: &str, session: &StoredSession) -> usize {
     header_size(client, &session.header) + session.size()
 }
 
-/// Joins the subscriptions, and continues at the earlier positions. The client has dropped the earlier session's open packets,
-/// so their messages are read again.
-fn merged(mut later: StoredSession, earlier: StoredSession) -> StoredSession {
-    (later.header.lacks_predecessor, later.header.lineage) = (false, earlier.header.lineage);
-    later.header.revision += 1;
-    for (filter, mut subscription) in earlier.subscriptions {
-        if let Some(current) = later.subscriptions.get(&filter) {
-            let joined = Arc::make_mut(&mut subscription);
-            joined.options = current.options;
-            // The session with the later connection may have subscribed first, if its client has returned to it.
-            for (topic, start) in &mut joined.starts {
-                let own = current.start_in(topic).map(Arc::as_ref);
-                *start = Arc::new(earliest(start, own.into_iter()));
-            }
-        }
-        later.subscriptions.insert(filter, subscription);
+/// Returns the reply that names the connection of an ended session, if it is still open.
+const fn closing(ended: &SessionHeader) -> Reply {
+    if ended.is_online() {
+        Reply::Occupied(ended.connection)
+    } else {
+        Reply::Done
     }
-    for (topic, cursor) in &earlier.progress.cursors {
-        // The earlier session may be ahead in a partition, such as the origin log of its own node.
-        let own = later.progress.cursors.iter().map(|it| &it.1);
-        let cursor = earliest(&earlier.progress.before_open(cursor), own);
-        later.progress.set_cursor(topic, cursor);
-    }
-    later.progress.adopt_stranded(&earlier.progress);
-    later
 }

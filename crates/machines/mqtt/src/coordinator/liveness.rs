@@ -40,6 +40,10 @@ impl Liveness {
         }
     }
 
+    pub(super) const fn own(&self) -> NodeRun {
+        self.own
+    }
+
     pub(super) fn hear(&mut self, owner: NodeRun, time: Timestamp) {
         self.silent_rounds.remove(&owner);
         self.boots.insert(owner.node, (owner.boot, time));

@@ -1,6 +1,7 @@
 //! The inputs and outputs of the coordinator. Every request is safe to repeat.
 
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,8 +11,11 @@ use model::{NodeId, Timestamp, TopicName};
 use super::SessionSummary;
 use crate::{
     ClientId, ConnectionId, Filter, NodeRun, SessionExpiry, SessionHeader, SessionUpdate,
-    StoredSession, Will,
+    StoredSession, Tombstone, Will,
 };
+
+/// Precedes the client id in the record of a tombstone. Release 0.4.0 ignores a header for which it has no session.
+const TOMBSTONE_PREFIX: char = '\0';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u64);
@@ -26,8 +30,19 @@ pub enum Input {
     Persisted(WriteId),
     /// A will is stored, or was refused for good.
     WillPublished(ClientId, ConnectionId),
-    /// Writes a session's header or its end again, so that the host can store a new annotation with it.
+    /// Writes a session's header again, so that the host can store a new annotation with it.
     Restate(ClientId),
+    /// Ends a connection that its node closes so that the client connects again. The will is published only if the client stays
+    /// away for [`RETURN_TIMEOUT`](super::RETURN_TIMEOUT).
+    Dismiss {
+        client: ClientId,
+        connection: ConnectionId,
+        update: Option<SessionUpdate>,
+    },
+    /// Ends the copies that a tombstone covers, as an import of it does.
+    End(ClientId, Tombstone),
+    /// Forgets a tombstone that the cluster has stored, unless a later one has replaced it.
+    TombstoneUploaded(ClientId, Tombstone),
     /// Due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. Names those that seem down.
     Round {
         down: Vec<NodeId>,
@@ -81,22 +96,23 @@ pub enum Request {
     },
     /// The `Verdict` says whether a session has this shared subscription.
     HasShare(Filter),
-    /// Replied to with `Session` or `Missing`.
+    /// Replied to with `Session` or `Missing`. A session that has ended is returned as its [tombstone](Tombstone::to_session).
     Export(ClientId),
-    /// Offers the copy of a session from another coordinator. `is_known` says that a copy from the same connection was accepted
-    /// before. Replied to with:
+    /// Offers the copy of a session from another coordinator, or a tombstone. `is_known` says that a copy from the same connection
+    /// was accepted before. Replied to with:
     ///
     /// - `Done`, or `Occupied` if the copy has replaced a connection that must be closed;
-    /// - `Fenced` if the stored session is from a later connection, or is another user's;
+    /// - `Fenced` if the session has ended, is from a later connection, or is another user's;
     /// - `Merged` if that later connection began without this session, and must be closed so that its client resumes it;
-    /// - `Session` if the copy began without this earlier session, which the sender must import first;
+    /// - `Session` if the copy's open connection began without this session. The sender must close it, and import the session;
     /// - `Lost` or `Full`.
     Import {
         client: ClientId,
         session: Box<StoredSession>,
         is_known: bool,
     },
-    /// Ends a session without its will; with `connection`, only that one's. Replied to with `Done`, `Occupied` or `Missing`.
+    /// Ends a session without its will; with `connection`, only that one's. A local log only drops its copy. Replied to with
+    /// `Done`, `Occupied` or `Missing`.
     Delete {
         client: ClientId,
         connection: Option<ConnectionId>,
@@ -142,6 +158,11 @@ impl Disconnection {
         discards_will: true,
         expiry: None,
     };
+    /// Also makes a delayed will due.
+    pub const ENDING_SESSION: Self = Self {
+        discards_will: false,
+        expiry: Some(SessionExpiry::AT_DISCONNECT),
+    };
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -180,27 +201,27 @@ pub enum Reply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateRecord {
     Session(ClientId, Box<StoredSession>),
+    /// Also stores a [tombstone](Self::of_tombstone).
     Header(ClientId, SessionHeader),
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
 }
 
-impl Request {
-    /// Returns the client that may end its own session with this request, by a clean start or a new expiry.
-    pub fn ending_client(&self) -> Option<&ClientId> {
-        match self {
-            Self::Connect(connect) => Some(&connect.client),
-            Self::Disconnect {
-                client,
-                disconnection,
-                ..
-            } => disconnection.expiry.and(Some(client)),
-            _ => None,
-        }
-    }
-}
-
 impl StateRecord {
+    pub fn of_tombstone(client: &str, tombstone: &Tombstone) -> Self {
+        let key = format!("{TOMBSTONE_PREFIX}{client}");
+        Self::Header(key.into(), tombstone.to_header())
+    }
+
+    /// Returns the client id and the tombstone, if the record stores one.
+    pub fn tombstone(&self) -> Option<(&str, Tombstone)> {
+        let Self::Header(key, header) = self else {
+            return None;
+        };
+        let client = key.strip_prefix(TOMBSTONE_PREFIX)?;
+        Some((client, Tombstone::from_header(header)?))
+    }
+
     pub const fn client(&self) -> &ClientId {
         let (Self::Session(client, _)
         | Self::Header(client, _)

@@ -10,18 +10,36 @@ use quota::TenantRegistry;
 use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
+use super::copies::size;
 use super::tenants::SessionHoldings;
+use crate::tombstone::Tombstones;
 use crate::{
-    ClientId, ConnectionId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession,
-    Subscription, SubscriptionChange,
+    ClientId, ConnectionId, Filter, NodeRun, SessionCopies, SessionHeader, SessionUpdate,
+    StoredSession, Subscription, SubscriptionChange, Tombstone,
 };
 
 /// The size of a session besides its variable parts, with its entries in the indexes.
 const SESSION_BYTES: usize = 512;
+/// The number of copies up to which the parts of a merged session are kept.
+const PARTS_MAX: usize = 8;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum LogKind {
+    /// A partition of the cluster's topic.
+    #[default]
+    Cluster,
+    /// The log of one node, whose sessions are copied to the cluster.
+    Local,
+}
 
 #[derive(Debug, Default)]
 pub struct SessionTable {
+    kind: LogKind,
     sessions: SortedMap<ClientId, Box<StoredSession>>,
+    tombstones: Tombstones,
+    /// The copies of which a merged session consists, until a client resumes it. A later copy or tombstone may replace one.
+    parts: SortedMap<ClientId, Vec<StoredSession>>,
+    parts_bytes: usize,
     /// The time of each offline session's will, or else of its end.
     timers: SortedSet<(Timestamp, ClientId)>,
     /// The open connections of each node, by number.
@@ -36,15 +54,31 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    /// Returns an empty table whose sessions count towards their users.
-    pub fn new(tenants: Arc<dyn TenantRegistry>) -> Self {
-        let mut this = Self::default();
-        this.holdings.tenants = Some(tenants);
-        this
+    pub fn new(kind: LogKind, tombstone_bytes_max: usize) -> Self {
+        Self {
+            kind,
+            tombstones: Tombstones::new(tombstone_bytes_max),
+            ..Self::default()
+        }
+    }
+
+    /// Counts the sessions towards their users. Call it while the table is empty.
+    #[must_use]
+    pub fn with_tenants(mut self, tenants: Arc<dyn TenantRegistry>) -> Self {
+        self.holdings.tenants = Some(tenants);
+        self
     }
 
     pub fn apply(&mut self, record: StateRecord) {
+        if let Some((client, tombstone)) = record.tombstone() {
+            return self.tombstones.insert(client.into(), tombstone);
+        }
         let client = record.client().clone();
+        let connection = self.get(&client).map(|it| it.header.connection);
+        if !matches!(&record, StateRecord::Header(_, it) if Some(it.connection) == connection) {
+            self.set_parts(&client, &[]);
+        }
+
         let before = self.bytes;
         let session = self.sessions.get(&client).map(Box::as_ref);
         self.holdings.before_change(&client, session);
@@ -66,6 +100,15 @@ impl SessionTable {
 
     pub fn get(&self, client: &str) -> Option<&StoredSession> {
         self.sessions.get(client).map(Box::as_ref)
+    }
+
+    pub fn tombstone(&self, client: &str) -> Option<&Tombstone> {
+        self.tombstones.get(client)
+    }
+
+    /// Returns the clients that have a tombstone.
+    pub fn ended_clients(&self) -> impl Iterator<Item = &ClientId> {
+        self.tombstones.iter().map(|(client, _)| client)
     }
 
     /// Returns the sessions whose client ids follow `after`, in their order.
@@ -92,18 +135,51 @@ impl SessionTable {
 
     /// Returns the approximate size in memory.
     pub const fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.tombstones.bytes() + self.parts_bytes
     }
 
     /// Returns records that replace all earlier ones.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         let sessions = self.sessions.iter();
-        sessions.map(|(client, session)| StateRecord::Session(client.clone(), session.clone()))
+        let tombstones = self.tombstones.iter();
+        sessions
+            .map(|(client, session)| StateRecord::Session(client.clone(), session.clone()))
+            .chain(tombstones.map(|(client, it)| StateRecord::of_tombstone(client, it)))
     }
 
     /// Returns the nodes that have connections.
     pub fn owners(&self) -> impl Iterator<Item = NodeRun> {
         self.connections.keys().copied()
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.kind == LogKind::Local
+    }
+
+    pub(super) fn copies_of(&self, client: &str) -> SessionCopies {
+        let stored = self.get(client).map(core::slice::from_ref);
+        let parts = self.parts.get(client).map(Vec::as_slice).or(stored);
+        let copies = parts.into_iter().flatten().cloned().map(SessionCopies::of);
+        let ended = self.tombstone(client).cloned().map(SessionCopies::ended);
+        copies.fold(ended.unwrap_or_default(), SessionCopies::merged)
+    }
+
+    /// Remembers the copies of which a client's session consists, if there are several.
+    pub(super) fn set_parts(&mut self, client: &ClientId, parts: &[&StoredSession]) {
+        let old = self.parts.remove(client).unwrap_or_default();
+        self.parts_bytes -= old.iter().map(|it| size(client, it)).sum::<usize>();
+
+        if (2..=PARTS_MAX).contains(&parts.len()) {
+            self.parts_bytes += parts.iter().map(|it| size(client, it)).sum::<usize>();
+            let parts = parts.iter().copied().cloned().collect();
+            self.parts.insert(client.clone(), parts);
+        }
+    }
+
+    pub(super) fn forget_tombstone(&mut self, client: &ClientId, tombstone: &Tombstone) {
+        if self.tombstone(client) == Some(tombstone) {
+            self.tombstones.remove(client);
+        }
     }
 
     pub(super) fn connections_of(&self, owner: NodeRun) -> impl Iterator<Item = (&u64, &ClientId)> {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use model::{NodeId, Timestamp, TopicName};
 use mqtt::coordinator::{
-    CallId, ConnectRequest, Coordinator, Disconnection, Input, Output, Reply, Request, SessionTable,
+    CallId, ConnectRequest, Coordinator, Disconnection, Input, LogKind, Output, Reply, Request,
+    SessionTable,
 };
 use mqtt::{
     ConnectionId, Message, NodeRun, Qos, SessionExpiry, SessionUpdate, StoredSession, Subscription,
@@ -13,9 +14,11 @@ use mqtt::{
 use wire::Cursor;
 
 pub(crate) const CLIENT: &str = "pump";
+pub(crate) const TOMBSTONE_BYTES_MAX: usize = 4096;
 
 pub(crate) struct Host {
     pub(crate) machine: Coordinator,
+    kind: LogKind,
     pub(crate) seconds: i64,
     /// The connections whose wills were handed out.
     pub(crate) wills: Vec<ConnectionId>,
@@ -23,15 +26,21 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn new(node: u16) -> Self {
+        Self::with_log(node, LogKind::Cluster)
+    }
+
+    pub(crate) fn with_log(node: u16, kind: LogKind) -> Self {
+        let table = SessionTable::new(kind, TOMBSTONE_BYTES_MAX);
         Self {
-            machine: Coordinator::new(SessionTable::default(), owner(node), time(0)),
+            machine: Coordinator::new(table, owner(node), time(0)),
+            kind,
             seconds: 0,
             wills: Vec::new(),
         }
     }
 
     pub(crate) fn restart(&mut self, own: NodeRun) {
-        let mut table = SessionTable::default();
+        let mut table = SessionTable::new(self.kind, TOMBSTONE_BYTES_MAX);
         self.machine
             .table()
             .live_records()

@@ -1,19 +1,19 @@
 //! Copies of a session between the coordinator of an isolated node and the cluster's.
 
-use mqtt::coordinator::{ConnectRequest, Input, Reply, Request};
+use mqtt::coordinator::{ConnectRequest, Input, LogKind, RETURN_TIMEOUT, Reply, Request};
 use mqtt::{
     ConnectionId, DeliveryOptions, InFlightPublish, PacketId, PacketIdState, Position,
     PublishStage, RestoredTopicIds, SessionProgress, SessionUpdate, StoredSession,
     SubscriptionChange,
 };
 
-use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
+use crate::fixtures::{CLIENT, Host, connect, connection, owner, subscription, time, topic};
 use crate::log::{cursor, link_id};
 
 const HUB: u16 = 1;
 const EDGE: u16 = 2;
 
-fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
+pub(crate) fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
     let (client, session) = (CLIENT.into(), Box::new(session.clone()));
     host.call(Request::Import {
         client,
@@ -23,7 +23,13 @@ fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
 }
 
 /// Returns a node whose client has subscribed, has read up to `offset` with the last message still open, and has left.
-fn visited(id: ConnectionId, second: i64, is_clean: bool, filter: &str, offset: usize) -> Host {
+pub(crate) fn visited(
+    id: ConnectionId,
+    second: i64,
+    is_clean: bool,
+    filter: &str,
+    offset: usize,
+) -> Host {
     let mut host = Host::new(id.owner.node.0);
     host.advance_to(second);
     host.connect(ConnectRequest {
@@ -68,28 +74,18 @@ fn summary(host: &Host) -> (Vec<&str>, u64) {
 
 #[test]
 fn the_latest_connection_wins_and_inherits_the_session_that_it_missed() {
-    // The time of the edge's connection, which of the two is clean, the hub's first reply, and the result.
+    // The time of the edge's connection, which of the two is clean, the hub's reply, and the result.
     let rows = [
-        (20, None, "Session", (vec!["edge", "hub"], 4)),
+        (20, None, "Done", (vec!["edge", "hub"], 4)),
         (20, Some(EDGE), "Done", (vec!["edge"], 9)),
         (5, None, "Fenced", (vec!["edge", "hub"], 5)),
         (5, Some(HUB), "Fenced", (vec!["hub"], 5)),
     ];
     for (second, clean, first_reply, expected) in rows {
         let mut hub = visited(connection(HUB, 1), 10, clean == Some(HUB), "hub", 5);
-        let mut edge = visited(connection(EDGE, 1), second, clean == Some(EDGE), "edge", 9);
+        let edge = visited(connection(EDGE, 1), second, clean == Some(EDGE), "edge", 9);
         let reply = import(&mut hub, edge.session().unwrap(), false);
         assert!(format!("{reply:?}").starts_with(first_reply), "{reply:?}");
-        if let Reply::Session(earlier) = reply {
-            assert_eq!(
-                import(&mut edge, &earlier.detached(time(second)), false),
-                Reply::Fenced
-            );
-            assert_eq!(
-                import(&mut hub, edge.session().unwrap(), false),
-                Reply::Done
-            );
-        }
         assert_eq!(summary(&hub), expected);
         import(&mut hub, edge.session().unwrap(), true);
         assert_eq!(summary(&hub), expected, "after a repeat");
@@ -135,16 +131,81 @@ fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
                 ..SessionUpdate::default()
             };
             edge.disconnect(id, Some(update), true);
-            let Reply::Session(merged) = import(&mut hub, edge.session().unwrap(), true) else {
-                panic!("the upload has replaced the merged session");
-            };
-            import(&mut edge, &merged.detached(time(20)), false);
-            assert_eq!(summary(&edge), (vec!["earlier"], 4));
             assert_eq!(import(&mut hub, edge.session().unwrap(), true), Reply::Done);
+
+            // The client resumes on the edge node, which downloads the session first.
+            import(&mut edge, &hub.session().unwrap().clone(), false);
+            assert_eq!(summary(&edge), (vec!["earlier"], 4));
+            edge.connect(connect(connection(EDGE, 2), 100, None));
+            assert_eq!(
+                import(&mut hub, edge.session().unwrap(), false),
+                Reply::Done
+            );
         }
         assert_eq!(summary(&hub), (vec!["earlier"], 4));
         assert_eq!(hub.wills, []);
     }
+}
+
+#[test]
+fn an_open_copy_that_missed_its_session_gets_that_until_its_client_resumes_it() {
+    let mut hub = visited(connection(HUB, 1), 10, false, "hub", 5);
+    let mut edge = Host::with_log(EDGE, LogKind::Local);
+    let id = connection(EDGE, 1);
+    edge.advance_to(20);
+    edge.connect(connect(id, 100, Some(0)));
+
+    let reply = import(&mut hub, edge.session().unwrap(), false);
+    assert_eq!(import(&mut hub, edge.session().unwrap(), false), reply);
+    let Reply::Session(merged) = reply else {
+        panic!("{reply:?}");
+    };
+    dismiss(&mut edge, id);
+    import(&mut edge, &merged.detached(time(20)), false);
+    assert_eq!(summary(&edge), (vec!["hub"], 4));
+    assert!(edge.session().unwrap().header.will.is_some());
+
+    edge.connect(connect(connection(EDGE, 2), 100, None));
+    let reply = import(&mut hub, edge.session().unwrap(), false);
+    assert_eq!(reply, Reply::Occupied(id));
+}
+
+#[test]
+fn a_dismissed_connection_has_its_will_published_unless_its_client_returns() {
+    let timeout = RETURN_TIMEOUT.as_secs() as i64;
+    for row @ (expiry, is_clean, returns) in [
+        (0, true, false),
+        (0, true, true),
+        (100, false, false),
+        (100, false, true),
+        (100, true, true),
+    ] {
+        let mut edge = Host::with_log(EDGE, LogKind::Local);
+        let id = connection(EDGE, 1);
+        edge.connect(connect(id, expiry, Some(0)));
+        dismiss(&mut edge, id);
+        edge.restart(owner(EDGE));
+        edge.advance_to(timeout - 1);
+        assert_eq!(edge.wills, [], "{row:?}");
+
+        if returns {
+            let reply = edge.connect(ConnectRequest {
+                is_clean,
+                ..connect(connection(EDGE, 2), expiry, Some(0))
+            });
+            assert!(matches!(reply, Reply::Session(_)), "{row:?} {reply:?}");
+        }
+        edge.advance_to(timeout);
+        assert_eq!(edge.wills.len(), usize::from(!returns), "{row:?}");
+    }
+}
+
+fn dismiss(host: &mut Host, connection: ConnectionId) {
+    host.feed(Input::Dismiss {
+        client: CLIENT.into(),
+        connection,
+        update: None,
+    });
 }
 
 #[test]

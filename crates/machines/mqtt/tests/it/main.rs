@@ -14,6 +14,7 @@ mod formats;
 mod held_ids;
 mod imports;
 mod log;
+mod merging;
 mod page;
 mod presence;
 mod replayed;

@@ -1,0 +1,142 @@
+//! The rule by which the copies of a session become one.
+//!
+//! [`SessionCopies`] is a state-based CRDT (Shapiro et al., 2011): merging is commutative, associative and idempotent. It keeps
+//! the latest tombstone, and the latest copy of each lineage that the tombstone does not cover. The session is a function of
+//! that state, so it does not depend on the order in which the copies have arrived.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::Timestamp;
+
+use crate::fanout::earliest;
+use crate::{SessionHeader, StoredSession, Tombstone};
+
+/// The known copies of one client's session.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SessionCopies {
+    tombstone: Option<Tombstone>,
+    /// One for each lineage, the latest first.
+    copies: Vec<StoredSession>,
+}
+
+impl SessionCopies {
+    /// Takes one copy, which may be a [tombstone](Tombstone::to_session).
+    pub fn of(copy: StoredSession) -> Self {
+        match Tombstone::from_header(&copy.header) {
+            Some(tombstone) => Self::ended(tombstone),
+            None => Self {
+                tombstone: Tombstone::implied_by(&copy.header),
+                copies: Vec::from([copy]),
+            },
+        }
+    }
+
+    pub const fn ended(tombstone: Tombstone) -> Self {
+        Self {
+            tombstone: Some(tombstone),
+            copies: Vec::new(),
+        }
+    }
+
+    /// Merges two states. Copies with the same version have the same contents, and that of `other` is kept.
+    #[must_use]
+    pub fn merged(mut self, other: Self) -> Self {
+        let tombstones = self.tombstone.into_iter().chain(other.tombstone);
+        self.tombstone = tombstones.reduce(Tombstone::merged);
+
+        for copy in other.copies {
+            let lineage = copy.header.lineage;
+            let place = (self.copies).partition_point(|it| version(it) > version(&copy));
+            let mut later = self.copies.iter().take(place);
+            if later.all(|it| it.header.lineage != lineage) {
+                self.copies.retain(|it| it.header.lineage != lineage);
+                self.copies.insert(place, copy);
+            }
+        }
+
+        if let Some(tombstone) = &self.tombstone {
+            self.copies.retain(|it| !tombstone.covers(&it.header));
+        }
+        self
+    }
+
+    pub const fn tombstone(&self) -> Option<&Tombstone> {
+        self.tombstone.as_ref()
+    }
+
+    /// Returns the session that a client resumes at `time`: the latest copy, with the earlier ones that it failed to resume.
+    pub fn session(&self, time: Timestamp) -> Option<StoredSession> {
+        let mut parts = self.parts(time);
+        let latest = parts.next()?.clone();
+        Some(parts.fold(latest, inherit))
+    }
+
+    /// Returns the copies of which the [session](Self::session) consists, the latest first.
+    pub(crate) fn parts(&self, time: Timestamp) -> impl Iterator<Item = &StoredSession> {
+        let mut heir = None::<&SessionHeader>;
+        self.copies.iter().filter(move |copy| {
+            let is_part = heir.is_none_or(|it| would_resume(it, &copy.header, time));
+            if is_part {
+                heir = Some(&copy.header);
+            }
+            is_part
+        })
+    }
+}
+
+/// Orders the copies of a session. A connection's own copy follows the result of merging it, which has no missing predecessor.
+fn version(copy: &StoredSession) -> impl Ord + use<> {
+    let header = &copy.header;
+    (
+        header.connected_at,
+        header.connection,
+        header.revision,
+        header.lacks_predecessor,
+        header.lineage,
+    )
+}
+
+/// Returns true if the client of `later` would have resumed `earlier`, had its node found that.
+fn would_resume(later: &SessionHeader, earlier: &SessionHeader, time: Timestamp) -> bool {
+    let are_persistent = later.expiry.is_persistent() && earlier.expiry.is_persistent();
+    let may_resume = later.user == earlier.user && !earlier.has_ended(time);
+    later.lacks_predecessor && are_persistent && may_resume
+}
+
+/// Joins the subscriptions, and continues at the earlier positions.
+fn inherit(mut later: StoredSession, earlier: &StoredSession) -> StoredSession {
+    later.header.lineage = earlier.header.lineage;
+    later.header.lacks_predecessor = false;
+    later.header.is_resumed = true;
+
+    for (filter, subscription) in &earlier.subscriptions {
+        let mut subscription = Arc::clone(subscription);
+        if let Some(current) = later.subscriptions.get(filter) {
+            let joined = Arc::make_mut(&mut subscription);
+            joined.options = current.options;
+            // The session with the later connection may have subscribed first, if its client has returned to it.
+            for (topic, start) in &mut joined.starts {
+                let own = current.start_in(topic).map(Arc::as_ref);
+                *start = Arc::new(earliest(start, own.into_iter()));
+            }
+        }
+        later.subscriptions.insert(filter.clone(), subscription);
+    }
+
+    // The client has dropped the open packets of an earlier connection, so their messages are read again.
+    let keeps_packets = later.header.connection == earlier.header.connection;
+    for (topic, cursor) in &earlier.progress.cursors {
+        let cursor = if keeps_packets {
+            cursor.clone()
+        } else {
+            earlier.progress.before_open(cursor)
+        };
+        // The earlier session may be ahead in a partition, such as the origin log of its own node.
+        let own = later.progress.cursors.iter().map(|it| &it.1);
+        let cursor = earliest(&cursor, own);
+        later.progress.set_cursor(topic, cursor);
+    }
+    later.progress.adopt_stranded(&earlier.progress);
+    later
+}
