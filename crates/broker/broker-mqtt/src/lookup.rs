@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use wire::{Batch, Cursor, PUBLISHER_HEADER};
 
 use crate::route::FAILOVER_TIMEOUT;
-use crate::{Mqtt, refusal};
+use crate::{Mqtt, refusal, unavailable};
 
 const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_RECORDS_MAX: usize = 1_000;
@@ -266,6 +266,32 @@ impl Mqtt {
             Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => Err(refusal),
             _ => Ok(Vec::new()),
         }
+    }
+
+    /// Fails unless a record that a read did not return is gone. A new leader's high watermark may not have reached it yet.
+    pub(crate) async fn check_gone(&self, at: Position) -> Result<(), Refusal> {
+        let topic = self.topics.by_id(at.link).filter(|it| it.needs_leaders());
+        let Some(request) = topic.and_then(|_| self.request_for(&at, &at)) else {
+            return Ok(());
+        };
+        let polled = match self.read_stored(request).await {
+            Ok(polled) if polled.cursor.topic() == at.link => polled,
+            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => {
+                return Err(refusal);
+            }
+            _ => return Ok(()),
+        };
+
+        let has_appeared = polled
+            .records
+            .first()
+            .is_some_and(|it| it.offset == at.offset);
+        if has_appeared || polled.cursor.position(at.partition) == Some(at.offset) {
+            return Err(unavailable(
+                "a message of this session cannot be read until its partition has recovered",
+            ));
+        }
+        Ok(())
     }
 
     /// Removes the publisher's name from records for subscribers, unless their topic stamps it. A subscriber cannot see which

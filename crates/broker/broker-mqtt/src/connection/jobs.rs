@@ -286,6 +286,10 @@ impl Mqtt {
                 None,
             )
             .await?;
+        for (at, _) in found.iter().filter(|(_, entry)| entry.is_none()) {
+            Box::pin(self.check_gone(*at)).await?;
+        }
+
         let routes = self.routes();
         let may_read = |it: &Arc<SharedMessage>| {
             rights.may_read(routes.topic_of(&it.message.name), &it.message.name)
