@@ -23,7 +23,7 @@ from world import in_background
 # The modules that register scenarios, those with the longest first.
 MODULES = (
     "sites states outages monitoring backups crashes scale wills sessions connecting delivery retained subscriptions sharing "
-    "malformed ecosystem records rights imports logins tools costs ports proxies"
+    "malformed ecosystem records rights imports logins tools costs ports proxies convergence"
 )
 
 # Each failure may take a whole deadline.

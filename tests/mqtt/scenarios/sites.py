@@ -158,7 +158,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
 
 @scenario("failures/sites")
 def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
-    """The two nodes run in turns. Meanwhile one device reconnects, one goes to sleep, and one fails after a last value."""
+    """The two nodes run in turns. Meanwhile one device reconnects, one goes to sleep, one fails, and one falls silent."""
     hub = scene.own_node(role="hub")
     hub.create_topic("mqtt", mode="gossip")
     edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
@@ -166,7 +166,7 @@ def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
     scene.connect(at=hub.address).publish(scene.name("first"), "creates the companion", retain=True)
     edge.wait_for_topic("mqtt.retained")
     watchers = [scene.connect().subscribe(scene.name("status/#"))]
-    names = back, asleep, failed = [scene.name(f"status/{it}") for it in ("back", "asleep", "failed")]
+    names = back, asleep, failed, silent = [scene.name(f"status/{it}") for it in ("back", "asleep", "failed", "silent")]
 
     def announce(name: str, client_id: str | None = None) -> Device:
         device = scene.connect(client_id, will=Will(name, "offline", retain=True))
@@ -176,11 +176,12 @@ def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
     def expect_values(values: dict[str, str], node: SingleNode) -> None:
         eventually(lambda: expect(retained(scene, "status/#", node.address), values, "the retained messages"))
 
-    returning, sleeping, failing = map(announce, names)
+    returning, sleeping, failing, dying = map(announce, names)
     expect_values(dict.fromkeys(names, "online"), hub)
-    until("the hub has the sessions", lambda: failing.id in str(hub.node.get("/admin/mqtt/sessions")))
+    until("the hub has the sessions", lambda: dying.id in str(hub.node.get("/admin/mqtt/sessions")))
     hub.kill()
-    announce(back, returning.id)
+    returning = announce(back, returning.id)
+    dying.publish(silent, "busy", retain=True)
     sleeping.publish(asleep, "asleep", retain=True)
     sleeping.disconnect()
     failing.publish(failed, "busy", retain=True)
@@ -190,8 +191,10 @@ def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
     expect_values(dict.fromkeys(names, "offline"), hub)
     failing.drop()
     edge.node.signal(signal.SIGCONT)
+    returning.until_closed()
+    announce(back, returning.id)
 
-    expected = {back: "online", asleep: "asleep", failed: "offline"}
+    expected = {back: "online", asleep: "asleep", failed: "offline", silent: "offline"}
     for node in hub, edge:
         expect_values(expected, node)
     for watcher in watchers:
