@@ -46,6 +46,9 @@
 //! | M3 | in leader mode, a message with QoS 2 arrives once | `mqtt::ledger` |
 //! | M4 | in leader mode, a persistent session resumes on any node | `mqtt::ledger` |
 //! | M5 | after faults stop, all nodes have the same retained message | `mqtt` |
+//! | M6 | after faults stop, no node resumes a subscription from before its client's last clean start, unless one did so during the faults in gossip mode | `mqtt::device` |
+//! | M7 | after faults stop, all nodes retain the will of a dead device, unless the mode has changed | `mqtt::device` |
+//! | M8 | after faults stop, a backlog has each will once, unless the mode has changed | `mqtt::wills` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const D1: &str = "D1";
@@ -76,6 +79,9 @@ pub(super) const M2: &str = "M2";
 pub(super) const M3: &str = "M3";
 pub(super) const M4: &str = "M4";
 pub(super) const M5: &str = "M5";
+pub(super) const M6: &str = "M6";
+pub(super) const M7: &str = "M7";
+pub(super) const M8: &str = "M8";
 pub(super) const N1: &str = "N1";
 pub(super) const N2: &str = "N2";
 pub(super) const Q1: &str = "Q1";

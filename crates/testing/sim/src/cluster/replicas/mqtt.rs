@@ -1,11 +1,14 @@
-//! Simulates MQTT. Clients with persistent sessions publish and subscribe during the faults, and keep changing nodes.
+//! Simulates MQTT. Clients with persistent sessions publish and subscribe during the faults, and keep changing nodes. So do
+//! devices with wills and clean starts.
 //!
 //! The seed modulo 3 selects the mode of the topic: leader, gossip, or changing. The last two have an edge node if the seed
 //! is even.
 
 mod client;
+mod device;
 mod door;
 mod ledger;
+mod wills;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +20,12 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::client::{Client, subscribe};
-use self::door::Socket;
+use self::client::{ALL_MESSAGES, Client, subscribe};
+use self::device::Device;
+use self::door::{Login, Socket};
 use self::ledger::Ledger;
 use super::super::links::Machine;
-use super::check::{M1, M5};
+use super::check::{M1, M5, M7};
 use super::world::World;
 use crate::check::{Violation, ensure};
 
@@ -31,6 +35,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RETAINED_TIMEOUT: Duration = Duration::from_secs(2);
 /// For each client, the QoS of its subscription.
 const CLIENTS: [Qos; 3] = [Qos::AtLeastOnce, Qos::ExactlyOnce, Qos::ExactlyOnce];
+const DEVICES: usize = 6;
 
 pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     world.start_cluster(world.machine_count());
@@ -44,16 +49,22 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
         tokio::spawn(client.run())
     });
     let clients: Vec<_> = clients.collect();
+    let devices = (0..DEVICES).map(|it| Device::new(world.clone(), Arc::clone(&ledger), it));
+    let devices = Vec::from_iter(devices.map(|it| tokio::spawn(it.run())));
+    drop(tokio::spawn(wills::watch(world.clone())));
+
     // Lets most seeds create the internal topics before the majority is lost.
     world.pass(Duration::from_secs(1)).await?;
     let mut operators = Vec::new();
     if world.chance(60) {
         operators.push(tokio::spawn(world.clone().move_coordinators("__hark_mqtt")));
     }
-    if seed % 3 == 2 {
+    let switches_modes = seed % 3 == 2;
+    if switches_modes {
         operators.push(tokio::spawn(switch_modes(world.clone(), topic.name)));
     }
     world.storm(FAULT_PHASE).await?;
+
     world.heal();
     operators.iter().for_each(JoinHandle::abort);
     ledger.lock().is_calm = true;
@@ -63,6 +74,24 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     })
     .await?;
     clients.iter().for_each(JoinHandle::abort);
+
+    for device in devices {
+        let device = device.await;
+        let device = device.unwrap_or_else(|error| panic!("a device has failed: {error}"));
+        // A value that is republished after a change of mode can overtake a will that is stored at the same moment.
+        if !switches_modes {
+            wait_for(world, M7, async || device.missing_will().await).await?;
+        }
+        for machine in members(world) {
+            device.check_session(machine).await?;
+        }
+    }
+
+    // A node that has missed a change of mode republishes its messages.
+    if !switches_modes && let Some(machine) = members(world).pop() {
+        wills::check_repeats(world, machine).await?;
+    }
+
     // Reports what the clients have found since the last check.
     world.pass(CHECK_INTERVAL).await
 }
@@ -97,27 +126,34 @@ async fn wait_for(
 /// Describes the nodes' retained messages, unless they all have the same.
 async fn retained_difference(world: &World, ledger: &Mutex<Ledger>) -> Option<String> {
     let mut numbers = Vec::new();
-    for machine in 0..world.machine_count() {
-        if !world.lock().machines[machine].is_removed {
-            let message = timeout(RETAINED_TIMEOUT, retained_on(world, machine)).await;
-            let number = message.ok().flatten().map(|it| ledger.lock().identify(&it));
-            numbers.push(number.and_then(|it| world.record_violation(it)));
-        }
+    for machine in members(world) {
+        let message = retained_on(world, machine, ALL_MESSAGES).await;
+        let number = message.map(|it| ledger.lock().identify(&it));
+        numbers.push(number.and_then(|it| world.record_violation(it)));
     }
     let is_equal = numbers.iter().all(|it| *it == numbers[0]);
     let is_lost = numbers[0].is_none() && ledger.lock().has_retained();
     (!is_equal || is_lost).then(|| format!("the nodes retain {numbers:?}"))
 }
 
+/// Returns the machines that no operator has removed.
+fn members(world: &World) -> Vec<Machine> {
+    let all = 0..world.machine_count();
+    Vec::from_iter(all.filter(|it| !world.lock().machines[*it].is_removed))
+}
+
 /// Returns the retained message that a new subscriber gets from a node.
-async fn retained_on(world: &World, machine: Machine) -> Option<Message> {
-    let mut socket = Socket::connect(world, machine, None).await?;
-    socket.send(subscribe(Qos::AtMostOnce, RetainHandling::Always));
-    loop {
-        if let OutboundPacket::Publish(publish) = socket.receive().await?
-            && publish.delivery.grant.retain
-        {
-            return Some(publish.delivery.entry.message.clone());
+async fn retained_on(world: &World, machine: Machine, filter: &str) -> Option<Message> {
+    let received = async {
+        let mut socket = Socket::connect(world, machine, Login::ANONYMOUS).await?;
+        socket.send(subscribe(filter, Qos::AtMostOnce, RetainHandling::Always));
+        loop {
+            if let OutboundPacket::Publish(publish) = socket.receive().await?
+                && publish.delivery.grant.retain
+            {
+                return Some(publish.delivery.entry.message.clone());
+            }
         }
-    }
+    };
+    timeout(RETAINED_TIMEOUT, received).await.ok()?
 }

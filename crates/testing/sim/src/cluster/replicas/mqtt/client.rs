@@ -15,14 +15,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::super::super::links::Machine;
 use super::super::check::M1;
 use super::super::world::World;
-use super::door::Socket;
+use super::door::{Login, Socket};
 use super::ledger::Ledger;
 use crate::Violation;
 
+pub(super) const ALL_MESSAGES: &str = "plant/#";
 const OPEN_PUBLISHES_MAX: usize = 4;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 /// The time until a node notices a connection that its client has left without closing it.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 pub(super) struct Client {
     world: World,
@@ -62,7 +63,7 @@ impl Client {
             self.world.think(150).await;
             let machine = self.world.below(self.world.machine_count() as u64) as Machine;
             let id = format!("client-{}", self.number).into();
-            let connected = Socket::connect(&self.world, machine, Some(id));
+            let connected = Socket::connect(&self.world, machine, Login::persistent(id));
             let Ok(Some(mut socket)) = timeout(CONNECT_TIMEOUT, connected).await else {
                 continue;
             };
@@ -92,7 +93,7 @@ impl Client {
                 .retain(|_, it| matches!(it, InboundPacket::Resend(..)));
         }
         if !self.is_subscribed {
-            socket.send(subscribe(self.qos, RetainHandling::Never));
+            socket.send(subscribe(ALL_MESSAGES, self.qos, RetainHandling::Never));
         }
         self.outbox.values().for_each(|it| socket.send(it.clone()));
         let report = &mut self.world.lock().report;
@@ -213,9 +214,8 @@ impl Client {
     }
 }
 
-/// Returns a SUBSCRIBE for all messages.
-pub(super) fn subscribe(qos: Qos, retained: RetainHandling) -> InboundPacket {
-    let filter = "plant/#".parse();
+pub(super) fn subscribe(filter: &str, qos: Qos, retained: RetainHandling) -> InboundPacket {
+    let filter = filter.parse();
     let request = SubscriptionRequest {
         filter: filter.unwrap_or_else(|error| panic!("the workload's filter: {error}")),
         options: SubscriptionOptions {

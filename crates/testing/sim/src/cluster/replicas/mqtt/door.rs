@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use broker::{MqttConnect, MqttConnection};
-use mqtt::ClientId;
 use mqtt::coordinator::Disconnection;
 use mqtt::session::{InboundPacket, Options, OutboundPacket};
+use mqtt::{ClientId, Filter, SessionExpiry, Will};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
@@ -18,8 +18,18 @@ use super::super::world::World;
 /// The client's end of a connection. The node notices when it is dropped.
 pub(super) struct Socket {
     pub(super) is_resumed: bool,
+    /// The subscriptions of the session at the connect.
+    pub(super) filters: Vec<Filter>,
     to_node: UnboundedSender<InboundPacket>,
     from_node: UnboundedReceiver<OutboundPacket>,
+}
+
+/// The fields of a CONNECT that differ between the simulated clients.
+pub(super) struct Login {
+    pub(super) client: Option<ClientId>,
+    pub(super) is_clean: bool,
+    pub(super) is_persistent: bool,
+    pub(super) will: Option<Will>,
 }
 
 struct Door {
@@ -29,23 +39,35 @@ struct Door {
     to_client: UnboundedSender<OutboundPacket>,
 }
 
+impl Login {
+    pub(super) const ANONYMOUS: Self = Self {
+        client: None,
+        is_clean: true,
+        is_persistent: false,
+        will: None,
+    };
+
+    pub(super) const fn persistent(client: ClientId) -> Self {
+        Self {
+            client: Some(client),
+            is_clean: false,
+            is_persistent: true,
+            will: None,
+        }
+    }
+}
+
 impl Socket {
-    /// Opens the persistent session of `client`, or else a clean one. The node continues if the caller gives up.
-    pub(super) async fn connect(
-        world: &World,
-        machine: Machine,
-        client: Option<ClientId>,
-    ) -> Option<Self> {
+    /// Opens a session. The node continues if the caller gives up.
+    pub(super) async fn connect(world: &World, machine: Machine, login: Login) -> Option<Self> {
         let (life, broker) = world.broker_on(machine)?;
         let request = MqttConnect {
-            is_clean: client.is_none(),
-            expiry: client
-                .is_none()
-                .then_some(mqtt::SessionExpiry::AT_DISCONNECT),
-            client,
+            is_clean: login.is_clean,
+            expiry: (!login.is_persistent).then_some(SessionExpiry::AT_DISCONNECT),
+            client: login.client,
             protocol: mqtt::presence::Protocol::V311,
             keep_alive_seconds: 0,
-            will: None,
+            will: login.will,
             options: Options {
                 window: 1 + world.below(16) as u16,
                 receive_max: None,
@@ -62,7 +84,9 @@ impl Socket {
             let connection = connected.await?.ok()?;
             let (to_node, from_client) = unbounded_channel();
             let (to_client, from_node) = unbounded_channel();
+            let subscriptions = connection.session().subscriptions();
             let _ = connack.send(Self {
+                filters: subscriptions.map(|it| it.filter.clone()).collect(),
                 is_resumed: connection.is_resumed(),
                 to_node,
                 from_node,

@@ -46,6 +46,11 @@ impl Ledger {
         })
     }
 
+    /// Returns true if nodes serve sessions without knowing of each other.
+    pub(super) fn may_diverge(&self) -> bool {
+        self.mode == Mode::Gossip
+    }
+
     pub(super) fn on_subscribed(&mut self, client: usize) {
         self.subscribers.insert(client);
     }
