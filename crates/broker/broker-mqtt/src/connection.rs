@@ -18,10 +18,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use model::{Instant, Slot, Timestamp, TopicName};
-use mqtt::coordinator::{Disconnection, Request};
+use mqtt::coordinator::{Disconnection, Reply, Request};
 use mqtt::presence::{Reason, RefusedPacket};
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
-use mqtt::{Refusal, StartCursors, StoredSession};
+use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession};
 use tokio::time::{Sleep, sleep};
 
 use self::budget::ConnectionBudget;
@@ -37,6 +37,8 @@ use crate::store::Publisher;
 use crate::{Mqtt, MqttCaller, MqttTraffic};
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(300);
+/// The size up to which a connection keeps its retained will. No budget counts this copy.
+const RESTORABLE_WILL_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub struct MqttConnection {
@@ -48,6 +50,8 @@ pub struct MqttConnection {
     budget: ConnectionBudget,
     caller: MqttCaller,
     publisher: Publisher,
+    /// The session's header, if the cluster may publish its retained will before this connection's last value is stored.
+    restorable_will: Option<Box<SessionHeader>>,
     login_expires: Option<Instant>,
     /// The time from which an evicted connection must not publish, because its successor may.
     gives_up_at: Option<Instant>,
@@ -88,6 +92,11 @@ impl MqttConnection {
         };
         let tenant = service.access.tenant_of(&caller.principal);
         let will = stored.header.will.as_ref().filter(|it| it.message.retain);
+        let is_restorable = will.is_some_and(|it| {
+            it.delay_seconds == 0 && it.message.size() <= RESTORABLE_WILL_BYTES_MAX
+        });
+        let restorable_will =
+            (is_restorable && !handle.is_local()).then(|| Box::new(stored.header.clone()));
         let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), handle.id));
         let mut this = Self {
             connected_at: service.node.time(),
@@ -109,6 +118,7 @@ impl MqttConnection {
                 connection: Some(Arc::clone(handle)),
             },
             caller,
+            restorable_will,
             login_expires: None,
             gives_up_at: None,
             next_survey: service.node.now().after(SURVEY_INTERVAL),
@@ -263,8 +273,16 @@ impl MqttConnection {
                 disconnection,
             };
             let disconnect = service.call(handle.home, request);
-            if let (Err(why), ()) = join(disconnect, self.memberships.release(&service)).await {
+            let (reply, ()) = join(disconnect, self.memberships.release(&service)).await;
+            if let Err(why) = &reply {
                 tracing::debug!(client = %handle.client, %why, "could not store an MQTT session at its disconnect");
+            }
+
+            let has_lost_will = matches!(reply, Ok(Reply::Fenced)) && !disconnection.discards_will;
+            if let Some(header) = self.restorable_will.take().filter(|_| has_lost_will)
+                && let Err(why) = Box::pin(service.restore_will(&handle.client, &header)).await
+            {
+                tracing::warn!(client = %handle.client, %why, "a late message may have replaced a retained MQTT will");
             }
         })
     }

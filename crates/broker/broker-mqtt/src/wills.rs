@@ -8,9 +8,12 @@ use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::topic::Topic;
 use bytes::Bytes;
 use model::{Record, Timestamp, TopicName};
-use mqtt::coordinator::DueWill;
+use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
-use mqtt::{LatestRecord, Refusal, SessionHeader, has_other_guard, is_will, publisher_of};
+use mqtt::{
+    ClientId, LatestRecord, Refusal, SessionHeader, has_other_guard, is_guarded_by, is_will,
+    publisher_of,
+};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -19,7 +22,7 @@ use wire::Cursor;
 use crate::coordinator::Coordinator;
 use crate::retaining::RetainedWill;
 use crate::rights::OWNER;
-use crate::route::RETRY_INTERVAL;
+use crate::route::{RETRY_INTERVAL, partition_of};
 use crate::store::Publisher;
 use crate::{Mqtt, unavailable};
 
@@ -70,7 +73,7 @@ impl Mqtt {
             }) else {
                 return;
             };
-            let Err(why) = Box::pin(self.store_will(due, &header)).await else {
+            let Err(why) = Box::pin(self.store_will(due, &header, false)).await else {
                 return;
             };
             tracing::debug!(client = %due.client, %why, "could not publish an MQTT will; retrying");
@@ -89,8 +92,50 @@ impl Mqtt {
         }
     }
 
-    /// Stores a will, unless it would replace a newer retained value.
-    async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
+    /// Publishes the retained will of a connection that the cluster has given up, if a late publish of that connection has replaced
+    /// the will since.
+    pub(crate) async fn restore_will(
+        &self,
+        client: &ClientId,
+        header: &SessionHeader,
+    ) -> Result<(), Refusal> {
+        let Some(will) = header.will.clone() else {
+            return Ok(());
+        };
+        let stored = self.cluster_header(client).await?;
+        if stored.is_some_and(|it| it.connection == header.connection && it.will.is_some()) {
+            return Ok(());
+        }
+
+        let name = &will.message.name;
+        let Some(companion) = self.companion(self.routes().topic_of(name)) else {
+            return Ok(());
+        };
+        let Some(latest) = self.retained_index(&companion).await?.index.latest(name) else {
+            return Ok(());
+        };
+        let value = self.record_at(latest.position).await?;
+        if !value.is_some_and(|it| is_guarded_by(&it, header.connection)) {
+            return Ok(());
+        }
+
+        let due = DueWill {
+            client: client.clone(),
+            user: header.user.clone(),
+            connection: header.connection,
+            will,
+            last_heard: None,
+        };
+        self.store_will(&due, header, true).await
+    }
+
+    /// Stores a will, unless it would replace a newer retained value. One that `is_restored` has a date, and so an id of its own.
+    async fn store_will(
+        &self,
+        due: &DueWill,
+        header: &SessionHeader,
+        is_restored: bool,
+    ) -> Result<(), Refusal> {
         let message = &due.will.message;
         let companion = self.companion(self.routes().topic_of(&message.name));
         let Some(companion) = companion.filter(|_| message.retain) else {
@@ -111,7 +156,7 @@ impl Mqtt {
             return Ok(());
         }
         // The will replaces the value that this node has, and not one that is still on its way from another.
-        let date = match latest.filter(|_| is_dated) {
+        let date = match latest.filter(|_| is_dated || is_restored) {
             Some(latest) => Some(self.date_after(latest, due, header).await?),
             None => is_dated.then_some(header.connected_at),
         };
@@ -221,11 +266,14 @@ impl Mqtt {
             return Ok(false);
         };
 
-        // With leaders the coordinator knows the client's latest connection, so its value is a late one from an earlier connection.
         let is_own = publisher_of(&record) == Some(due.client.as_bytes());
-        let is_from_earlier = is_own && companion.needs_leaders();
-        if has_other_guard(&record, due.connection) && !is_from_earlier {
-            return Ok(true);
+        if has_other_guard(&record, due.connection) {
+            // With leaders the cluster knows the client's latest connection. The value may be a late one from an earlier connection.
+            if !(is_own && companion.needs_leaders()) {
+                return Ok(true);
+            }
+            let latest = self.cluster_header(&due.client).await?;
+            return Ok(latest.is_none_or(|it| it.connection != due.connection));
         }
 
         let was_stored_here = match companion.needs_leaders() {
@@ -246,6 +294,14 @@ impl Mqtt {
         };
         let is_foreign = !is_will(&record) && !is_own;
         Ok(is_foreign && Some(latest.timestamp) > open_until)
+    }
+
+    async fn cluster_header(&self, client: &ClientId) -> Result<Option<SessionHeader>, Refusal> {
+        let reply = self.call(partition_of(client), Request::Export(client.clone()));
+        Ok(match reply.await.map_err(unavailable)? {
+            Reply::Session(session) => Some(session.header),
+            _ => None,
+        })
     }
 
     /// Publishes a value again if it was stored between the check of a will, at `from`, and the will itself.

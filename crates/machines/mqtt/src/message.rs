@@ -318,6 +318,11 @@ pub fn has_other_guard(record: &Record, connection: ConnectionId) -> bool {
     header.is_some_and(|it| it.value.as_deref() != Some(guard_of(connection).as_bytes()))
 }
 
+/// Returns true if a record is [guarded](mark_as_guarded) by this connection.
+pub fn is_guarded_by(record: &Record, connection: ConnectionId) -> bool {
+    record.headers.iter().any(|it| it.name == WILL_OF) && !has_other_guard(record, connection)
+}
+
 fn guard_of(connection: ConnectionId) -> String {
     format!("{:x}", connection.seed())
 }

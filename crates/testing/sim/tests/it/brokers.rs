@@ -136,8 +136,7 @@ fn transactions_survive_seeded_faults() {
 
 #[test]
 fn mqtt_sessions_survive_seeded_faults() {
-    // The first seed has an edge node and changes of mode. Seeds 109 and 134 once lost messages in a merge of sessions, and
-    // seeds 133 and 136 to packet ids that the client still held.
+    // The first seed has an edge node and changes of mode.
     let reports = run(
         Scenario::Mqtt,
         seeds(2, [116].into_iter().chain(104..110).chain([133, 134, 136])),
