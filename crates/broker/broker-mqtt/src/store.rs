@@ -216,7 +216,7 @@ impl Mqtt {
             let Err(error) = remove_stored(published, &mut part, note) else {
                 continue;
             };
-            // An earlier attempt has stored these, with another time of expiry or another copy.
+            // An earlier attempt has stored these. Release 0.4.0 also compares their times of expiry and their copies.
             if error == PublishError::IdReused {
                 continue;
             }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use broker_api::{has_foreign_id, id_of, is_id, is_trace_context};
 use bytes::BytesMut;
 use crc32c::{crc32c, crc32c_append};
-use model::{Record, Timestamp};
+use model::{Header, Record, Timestamp};
 use ring::digest::{SHA256, digest};
 use wire::{Batch, BatchError, BatchHeader};
 
@@ -20,6 +20,8 @@ const PRODUCER_EPOCH: Range<usize> = 51..53;
 
 const MARKER: [u8; 2] = *b"ID";
 const NO_EPOCH: [u8; 2] = (-1_i16).to_be_bytes();
+/// The headers that a node sets anew for each attempt to store an MQTT message, such as a will.
+const MQTT_ATTEMPT_HEADERS: [&[u8]; 2] = [b"mqtt-copy", b"mqtt-expires"];
 
 /// A hash of a message: 96 bits of its id's SHA-256, then a 32-bit checksum of its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,7 +111,10 @@ fn content_of(record: &Record) -> u32 {
             )
         })
     };
-    let headers = (record.headers.iter()).filter(|it| !is_id(it) && !is_trace_context(it));
+    let is_content = |it: &&Header| {
+        !is_id(it) && !is_trace_context(it) && !MQTT_ATTEMPT_HEADERS.contains(&&*it.name)
+    };
+    let headers = record.headers.iter().filter(is_content);
     let headers = headers.map(|it| pair(Some(&it.name), it.value.as_deref()));
     let message = pair(record.key.as_deref(), record.value.as_deref());
     // The rotation distinguishes key and value from a header with the same bytes.
