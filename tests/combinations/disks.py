@@ -11,6 +11,7 @@ import waiting
 from cluster import Node, request
 from doors import call
 from fixture import Fixture
+from small_disks import SmallDisks
 from waiting import Failure, NotYet, eventually, expect
 from writers import send
 
@@ -56,11 +57,7 @@ class Disks(Fixture):
             return
         self.heal()
         node = self._node(number)
-        disk = os.statvfs(node.data)
-        used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
-        # The node's headroom is an eighth of the disk.
-        self.small_disks.resize(node, used + used // 16)
-        eventually(lambda: expect(node.get("/status")["health"], "disk_full", "the health of a full node"))
+        eventually(partial(_fill, self.small_disks, node))
         self._note_fault()
 
         message = self.model.add(None, key=f"own-{uuid.uuid4()}")
@@ -85,6 +82,15 @@ class Disks(Fixture):
         for lines in [megabyte] * BALLAST_MEGABYTES + [b'{"message":"end"}\n']:
             target = f"/topics/{BALLAST}/records?acks=all"
             eventually(partial(request, node.address, target, lines, media_type="application/x-ndjson"))
+
+
+def _fill(disks: SmallDisks, node: Node) -> None:
+    """Measures anew in each attempt, because the node may still be deleting a topic."""
+    disk = os.statvfs(node.data)
+    used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+    # The node's headroom is an eighth of the disk.
+    disks.resize(node, used + used // 16)
+    expect(node.get("/status")["health"], "disk_full", "the health of a full node")
 
 
 def _until_in_sync(node: Node) -> None:
