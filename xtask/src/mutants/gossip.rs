@@ -95,9 +95,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
-        file: "broker/broker-read/src/scan.rs",
-        find: "_ if !BatchVisibility::Published.includes(&header) => true,",
-        replace: "_ if !BatchVisibility::Published.includes(&header) => { self.next = self.end; true }",
+        file: "broker/broker-read/src/scan/skipping.rs",
+        find: "self.pass(header.last_offset);",
+        replace: "self.pass(header.last_offset); if header.is_control { self.next = self.end; }",
         caught_by: &["G7"],
         why: "a log without readable records is skipped",
     },

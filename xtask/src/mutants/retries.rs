@@ -13,7 +13,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "copy-is-skipped-before-the-other-is-sent",
-        file: "broker/broker-read/src/scan.rs",
+        file: "broker/broker-read/src/scan/skipping.rs",
         find: "self.topic.has_passed_copy(at, self.received)",
         replace: "self.topic.has_passed_copy(at, self.positions)",
         caught_by: &["R1"],

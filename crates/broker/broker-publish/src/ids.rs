@@ -107,7 +107,8 @@ impl PublishService {
 
         for count in counts {
             let place = |record: &Record| {
-                let former = wire::partition_for_key(record.key.as_ref().or(id_of(record))?, count);
+                let id = id_of(record)?;
+                let former = wire::partition_for_key(record.key.as_ref().unwrap_or(id), count);
                 let leader = topic.partition(former)?.agreed().leader?;
                 let has_moved = partition_with_id(topic, None, record)? != former;
                 (has_moved && self.node.is_up(leader)).then_some(former)

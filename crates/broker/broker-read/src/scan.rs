@@ -3,6 +3,8 @@
 //! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
 //! leader's last response.
 
+mod skipping;
+
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
@@ -10,7 +12,6 @@ use broker_api::{
     DuplicatePolicy, FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END,
     UNRESOLVED_START, is_unresolved,
 };
-use broker_partitions::log_reader::BatchVisibility;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
@@ -20,7 +21,6 @@ use model::{Offset, PartitionIndex, Timestamp};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
-use wire::transaction::Marker;
 use wire::{Batch, BatchHeader, CompactedRange, EpochStart};
 
 use super::ahead::AheadReader;
@@ -362,47 +362,6 @@ impl<O: ScanOutput> Scan<O> {
 }
 
 impl ScanRange<'_> {
-    /// Returns true if the reader does not get a batch: a control batch, an aborted one, or a duplicate. Usually passes it.
-    pub(super) fn skips(&mut self, batch: &Batch) -> bool {
-        let header = batch.header();
-        let at = (self.partition, header.base_offset);
-        if header.base_offset >= self.end {
-            return true;
-        }
-
-        let skips = match self.purpose {
-            ReadPurpose::Peer => false,
-            _ if self.isolation == Isolation::Committed
-                && self.replica.is_some_and(|it| it.withholds(&header)) =>
-            {
-                true
-            }
-            ReadPurpose::Exact => Marker::read(batch).is_some(),
-            _ if !BatchVisibility::Published.includes(&header) => true,
-            // A partly read batch is always finished.
-            _ if self.next > header.base_offset => false,
-            _ if !self.topic.has_other_copies(at) => false,
-            _ => match self.duplicates {
-                DuplicatePolicy::All => false,
-                DuplicatePolicy::AllWithKeys if has_keys(batch) => false,
-                DuplicatePolicy::Primary => self.topic.has_primary_copy(at, None),
-                _ if self.topic.has_passed_copy(at, self.received) => true,
-                // The other copy is in this response, but the reader may not get it: a merge by time returns records to their
-                // logs, and a client may resume in the middle. So this log ends here, and the next read decides.
-                _ if self.topic.has_passed_copy(at, self.positions) => {
-                    self.end = header.base_offset;
-                    return true;
-                }
-                DuplicatePolicy::FirstReached | DuplicatePolicy::AllWithKeys => false,
-            },
-        };
-        if skips {
-            self.skipped += header.size;
-            self.pass(header.last_offset);
-        }
-        skips
-    }
-
     /// Returns the end of the lost records that a batch marks, if the reader has not had them and gets gaps.
     pub(super) fn lost_before(&mut self, batch: &Batch) -> Option<Offset> {
         if !batch.header().is_control || self.purpose.is_exact() {
@@ -525,13 +484,6 @@ impl ScanRange<'_> {
         }
         Ok(())
     }
-}
-
-fn has_keys(batch: &Batch) -> bool {
-    let records = compress::records(batch).into_iter().flatten();
-    records
-        .map_while(Result::ok)
-        .any(|(_, it)| it.key.is_some())
 }
 
 /// Replaces a placeholder offset by the matching log bound.
