@@ -224,10 +224,14 @@ impl PublishService {
     ) -> AppendOutcome {
         let unknown = || broker_api::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
-        if let Some(closed) = topic.as_gossip().filter(|it| it.is_closed())
-            && let Some(known) = self.find_in_logs(&closed, &batch).await?
-        {
-            return Ok(known);
+        if let Some(closed) = topic.as_gossip().filter(|it| it.is_closed()) {
+            if let Some(known) = self.find_in_logs(&closed, &batch).await? {
+                return Ok(known);
+            }
+            // An append would also find late messages. Two nodes that republish one id could then each leave it to the other.
+            if is_marked(&batch) {
+                return Err(PublishError::Superseded);
+            }
         }
         if self.gossip.forwards_publishes(topic.id) || self.node.is_disk_stalled() {
             return Err(drained());

@@ -223,3 +223,31 @@ async fn a_node_that_has_missed_a_change_republishes_its_messages_under_their_id
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_nodes_that_have_missed_a_change_republish_a_message_once() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(5, 1).await;
+    let replica = nodes[0].subscribers().remove(0).homes[0];
+    let (away, present): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it.id != replica);
+    let away = &away[..2];
+    // Neither has the other's log, so each must ask for the id.
+    for node in away {
+        let early = Publish::new(&name, vec![record("early")]);
+        node.publish(early, Acks::All).await.unwrap();
+        hub.set_down(node.id, true);
+    }
+    present[0].switch(&name, Mode::Leader, Some(1)).await;
+
+    for node in away {
+        send(node, &name, with_id("a", "late")).await.unwrap();
+    }
+    for node in away {
+        hub.fence(node.id, false);
+    }
+    for node in away {
+        hub.cut(node.id, false);
+    }
+    let mut read = Reader::of(present[0], &name, 3).await.all();
+    read.sort();
+    assert_eq!(read, ["early", "early", "late"]);
+}
