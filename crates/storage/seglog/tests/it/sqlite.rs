@@ -203,7 +203,8 @@ fn missing_last_rows_are_reported_as_damage() {
         }
         damage_the_index(bench.path(), 2);
         bench.open();
-        let (at, resume_at) = (offset(3), offset(5));
+        let at = offset(3);
+        let resume_at = offset(5);
         let damage = seglog::ReadError::Damaged { at, resume_at };
         assert_eq!(bench.read(partition(0), 3), Err(damage));
     }
