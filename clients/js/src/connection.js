@@ -18,6 +18,7 @@ import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
+ * @property {boolean} [sticky] Keeps the first retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -28,6 +29,7 @@ export const IN_BROWSER = "isSecureContext" in globalThis && "location" in globa
 
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 2000;
+const STICKY_MS = 10_000;
 const PROBE_MS = 2000;
 /** The slowest upload that does not time out: 64 KB a second. */
 const UPLOAD_BYTES_PER_MS = 64;
@@ -83,12 +85,14 @@ export class Connection {
 	 * Runs `attempt` until it succeeds, at one node after another.
 	 * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
 	 */
-	async retry({ signal, until = signal, retryForMs = this.retryForMs, persistent, onRetry }, attempt) {
+	async retry({ signal, until = signal, retryForMs = this.retryForMs, persistent, sticky, onRetry }, attempt) {
 		/** @type {Map<string, number>} */
 		const notBefore = new Map();
 		/** @type {{authorization: string, error: unknown}[]} */
 		const refusals = [];
 		let deadline = performance.now() + retryForMs;
+		/** @type {number | undefined} */
+		let stickyUntil;
 		let server = this.#server();
 		for (let failures = 0; ; failures++) {
 			signal?.throwIfAborted();
@@ -114,7 +118,9 @@ export class Connection {
 				}
 				onRetry?.();
 				notBefore.set(server, performance.now() + (retryAfterMs.get(error) ?? 0));
-				server = this.avoid(server);
+				if (sticky && mayHaveExecuted(error)) stickyUntil ??= performance.now() + STICKY_MS;
+				const other = this.avoid(server);
+				if (performance.now() >= (stickyUntil ?? 0)) server = other;
 				const backoff = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, (notBefore.get(server) ?? 0) - performance.now()), until);
 				signal?.throwIfAborted();
@@ -172,6 +178,10 @@ export class Connection {
 		}
 	}
 }
+
+/** @param {HarkError} error */
+const mayHaveExecuted = (error) =>
+	hasCode(error, "unreachable", "outcome_unknown", "cluster_unavailable", "internal_error", "invalid_response");
 
 /** @param {string} server @param {number} timeoutMs */
 export const noResponse = (server, timeoutMs) =>

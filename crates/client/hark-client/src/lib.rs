@@ -49,6 +49,7 @@ mod liveness;
 mod message;
 mod mqtt;
 mod overview;
+mod pinned;
 pub mod producer;
 mod proxy;
 mod queues;
