@@ -52,6 +52,12 @@ impl ReadService {
         self.node.catalog().after(topic).collect()
     }
 
+    /// Returns the id of the cursors that lie in the oldest part of a topic.
+    pub fn oldest_link(&self, topic: TopicId) -> TopicId {
+        let predecessors = self.node.catalog().before(topic);
+        predecessors.first().copied().unwrap_or(topic)
+    }
+
     /// Returns the oldest link that a group has not finished, and the start in its partitions without a commit. So all members
     /// commit one link to its end before any continues in the next. `commits` returns the group's commits in some logs.
     pub async fn resume(

@@ -71,8 +71,13 @@ impl QueueService {
             (Some((topic, _)), _) if topic != take.topic => {
                 return Err(QueueError::WrongTopic.into());
             }
-            // The queue continues the work of another coordinator, at the shared marks.
-            (Some((_, settings)), Some(topic)) => (settings, Cursor::new(topic.id, [])),
+            // The regular coordinator remains responsible for the predecessors, whose leaders may be out of reach.
+            (Some((_, settings)), Some(topic)) if coordinator.queues.is_fallback() => {
+                (settings, Cursor::new(topic.id, []))
+            }
+            (Some((_, settings)), Some(topic)) => {
+                (settings, self.start_after_fallback(&group, topic.id))
+            }
             _ => {
                 if coordinator.queues.is_fallback() {
                     self.check_unknown_to_fallback(&group, &take.start)?;

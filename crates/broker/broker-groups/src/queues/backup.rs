@@ -4,8 +4,6 @@ use broker_api::error::GroupError;
 use broker_remote::version::{VERSION_OF_PARKING, VERSION_OF_SHARE_GROUPS};
 use groups::GroupName;
 use queue::{CallId, Input, Queue, Request, SavedQueue};
-use sorted::SortedMap;
-use wire::Cursor;
 
 use super::QueueService;
 use super::host::stored_reply;
@@ -20,13 +18,11 @@ impl QueueService {
                 state.queue.save()
             }));
         }
-        // Only a fallback coordinator has run this queue, and has shared its marks.
+
         let (topic, settings) = self.progress.queue(name)?;
-        let (id, mut marks) = (self.topics.by_name(&topic)?.id, SortedMap::new());
-        self.progress.merge(name, None, &mut marks);
-        let marks = marks.into_iter().filter(|(log, _)| log.topic == id);
-        let start = Cursor::new(id, marks.map(|(log, at)| (log.index, at)));
-        let (now, request) = (self.node.now(), Request::Bind { topic, start });
+        let start = self.start_after_fallback(name, self.topics.by_name(&topic)?.id);
+        let request = Request::Bind { topic, start };
+        let now = self.node.now();
         let mut queue = Queue::new(now, 0, settings);
         let token = CallId(0);
         queue.handle(now, Input::Request { token, request });

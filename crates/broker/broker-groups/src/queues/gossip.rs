@@ -6,11 +6,14 @@
 //! shared too, so that one long job does not make another coordinator repeat all later ones.
 
 use broker_api::is_unresolved;
-use model::{PartitionId, TopicName};
+use groups::GroupName;
+use model::{PartitionId, TopicId, TopicName};
 use queue::{Input, Lease, Settings};
+use sorted::SortedMap;
+use wire::Cursor;
 
-use super::QueueHost;
 use super::host::HostState;
+use super::{QueueHost, QueueService};
 
 const VERSION: u8 = 2;
 const FALLBACK_BIT: u64 = 1;
@@ -61,6 +64,21 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
         .is_ok_and(|lease: Lease| lease.queue & FALLBACK_BIT != 0)
 }
 
+impl QueueService {
+    /// Returns the start of a queue that only fallback coordinators have run.
+    ///
+    /// Such a queue began at the earliest message. A mark in a later link says nothing about the earlier ones, because a second
+    /// fallback coordinator skips those.
+    pub(super) fn start_after_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
+        let oldest = self.read.oldest_link(topic);
+
+        let mut marks = SortedMap::new();
+        self.progress.merge(name, None, &mut marks);
+        let marks = marks.into_iter().filter(|(log, _)| log.topic == oldest);
+        Cursor::new(oldest, marks.map(|(log, at)| (log.index, at)))
+    }
+}
+
 impl QueueHost {
     /// Adopts the marks of other coordinators, and shares this queue's. Returns false if its topic is not a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
@@ -102,12 +120,17 @@ impl QueueHost {
         let mut marks = state.marks.clone();
         self.services.progress.merge(&self.name, None, &mut marks);
         if marks != state.marks {
-            let done = marks.clone().into_iter().collect();
-            self.handle(state, Input::DoneBefore(done));
             state.marks = marks;
+            self.skip_to_marks(state);
             self.interrupt_reader();
         }
         self.skip_shared_ranges(state);
+    }
+
+    /// Passes over the messages before the marks. Only those in the cursor's link move the cursor.
+    pub(super) fn skip_to_marks(&self, state: &mut HostState) {
+        let done = state.marks.clone().into_iter().collect();
+        self.handle(state, Input::DoneBefore(done));
     }
 
     /// Closes the open messages that another coordinator has finished.

@@ -366,10 +366,21 @@ impl QueueHost {
         let is_full = found.messages.len() >= TAKE_RECORDS_MAX;
         state.reader.last_full_read = is_full.then(|| self.services.node.now());
         self.on_unread_gaps(state, found.gaps);
-        let (from, to, first) = (read.cursor, found.cursor, state.queue.next_number());
-        let (is_at_end, messages) = (from == to, found.messages.clone());
-        self.handle(state, Input::Found { from, to, messages });
+
+        let first = state.queue.next_number();
+        let is_at_end = read.cursor == found.cursor;
+        let has_entered_link = read.cursor.topic() != found.cursor.topic();
+        let input = Input::Found {
+            from: read.cursor,
+            to: found.cursor,
+            messages: found.messages.clone(),
+        };
+        self.handle(state, input);
+        if has_entered_link {
+            self.skip_to_marks(state);
+        }
         self.skip_shared_ranges(state);
+
         // Some messages were parked or are done.
         let mut records = found.messages.iter().zip(found.records);
         for (number, opened) in state.queue.positions_since(first) {

@@ -141,8 +141,8 @@ impl QueueService {
         }
         let group = new_name(group)?;
         let shared = self.progress.queue(&group);
-        let Some((id, (topic, settings))) =
-            shared.and_then(|it| Some((self.topics.gossip_by_name(&it.0)?.id, it)))
+        let Some((topic, settings)) = shared
+            .and_then(|(name, settings)| Some((self.topics.gossip_by_name(&name)?, settings)))
         else {
             self.require_version(VERSION_OF_SHARE_GROUPS).await?;
             let ShareSettings { queue, sharing } = ShareSettings::default();
@@ -150,9 +150,10 @@ impl QueueService {
                 .add_queue(coordinator, group, queue, Some(sharing))
                 .await;
         };
-        // Workers have created the queue at a fallback coordinator. It continues at the shared marks.
+
+        let start = self.start_after_fallback(&group, topic.id);
         let host = self.add_queue(coordinator, group, settings, None).await?;
-        host.bind(topic, Cursor::new(id, [])).await.map(|()| host)
+        host.bind(topic.name.clone(), start).await.map(|()| host)
     }
 
     /// Returns a share group's queue for a topic. A new one begins at `start`, or else as the group's settings say.

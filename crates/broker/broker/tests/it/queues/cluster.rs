@@ -208,6 +208,36 @@ async fn begin_at_fallback(cluster: Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_that_began_at_a_fallback_coordinator_delivers_the_past_of_its_topic() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let (id, alone) = cluster.node(1);
+    send(alone, &["a1"]).await;
+    alone.switch(&topic("t"), Mode::Gossip, None).await;
+    cluster.hub.until_switched(&cluster.nodes).await;
+    send(alone, &["b1"]).await;
+
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    let take = LeaseRequest {
+        group: "new".to_owned(),
+        ..request(1, HOUR)
+    };
+    assert_eq!(
+        text(&alone.take(take.clone()).await.unwrap().records[0]),
+        "a1"
+    );
+    cluster.hub.part([]);
+    cluster.hub.return_to_majority(id);
+
+    // The regular coordinator learns of the queue before its first take.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    for expected in ["a1", "b1"] {
+        let taken = alone.take(take.clone()).await.unwrap();
+        assert_eq!(text(&taken.records[0]), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_ones() {
     let cluster = Cluster::new(Mode::Gossip).await;
     let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
