@@ -60,10 +60,17 @@ impl PublishService {
             }
             false => 0,
         };
+
+        let mut last_with_ids = Vec::new();
+        if can_read {
+            last_with_ids = self.last_with_ids(&range).await?;
+        }
+        let first_with_id = last_with_ids.first().map(|it| it.offset);
+        let repeated = self.forgotten_repeats(&last_with_ids, target).await;
+
         // Another batch size, or other skipped batches, move the batch boundaries, and so need their own producer id.
         let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes(target)) as u64);
         let seed = if compares_values { !seed } else { seed };
-        let first_with_id = self.first_with_id(&range).await?.filter(|_| can_read);
         let seed = skipped
             .iter()
             .chain(&first_with_id)
@@ -83,7 +90,9 @@ impl PublishService {
                     }
                     if is_marked(batch) && first_with_id.is_some_and(|first| offset >= first) {
                         self.append_all_again(target, batcher.flush()).await?;
-                        with_ids.push(record);
+                        if !repeated.contains(&offset) {
+                            with_ids.push(record);
+                        }
                         continue;
                     }
 

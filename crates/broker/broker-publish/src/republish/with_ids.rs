@@ -10,13 +10,14 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{FetchError, PublishError};
 use broker_api::{
-    Acks, DuplicatePolicy, ID_WINDOW, Publish, ReadMode, ReadRequest, ReadStart, Receipt,
+    Acks, DuplicatePolicy, ID_WINDOW, PollResponse, Publish, ReadMode, ReadRequest, ReadStart,
 };
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
-use broker_partitions::replica::ids::marker::{Fingerprint, is_marked, unmark};
+use broker_partitions::replica::ids::marker::{Fingerprint, unmark};
 use broker_partitions::topic::Topic;
-use model::{Offset, PartitionIndex, Record};
-use sorted::SortedSet;
+use model::{Offset, PartitionIndex, Record, Timestamp};
+use sorted::{SortedMap, SortedSet};
+use wire::Batch;
 
 use super::StoredRange;
 use crate::PublishService;
@@ -30,12 +31,21 @@ const SEARCH_MARGIN: Duration = Duration::from_secs(10);
 const SEARCH_BYTES_MAX: usize = 64 << 20;
 const READ_WAIT: Duration = Duration::from_millis(500);
 
+/// A message that is republished under its id.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LateMessage {
+    pub(super) offset: Offset,
+    fingerprint: Fingerprint,
+    timestamp: Timestamp,
+    size: usize,
+}
+
 impl PublishService {
-    /// Returns the offset of the first message of a range that is republished under its id.
-    pub(super) async fn first_with_id(
+    /// Returns the messages of a range that are republished under their ids, in order.
+    pub(super) async fn last_with_ids(
         &self,
         range: &StoredRange,
-    ) -> Result<Option<Offset>, PublishError> {
+    ) -> Result<Vec<LateMessage>, PublishError> {
         let StoredRange {
             store,
             log,
@@ -46,15 +56,15 @@ impl PublishService {
             let mut bytes = 0;
             let reader = LogReader::new(&*store, log, offsets, BatchVisibility::Published);
             let replayed = reader.replay(|batch| {
-                if is_marked(batch) {
-                    last.push_back(batch.header());
-                    bytes += batch.header().size;
+                if let Some(message) = LateMessage::of(batch) {
+                    last.push_back(message);
+                    bytes += message.size;
                 }
                 while last.len() > MESSAGES_MAX || bytes > BYTES_MAX && last.len() > 1 {
                     bytes -= last.pop_front().map_or(0, |it| it.size);
                 }
             });
-            replayed.map(|()| last.front().map(|it| it.base_offset))
+            replayed.map(|()| last.into())
         });
         read.await.map_err(PublishError::store_failed)
     }
@@ -65,10 +75,7 @@ impl PublishService {
         records: &mut Vec<Record>,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        let mut records = std::mem::take(records);
-        if let Err(error) = self.remove_forgotten_repeats(&mut records, target).await {
-            tracing::debug!(topic = %target.name, %error, "could not search for repeats of late messages");
-        }
+        let records = std::mem::take(records);
         if records.is_empty() {
             return Ok(0);
         }
@@ -84,9 +91,11 @@ impl PublishService {
 
         let mut count = 0;
         for (record, receipt) in records.iter().zip(published.receipts) {
+            let timestamp = record.timestamp.unwrap_or_default();
             match receipt {
-                Some(Receipt { duplicate, .. }) => count += u64::from(!duplicate),
-                None => {
+                Some(it) if !it.duplicate => count += 1,
+                Some(first) if may_be_repeat(timestamp, first.timestamp) => {}
+                _ => {
                     self.republish_reused_id(record, target).await?;
                     count += 1;
                 }
@@ -95,7 +104,7 @@ impl PublishService {
         Ok(count)
     }
 
-    /// Stores an acknowledged message whose id another one has taken meanwhile. It follows the rest of its publish.
+    /// Stores an acknowledged message whose id has been used again, for other contents or after its window. It follows the rest of its publish.
     async fn republish_reused_id(
         &self,
         record: &Record,
@@ -113,13 +122,26 @@ impl PublishService {
         appended.await.map(drop)
     }
 
-    /// Removes the records whose repeats the target has stored, but too long ago to remember their ids.
-    async fn remove_forgotten_repeats(
+    /// Returns the offsets of the messages whose repeats the target has stored, but too long ago to remember their ids.
+    pub(super) async fn forgotten_repeats(
         &self,
-        records: &mut Vec<Record>,
+        messages: &[LateMessage],
         target: &Topic,
+    ) -> SortedSet<Offset> {
+        let mut repeated = SortedSet::new();
+        if let Err(error) = self.search_repeats(messages, target, &mut repeated).await {
+            tracing::debug!(topic = %target.name, %error, "could not search for repeats of late messages");
+        }
+        repeated
+    }
+
+    async fn search_repeats(
+        &self,
+        messages: &[LateMessage],
+        target: &Topic,
+        repeated: &mut SortedSet<Offset>,
     ) -> Result<(), FetchError> {
-        let times = records.iter().filter_map(|it| it.timestamp);
+        let times = messages.iter().map(|it| it.timestamp);
         let Some((earliest, latest)) = times.clone().min().zip(times.max()) else {
             return Ok(());
         };
@@ -129,37 +151,70 @@ impl PublishService {
             return Ok(());
         }
 
+        let mut wanted = SortedMap::<Fingerprint, Vec<&LateMessage>>::new();
+        for message in messages {
+            wanted.entry(message.fingerprint).or_default().push(message);
+        }
+
         let mut start = ReadStart::Time(since);
         let mut bytes = 0;
-        while bytes < SEARCH_BYTES_MAX && !records.is_empty() {
+        while bytes < SEARCH_BYTES_MAX && repeated.len() < messages.len() {
             let request = ReadRequest {
                 is_repeated: true,
                 duplicates: DuplicatePolicy::All,
                 mode: ReadMode::Passive,
                 ..ReadRequest::new(target.name.clone(), start.into(), READ_WAIT)
             };
-            let mut polled = self.read.poll(request).await?;
-            bytes += polled
-                .records
-                .iter()
-                .map(|it| it.record.size())
-                .sum::<usize>();
-            polled
-                .records
-                .retain(|it| it.record.timestamp <= Some(until));
-            let link = self.topics.by_id(polled.cursor.topic());
-            let Some(link) = link.filter(|_| !polled.records.is_empty()) else {
+            let PollResponse {
+                mut records,
+                cursor,
+                ..
+            } = self.read.poll(request).await?;
+            bytes += records.iter().map(|it| it.record.size()).sum::<usize>();
+            records.retain(|it| it.record.timestamp <= Some(until));
+            let link = self.topics.by_id(cursor.topic());
+            let Some(link) = link.filter(|_| !records.is_empty()) else {
                 break;
             };
 
             // A late message of another node may be dropped in favour of this one.
-            let stored = (polled.records.iter())
-                .filter(|it| it.offset < self.topics.read_limit(&link, it.partition));
-            let stored =
-                SortedSet::from_iter(stored.filter_map(|it| Fingerprint::of_record(&it.record)));
-            records.retain(|it| Fingerprint::of_record(it).is_none_or(|it| !stored.contains(&it)));
-            start = ReadStart::Cursor(polled.cursor);
+            records.retain(|it| it.offset < self.topics.read_limit(&link, it.partition));
+            for stored in records {
+                repeated.extend(remove_original(&mut wanted, &stored.record));
+            }
+            start = ReadStart::Cursor(cursor);
         }
         Ok(())
     }
+}
+
+impl LateMessage {
+    /// Returns `None` unless the batch has a message id.
+    fn of(batch: &Batch) -> Option<Self> {
+        let header = batch.header();
+        Some(Self {
+            offset: header.base_offset,
+            fingerprint: Fingerprint::of(batch)?,
+            timestamp: header.max_timestamp,
+            size: header.size,
+        })
+    }
+}
+
+/// Removes the message that a stored record repeats, and returns its offset.
+fn remove_original(
+    wanted: &mut SortedMap<Fingerprint, Vec<&LateMessage>>,
+    stored: &Record,
+) -> Option<Offset> {
+    let uses = wanted.get_mut(&Fingerprint::of_record(stored)?)?;
+    let timestamp = stored.timestamp?;
+    let at = uses
+        .iter()
+        .position(|it| may_be_repeat(it.timestamp, timestamp))?;
+    Some(uses.remove(at).offset)
+}
+
+/// Returns false if two equal messages are so far apart that they are separate uses of their id.
+fn may_be_repeat(a: Timestamp, b: Timestamp) -> bool {
+    a.max(b) <= a.min(b).after(ID_WINDOW)
 }
