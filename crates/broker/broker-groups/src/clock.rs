@@ -6,16 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_partitions::node::pauses::PauseMeter;
 use model::{Clock, Instant};
 use parking_lot::Mutex;
-use tokio::time::sleep;
 
-// Both tolerances are below two thirds of the shortest lease, which is what a worker has left when it extends one.
-/// The time for which the clock runs on while writes are pending and none finishes.
+/// The time for which the clock runs on while writes are pending and none finishes. Like the tolerance of the [`PauseMeter`], it is
+/// below two thirds of the shortest lease, which is what a worker has left when it extends one.
 const WRITE_TOLERANCE: Duration = Duration::from_millis(500);
-/// The time for which the clock runs on after the process was last seen running.
-const PAUSE_TOLERANCE: Duration = Duration::from_millis(400);
-const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest sleep while a write is overdue, so that a timer that is almost due does not spin.
 const STALLED_SLEEP_MIN: Duration = Duration::from_millis(50);
 
@@ -39,17 +36,6 @@ struct State {
 
 /// Counts a write as pending until it is dropped.
 pub(super) struct PendingWrite<'a>(&'a CoordinatorClock);
-
-/// Measures the time for which the process did not run, by the lateness of a periodic timer.
-#[derive(Debug, Default)]
-pub(super) struct PauseMeter(Mutex<Pauses>);
-
-#[derive(Debug, Default)]
-struct Pauses {
-    last_tick: Option<tokio::time::Instant>,
-    /// The length of all pauses before `last_tick`.
-    earlier: Duration,
-}
 
 impl CoordinatorClock {
     pub(super) fn new(clock: Arc<dyn Clock>, pauses: Arc<PauseMeter>) -> Self {
@@ -105,32 +91,5 @@ impl Drop for PendingWrite<'_> {
             state.pending_writes -= 1;
             state.waited = Duration::ZERO;
         });
-    }
-}
-
-impl PauseMeter {
-    /// Runs until the future is dropped.
-    pub(super) async fn run(&self) {
-        loop {
-            self.0.lock().tick();
-            sleep(TICK_INTERVAL).await;
-        }
-    }
-
-    fn total(&self) -> Duration {
-        self.0.lock().total()
-    }
-}
-
-impl Pauses {
-    fn tick(&mut self) {
-        self.earlier = self.total();
-        self.last_tick = Some(tokio::time::Instant::now());
-    }
-
-    /// Includes a pause that has just ended, because other timers may fire before the tick does.
-    fn total(&self) -> Duration {
-        let silence = self.last_tick.map(|it| it.elapsed()).unwrap_or_default();
-        self.earlier + silence.saturating_sub(PAUSE_TOLERANCE)
     }
 }

@@ -52,11 +52,7 @@ impl CoordinatedService<Coordinator> for Groups {
 
 impl Groups {
     pub async fn run_coordinators(self: Arc<Self>, stopped: RevisionWatcher) {
-        tokio::select! {
-            biased;
-            () = self.pauses.run() => {}
-            () = self.coordinators.run(self.clone(), stopped) => {}
-        }
+        self.coordinators.run(self.clone(), stopped).await;
     }
 
     pub fn stop_coordinators(&self) {
@@ -140,7 +136,7 @@ impl Groups {
     }
 
     pub(super) fn new_clock(&self) -> CoordinatorClock {
-        CoordinatorClock::new(Arc::clone(&self.node.clock), Arc::clone(&self.pauses))
+        CoordinatorClock::new(Arc::clone(&self.node.clock), Arc::clone(&self.node.pauses))
     }
 
     pub(super) fn restored(

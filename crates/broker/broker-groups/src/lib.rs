@@ -63,7 +63,6 @@ use model::limits::GROUPS_PARTITIONS;
 
 pub(crate) use self::activity::ConsumerActivity;
 pub use self::classic::unexpected_answer;
-use self::clock::PauseMeter;
 pub use self::compat::{legacy_log, migrate_legacy_groups};
 use self::coordinator::Coordinator;
 use self::fallback::FALLBACK_PARTITION;
@@ -91,7 +90,6 @@ pub struct Groups {
     gossip: Arc<Gossip>,
     read: Arc<ReadService>,
     coordinators: Arc<CoordinatorHost<Coordinator>>,
-    pauses: Arc<PauseMeter>,
     progress: Arc<Progress>,
     exchange: Arc<ProgressExchange>,
     queues: Arc<QueueService>,
@@ -131,7 +129,6 @@ impl Groups {
                 lookups: tokio::sync::Semaphore::new(queues::LOOKUP_BYTES_MAX),
                 idle_readers: Default::default(),
             }),
-            pauses: Arc::default(),
             exchange,
             progress,
             visits: ConsumerActivity::new(node.budget.groups.capacity()),

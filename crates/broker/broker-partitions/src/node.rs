@@ -6,6 +6,7 @@ pub mod budget;
 pub mod counts;
 pub mod headroom;
 pub mod lines;
+pub mod pauses;
 pub mod provisional;
 pub mod rebuild;
 pub mod registration;
@@ -28,6 +29,7 @@ use tokio::time::timeout;
 use self::budget::NodeBudget;
 use self::counts::NodeCounters;
 use self::headroom::DiskHeadroom;
+use self::pauses::PauseMeter;
 use self::provisional::ProvisionalTopics;
 use self::rebuild::RebuildState;
 use self::registration::RegistrationState;
@@ -53,6 +55,7 @@ pub struct Node {
     pub counts: Arc<NodeCounters>,
     pub headroom: Arc<DiskHeadroom>,
     pub rebuild: RebuildState,
+    pub pauses: Arc<PauseMeter>,
     state: State,
 }
 
@@ -94,6 +97,7 @@ impl Node {
             counts: Arc::default(),
             headroom: Arc::default(),
             rebuild: RebuildState::new(options.rebuild_rate),
+            pauses: Arc::default(),
             state: State::default(),
             metadata,
             options,

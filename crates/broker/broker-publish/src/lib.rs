@@ -16,7 +16,6 @@ mod forwarder;
 mod gossiped;
 mod ids;
 mod merge;
-mod origin_ids;
 pub(crate) mod producer_ids;
 mod records;
 mod republish;

@@ -12,7 +12,7 @@ use broker_remote::{
     Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcError,
     RpcHandler, RpcRequest, unexpected,
 };
-use model::{NodeId, Offset, TopicId};
+use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::Batch;
 
 use crate::PublishService;
@@ -46,6 +46,11 @@ pub enum Request {
         partition: PartitionEpoch,
         messages: Vec<[u8; 16]>,
     },
+    /// Like `FindMessages`, for all origin logs that the receiver has of a gossip topic.
+    FindInOriginLogs {
+        topic: TopicId,
+        messages: Vec<[u8; 16]>,
+    },
     /// Asks which sequence numbers of a predecessor's producers these partitions have.
     StoredRuns {
         topic: TopicId,
@@ -75,6 +80,7 @@ wire::coded! { RpcFormat:
         160 => FindMessages { topic, partition, messages },
         161 => StoredRuns { topic, partitions, late },
         162 => Upload { topic, part },
+        163 => FindInOriginLogs { topic, messages },
     }
     enum Response {
         80 => Receipts(outcomes),
@@ -96,7 +102,10 @@ impl RpcRequest for Request {
     fn is_repeatable(&self) -> bool {
         matches!(
             self,
-            Self::Publishers { .. } | Self::FindMessages { .. } | Self::StoredRuns { .. }
+            Self::Publishers { .. }
+                | Self::FindMessages { .. }
+                | Self::FindInOriginLogs { .. }
+                | Self::StoredRuns { .. }
         )
     }
 
@@ -128,7 +137,9 @@ impl RpcRequest for Request {
         match self {
             Self::Append { batches, .. } => batches_size(batches),
             Self::AppendForDrained { batch, .. } => batch.bytes().len(),
-            Self::FindMessages { messages, .. } => size_of_val(messages.as_slice()),
+            Self::FindMessages { messages, .. } | Self::FindInOriginLogs { messages, .. } => {
+                size_of_val(messages.as_slice())
+            }
             Self::StoredRuns { late, .. } => size_of_val(late.ids.as_slice()),
             Self::Upload { part, .. } => part.batch.bytes().len(),
             Self::Publishers { .. } => 0,
@@ -145,6 +156,7 @@ impl RpcHandler for PublishService {
             | Request::AppendForDrained { topic, .. }
             | Request::Upload { topic, .. }
             | Request::FindMessages { topic, .. }
+            | Request::FindInOriginLogs { topic, .. }
             | Request::StoredRuns { topic, .. }
             | Request::Publishers { topic } => edge.check_topic_id(*topic),
         }
@@ -175,6 +187,11 @@ impl RpcHandler for PublishService {
                 } => {
                     let topic = self.topics.led_topic(topic, &[partition])?;
                     Response::FoundMessages(find_locally(&topic, partition.index, &messages))
+                }
+                Request::FindInOriginLogs { topic, messages } => {
+                    let topic = self.topics.gossip_by_id(topic);
+                    let found = topic.map(|it| find_locally(&it, PartitionIndex(0), &messages));
+                    Response::FoundMessages(found.unwrap_or_default())
                 }
                 Request::StoredRuns {
                     topic,

@@ -56,6 +56,10 @@ pub const VERSION_OF_BULK: u8 = 21;
 pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
 /// Adds the requests that tell whether the replicas of gossip topics are in sync. They raise no version.
 pub const VERSION_OF_SYNC_CHECKS: u8 = 22;
+/// Adds the requests for the message ids of a gossip replica, and for those of deleted messages. They raise no version.
+pub const VERSION_OF_ID_QUERIES: u8 = 22;
+/// Adds the positions that stand for a partition's end at an earlier time. They raise no version.
+pub const VERSION_OF_PAST_ENDS: u8 = 22;
 
 #[derive(Debug)]
 pub enum Request {

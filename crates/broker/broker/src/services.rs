@@ -15,6 +15,7 @@ use broker_groups::{Groups, QueueClient};
 use broker_mqtt::Mqtt;
 use broker_nodes::directory::NodeDirectory;
 use broker_nodes::watchdog::Watchdog;
+use broker_partitions::node::pauses::PauseMeter;
 use broker_partitions::node::{Environment, Node};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::tasks::Tasks;
@@ -221,6 +222,7 @@ impl Services {
 
     /// Starts the tasks that work for each record, or often for each partition.
     fn start_busy_tasks(self: &Arc<Self>, tasks: &Tasks) {
+        tasks.spawn(&self.node.pauses, PauseMeter::run);
         tasks.spawn_graceful(self, Self::expire_regularly);
         tasks.spawn_graceful(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);

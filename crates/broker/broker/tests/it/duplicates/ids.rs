@@ -7,7 +7,7 @@ use broker::{
 };
 use model::{Mode, NodeId, Record, TopicName};
 use test_broker::{eventually, options, until};
-use tokio::time::sleep;
+use tokio::time::{advance, sleep};
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
@@ -250,4 +250,45 @@ async fn two_nodes_that_have_missed_a_change_republish_a_message_once() {
     let mut read = Reader::of(present[0], &name, 3).await.all();
     read.sort();
     assert_eq!(read, ["early", "early", "late"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_use_of_an_id_is_republished() {
+    for is_retried in [false, true] {
+        let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("t", Mode::Gossip, None)).await;
+        let away = NodeId(2);
+        hub.set_down(away, true);
+        nodes[0].switch(&name, Mode::Leader, Some(1)).await;
+
+        send(&nodes[2], &name, with_id("a", "a")).await.unwrap();
+        if is_retried {
+            send(&nodes[0], &name, with_id("a", "a")).await.unwrap();
+        }
+        sleep(LONG_OUTAGE).await;
+        send(&nodes[2], &name, with_id("a", "a")).await.unwrap();
+        send(&nodes[2], &name, record("last")).await.unwrap();
+        hub.fence(away, false);
+        hub.cut(away, false);
+
+        let read = Reader::of(&nodes[0], &name, 3).await.all();
+        assert_eq!(read, ["a", "a", "last"]);
+    }
+}
+
+/// Such a node cannot know the id by itself, like one that has just resumed and not caught up yet.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_lacks_the_topic_asks_for_an_id_after_a_pause() {
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 1).await;
+    let replica = nodes[0].subscribers().remove(0).homes[0];
+    let paused = nodes.iter().find(|it| it.id != replica).unwrap();
+    let replica = &nodes[usize::from(replica.0)];
+    let first = send(replica, &name, with_id("a", "old")).await.unwrap();
+
+    advance(Duration::from_secs(1)).await;
+    let records = vec![with_id("b", "new"), with_id("a", "old")];
+    let receipts = paused.submit(Publish::new(&name, records)).await;
+    assert!(!receipts[0].duplicate);
+    assert!(receipts[1].duplicate);
+    assert_eq!(receipts[1].timestamp, first.timestamp);
+    check(std::slice::from_ref(replica), &name, 2, &["new", "old"]).await;
 }

@@ -10,8 +10,8 @@ use broker_partitions::topic::{GossipTopic, Topic};
 use tokio::time::timeout;
 use wire::Batch;
 
-use super::PublishService;
-use super::retries::Lookup;
+use crate::PublishService;
+use crate::retries::Lookup;
 
 /// The longest wait for the local write of a message that is repeated.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 impl PublishService {
     /// Returns the outcome of a batch that `own` must not take, because another log has its id. The caller holds the topic's
     /// `id_lookup` lock until it has appended the batch.
-    pub(super) async fn find_id_elsewhere(
+    pub(crate) async fn find_id_elsewhere(
         &self,
         topic: &Topic,
         own: &Replica,
@@ -46,7 +46,7 @@ impl PublishService {
     }
 
     /// Looks in the logs of a closed topic. A late message does not count, because it is republished under its id.
-    pub(super) async fn find_id_in_logs(
+    pub(crate) async fn find_id_in_logs(
         &self,
         topic: &GossipTopic,
         message: Fingerprint,
