@@ -14,6 +14,7 @@
 //! | `transactions`, `aborted` | each partition that has had a transaction: a snapshot; each aborted transaction in its log |
 //! | `hidden` | each block of offsets without messages in such a partition |
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
+//! | `deleted_ids` | each remembered id whose message is deleted, or is about to be |
 //! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
 //! | `discarded` | one row: the number of messages that were lost before another node had them |
 //! | `edge_reports` | each edge node that this hub has seen: when, and how many messages it had not sent |
@@ -56,7 +57,7 @@ use crate::blocking::unblock;
 use crate::writes::WriteCounter;
 
 /// The tables whose rows belong to one replica. Those of `replicated_ends` last as long as their topic.
-const PARTITION_TABLES: [&str; 8] = [
+const PARTITION_TABLES: [&str; 9] = [
     "held",
     "copies",
     "producers",
@@ -64,6 +65,7 @@ const PARTITION_TABLES: [&str; 8] = [
     "aborted",
     "hidden",
     "id_windows",
+    "deleted_ids",
     "ages",
 ];
 
@@ -377,25 +379,6 @@ insert.execute(params![topic.id.as_bytes(), index])?;
         self.database.lock().change(change)
     }
 
-    /// Saves one offset per partition. Skips partitions that were dropped concurrently, to leave no orphaned rows.
-    fn save_offsets(
-        &self,
-        table: &'static str,
-        column: &'static str,
-        offsets: &[(PartitionId, Offset)],
-    ) -> rusqlite::Result<()> {
-        self.change(|change| {
-            let mut insert = change.prepare(&format!(
-                "INSERT OR REPLACE INTO {table} (topic, partition, {column}) SELECT ?1, ?2, ?3 \
-                 WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)"
-            ))?;
-            for (PartitionId { topic, index }, offset) in offsets {
-                insert.execute(params![topic.as_bytes(), index.0, offset.to_wire()])?;
-            }
-            Ok(())
-        })
-    }
-
     fn execute(&self, change: &str, values: impl Params + Clone) -> rusqlite::Result<()> {
         self.change(|it| it.execute(change, values.clone()).map(drop))
     }
@@ -440,4 +423,21 @@ impl From<MetadataError> for PublishError {
             MetadataError::Failed(why) => Self::Stopped(StoreFailure::reported(why)),
         }
     }
+}
+
+/// Saves one offset per partition. Skips partitions that were dropped concurrently, to leave no orphaned rows.
+fn save_offsets(
+    change: &Transaction<'_>,
+    table: &'static str,
+    column: &'static str,
+    offsets: &[(PartitionId, Offset)],
+) -> rusqlite::Result<()> {
+    let mut insert = change.prepare(&format!(
+        "INSERT OR REPLACE INTO {table} (topic, partition, {column}) SELECT ?1, ?2, ?3 \
+         WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)"
+    ))?;
+    for (PartitionId { topic, index }, offset) in offsets {
+        insert.execute(params![topic.as_bytes(), index.0, offset.to_wire()])?;
+    }
+    Ok(())
 }

@@ -316,6 +316,7 @@ impl Replication {
                 let copied = replica.append_replicated(&*self.node.store, epoch, batches);
                 if start > replica.start() && start <= replica.synced_end() {
                     // Delete the same records as the leader, so that a failover cannot bring them back.
+                    self.topics.save_ids_before(&replica, start).await;
                     self.node
                         .try_on_disk(move |store| replica.delete_before(store, start))
                         .await?;
@@ -333,6 +334,8 @@ impl Replication {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
                 let from_leader = self.fetch_producers(leader, copy, at).await?;
+                self.fetch_deleted_ids(leader, copy, at).await?;
+
                 self.node
                     .try_on_disk(move |store| {
                         replica.begin_at(store, at)?;
@@ -340,6 +343,7 @@ impl Replication {
                         Ok::<_, StoreError>(())
                     })
                     .await?;
+                self.restore_ids(copy).await?;
                 Ok(None)
             }
         }

@@ -1,4 +1,5 @@
-//! Saves where each partition's window of message ids starts, and rebuilds the ids from there after a restart.
+//! Saves where each partition's window of message ids starts, and rebuilds the ids from there after a restart. Also saves the ids
+//! of messages that are deleted within their window.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use broker_partitions::replica::ids::MessageIdTable;
 use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionId, PartitionIndex};
-use seglog::{Bounds, ReadError, Store};
+use seglog::{Bounds, Health, ReadError, Store};
 use wire::Batch;
 
 use super::Topics;
@@ -28,6 +29,22 @@ impl Topics {
             self.snapshots.with_ids.add(replica);
         }
         Ok(())
+    }
+
+    /// Prepares the deletion of the messages before `end`. That must go ahead even if this fails, because it may free the disk.
+    pub async fn save_ids_before(&self, replica: &Arc<Replica>, end: Offset) {
+        if !replica.has_unsaved_ids(end) || self.node.health() == Health::Full {
+            return;
+        }
+
+        let saving = Arc::clone(replica);
+        let saved = self
+            .node
+            .metadata
+            .run(move |db| saving.save_ids_before(db, end));
+        if let Err(error) = Box::pin(saved).await {
+            tracing::warn!(partition = %replica.id, %error, "could not save the ids of deleted messages; retrying");
+        }
     }
 
     /// Pairs the messages that these newly opened origin logs share with others. A crash may have lost their pairs.
@@ -49,6 +66,11 @@ impl Topics {
     /// Expires old ids, and saves the windows that have moved.
     pub(super) async fn advance_id_windows(&self) {
         let replicas = self.snapshots.with_ids.live();
+        // The disk may have been full before a deletion.
+        for replica in &replicas {
+            self.save_ids_before(replica, replica.start()).await;
+        }
+
         let windows = replicas.into_iter().map(|it| (it.id_window_start(), it));
         let moved: Vec<_> = windows
             .filter(|(start, it)| *it.snapshot.id_window_start.lock() != Some(*start))

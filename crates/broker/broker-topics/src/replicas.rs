@@ -328,7 +328,7 @@ impl OpenPlan {
                 Some(_) => metadata.transactions(id).map_err(noted)?,
                 None => None,
             };
-            let held = find(store, id, saved, ids, self.duplicates.as_deref())?;
+            let held = find(store, metadata, id, saved, ids, self.duplicates.as_deref())?;
             let replay = |it| transaction_table::replay(store, (id, held.bounds), Some(it), false);
             let table = snapshot.map(replay).transpose();
             let table = table.map_err(|error| unreadable(id, &error))?;
@@ -349,6 +349,7 @@ fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
 
 fn find(
     store: &dyn Store,
+    metadata: &MetadataDb,
     id: PartitionId,
     saved: Option<SavedProducers>,
     (mut ids, id_window_start): (MessageIdTable, Option<Offset>),
@@ -360,6 +361,8 @@ fn find(
     // A window beyond the log's end belongs to another log.
     let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
     if let Some(start) = id_window_start {
+        let deleted = metadata.read_deleted_ids(id, bounds.start, |it| ids.restore(it));
+        deleted.map_err(MetadataError::from)?;
         replay_ids(store, (id, bounds), start, &mut ids).map_err(|error| unreadable(id, &error))?;
     }
     if let Some(duplicates) = duplicates {

@@ -53,6 +53,8 @@ struct AgeScan {
     unsaved: Vec<(PartitionId, Vec<u8>)>,
     /// Logs whose age marks must be fetched, by the node from which they were replicated.
     sources: SortedMap<NodeId, Vec<Arc<Replica>>>,
+    /// Logs that have had message ids, each with the offset before which the pass may delete.
+    with_ids: Vec<(Arc<Replica>, Offset)>,
 }
 
 struct AgeLimits {
@@ -74,13 +76,20 @@ impl Retention {
     async fn retain_and_roll(self: &Arc<Self>, rolled: Option<(PartitionId, Offset)>) {
         self.watchdog.sample_clock();
         let this = Arc::clone(self);
+        let Ok(mut scan) = unblock(move || this.scan_ages()).await else {
+            return tracing::error!("retention did not finish");
+        };
+        if let Some((log, end)) = rolled
+            && let Some(cutoff) = scan.ages.get_mut(&log)
+        {
+            cutoff.ending = cutoff.ending.max(end);
+        }
+        for (log, end) in std::mem::take(&mut scan.with_ids) {
+            self.topics.save_ids_before(&log, end).await;
+        }
+
+        let this = Arc::clone(self);
         let retained = unblock(move || {
-            let mut scan = this.scan_ages();
-            if let Some((log, end)) = rolled
-                && let Some(cutoff) = scan.ages.get_mut(&log)
-            {
-                cutoff.ending = cutoff.ending.max(end);
-            }
             if let Err(error) = this.node.store.retain(&scan.ages) {
                 tracing::warn!(%error, "retention failed; retrying at the next interval");
             }
@@ -128,6 +137,10 @@ impl Retention {
         for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {
             let limits = self.limits_of(topic, now());
             let deletes_consumed = self.node.catalog().deletes_consumed(topic.id);
+            let bytes_max = topic
+                .effective()
+                .retention_bytes
+                .filter(|_| !deletes_consumed);
             for partition in topic.partitions.iter() {
                 let Some(log) = partition.replica() else {
                     continue;
@@ -150,6 +163,13 @@ impl Retention {
                     // A follower does not expire by age; it only frees the records that its leader has deleted.
                     None => Offset::ZERO,
                 };
+                if log.has_had_ids() {
+                    // Only the store knows how much it deletes of a log that is too large.
+                    let is_too_large = bytes_max.is_some_and(|max| log.bytes() > max);
+                    let end = if is_too_large { log.end() } else { too_old };
+                    scan.with_ids.push((Arc::clone(&log), end));
+                }
+
                 let cutoff = RetentionCutoff {
                     too_old: too_old.max(log.start()),
                     // A segment that is partly deleted receives no more records, so that it can be removed soon.
@@ -243,13 +263,6 @@ impl Retention {
         }
     }
 
-    /// Returns the offset before which all records of a log are older than `age`.
-    pub fn older_than(&self, log: &Replica, age: Duration) -> Offset {
-        let lifetime = self.topics.ages.lifetime.lock();
-        let oldest = lifetime.before(millis_of(age), lifetime.at(self.node.now()));
-        log.marks.lock().before(oldest)
-    }
-
     async fn save_ages(&self, unsaved: Vec<(PartitionId, Vec<u8>)>) {
         let now = self.topics.ages.lifetime.lock().at(self.node.now());
         let last = *self.topics.ages.last_saved.lock();
@@ -314,6 +327,15 @@ impl Retention {
             });
             log.marks.lock().merge(marks);
         }
+    }
+}
+
+impl Topics {
+    /// Returns the offset before which all records of a log are older than `age`.
+    pub fn older_than(&self, log: &Replica, age: Duration) -> Offset {
+        let lifetime = self.ages.lifetime.lock();
+        let oldest = lifetime.before(millis_of(age), lifetime.at(self.node.now()));
+        log.marks.lock().before(oldest)
     }
 }
 

@@ -173,6 +173,8 @@ impl Admin {
         // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
         // failure: a full disk may reject the snapshot, and needs the space.
         self.topics.save_producers().await;
+        self.topics.save_ids_before(&replica, before).await;
+
         let unknown = TopicRef::from(&topic.name);
         let deleted = Arc::clone(&replica);
         let remaining = self.node.on_disk(move |store| {

@@ -226,7 +226,7 @@ impl Trimmer {
         let by_age = topic
             .effective()
             .retention
-            .map(|age| self.retention.older_than(replica, age));
+            .map(|age| self.topics.older_than(replica, age));
         let by_id = *replica.snapshot.id_window_start.lock();
         by_age.into_iter().chain(by_id).min().unwrap_or(Offset::MAX)
     }
@@ -254,6 +254,10 @@ impl Trimmer {
         }
         // A restart cannot rebuild the producers' state from deleted records.
         self.topics.save_producers().await;
+        for (replica, before) in &cuts {
+            self.topics.save_ids_before(replica, *before).await;
+        }
+
         let deletions = cuts.into_iter().map(|(replica, before)| {
             (self.node).try_on_disk(move |store| replica.delete_before(store, before))
         });

@@ -1,10 +1,15 @@
-//! The table `id_windows`: the offset from which a restart rebuilds a partition's message ids.
+//! The tables from which a restart rebuilds a partition's message ids: `id_windows` has the offset of the oldest one, and
+//! `deleted_ids` those that the log no longer has.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
-use model::{Offset, PartitionId};
+use model::{Offset, PartitionId, Timestamp};
+use rusqlite::params;
 
-use super::{MetadataDb, rows};
+use super::{MetadataDb, rows, save_offsets};
+use crate::replica::ids::RememberedId;
+use crate::replica::ids::marker::Fingerprint;
 
 impl MetadataDb {
     pub fn id_windows(&self) -> rusqlite::Result<HashMap<PartitionId, Offset>> {
@@ -15,7 +20,70 @@ impl MetadataDb {
         })
     }
 
+    /// Saves the start of each window, and removes the ids before it.
     pub fn save_id_windows(&self, windows: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
-        self.save_offsets("id_windows", "start", windows)
+        self.change(|change| {
+            let mut delete = change.prepare(
+                "DELETE FROM deleted_ids WHERE topic = ?1 AND partition = ?2 AND offset < ?3",
+            )?;
+            for (PartitionId { topic, index }, start) in windows {
+                delete.execute(params![topic.as_bytes(), index.0, start.to_wire()])?;
+            }
+            save_offsets(change, "id_windows", "start", windows)
+        })
+    }
+
+    /// Replaces the saved ids in a range of offsets.
+    pub fn save_deleted_ids(
+        &self,
+        log: PartitionId,
+        offsets: Range<Offset>,
+        ids: &[RememberedId],
+    ) -> rusqlite::Result<()> {
+        let topic = log.topic.as_bytes();
+        let [start, end] = [offsets.start, offsets.end].map(Offset::to_wire);
+        self.change(|change| {
+            change.execute(
+                "DELETE FROM deleted_ids WHERE topic = ?1 AND partition = ?2 \
+                 AND offset >= ?3 AND offset < ?4",
+                params![topic, log.index.0, start, end],
+            )?;
+
+            // Skip a partition that was dropped concurrently, to leave no orphaned rows.
+            let mut insert = change.prepare(
+                "INSERT INTO deleted_ids SELECT ?1, ?2, ?3, ?4, ?5 \
+                 WHERE EXISTS (SELECT 1 FROM held WHERE topic = ?1 AND partition = ?2)",
+            )?;
+            for id in ids {
+                let offset = id.offset.to_wire();
+                let message = id.message.to_bytes();
+                let timestamp = id.timestamp.as_millis();
+                insert.execute(params![topic, log.index.0, offset, message, timestamp])?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Calls `visit` with each saved id before `end`, in the order of their offsets.
+    pub fn read_deleted_ids(
+        &self,
+        log: PartitionId,
+        end: Offset,
+        mut visit: impl FnMut(RememberedId),
+    ) -> rusqlite::Result<()> {
+        let database = self.database.lock();
+        let mut query = database.connection().prepare(
+            "SELECT offset, message, timestamp_ms FROM deleted_ids \
+             WHERE topic = ?1 AND partition = ?2 AND offset < ?3 ORDER BY offset",
+        )?;
+        let mut rows = query.query(params![log.topic.as_bytes(), log.index.0, end.to_wire()])?;
+        while let Some(row) = rows.next()? {
+            visit(RememberedId {
+                offset: Offset::from_wire(row.get(0)?).unwrap_or_default(),
+                message: Fingerprint::from_bytes(row.get(1)?),
+                timestamp: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
+            });
+        }
+        Ok(())
     }
 }

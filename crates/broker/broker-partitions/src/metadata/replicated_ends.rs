@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use model::{Offset, PartitionId, PartitionIndex};
 
-use super::{MetadataDb, rows};
+use super::{MetadataDb, rows, save_offsets};
 
 impl MetadataDb {
     /// Returns the ends of the logs with this index. The end is `None` for a log that is older than the table.
@@ -20,7 +20,7 @@ impl MetadataDb {
     }
 
     pub fn save_replicated_ends(&self, ends: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
-        self.save_offsets("replicated_ends", "end_offset", ends)
+        self.change(|change| save_offsets(change, "replicated_ends", "end_offset", ends))
     }
 
     pub fn discarded(&self) -> rusqlite::Result<u64> {

@@ -105,6 +105,17 @@ CREATE TABLE IF NOT EXISTS replicated_ends (
 INSERT OR IGNORE INTO replicated_ends SELECT topic, partition, NULL FROM held;
 ";
 
+const DELETED_IDS_TABLE: &str = "
+CREATE TABLE deleted_ids (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    offset INTEGER NOT NULL,
+    message BLOB NOT NULL CHECK (length(message) = 16),
+    timestamp_ms INTEGER NOT NULL,
+    PRIMARY KEY (topic, partition, offset)
+) STRICT, WITHOUT ROWID;
+";
+
 const DISCARDED_TABLE: &str =
     "CREATE TABLE discarded (one INTEGER PRIMARY KEY, messages INTEGER NOT NULL) STRICT;";
 
@@ -189,6 +200,7 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
         (lacks("hidden")?, HIDDEN_TABLE),
         (lacks("copies")?, COPIES_TABLE),
         (lacks("discarded")?, DISCARDED_TABLE),
+        (lacks("deleted_ids")?, DELETED_IDS_TABLE),
     ];
     let missing = String::from_iter(missing.into_iter().filter(|it| it.0).map(|it| it.1));
     if !missing.is_empty() {

@@ -2,12 +2,14 @@
 //!
 //! A published record with an id gets a [marked](marker) batch of its own. Every replica adds the marked batches of its
 //! log to its [`MessageIdTable`], so a new leader already knows the ids. `hark.db` holds the offset from which a
-//! restart rebuilds the table.
+//! restart rebuilds the table, and the ids of the messages that are deleted within their window.
 
 pub mod marker;
 mod table;
 #[cfg(test)]
 mod tests;
+
+use std::ops::Range;
 
 use broker_api::Receipt;
 use broker_api::error::PublishError;
@@ -15,8 +17,9 @@ use model::Offset;
 use tokio::sync::oneshot;
 
 use self::marker::Fingerprint;
-pub use self::table::{MessageIdPool, MessageIdTable};
+pub use self::table::{MessageIdPool, MessageIdTable, RememberedId};
 use super::{AppendOutcome, Replica};
+use crate::metadata::MetadataDb;
 
 impl Replica {
     /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. No id that may have to
@@ -62,6 +65,39 @@ impl Replica {
     /// Ignores the ids before `start`, which have left the leader's window.
     pub fn skip_ids_before(&self, start: Offset) {
         self.log.lock().ids.skip_before(start);
+    }
+
+    /// Returns some of the first ids in a range of offsets, in order, and none only if the range has none.
+    pub fn page_of_ids(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+        self.lock_log().ids.page(offsets)
+    }
+
+    /// Returns true if deleting the messages before `end` would leave ids only in memory.
+    pub fn has_unsaved_ids(&self, end: Offset) -> bool {
+        self.log.lock().ids.unsaved_before(end).is_some()
+    }
+
+    /// Saves the ids of the messages before `end`, which must be committed. Blocks.
+    pub fn save_ids_before(&self, db: &MetadataDb, end: Offset) -> rusqlite::Result<()> {
+        let Some(mut offsets) = self.lock_log().ids.unsaved_before(end) else {
+            return Ok(());
+        };
+        loop {
+            let page = self.page_of_ids(&offsets);
+            let Some(last) = page.last() else {
+                break;
+            };
+            let next = last.offset.saturating_add(1);
+            db.save_deleted_ids(self.id, offsets.start..next, &page)?;
+            offsets.start = next;
+        }
+        self.log.lock().ids.note_saved(end);
+        Ok(())
+    }
+
+    /// Loads the saved ids into the table of a log that has just been emptied. Blocks.
+    pub fn restore_ids(&self, db: &MetadataDb) -> rusqlite::Result<()> {
+        db.read_deleted_ids(self.id, self.start(), |id| self.log.lock().ids.restore(id))
     }
 
     /// Reports a reused id as the batch's outcome. A rejection would also stop the later batches of its publish.

@@ -87,7 +87,7 @@ impl Retention {
         let lag = self
             .duration_of(topic, COMPACTION_LAG)
             .filter(|lag| !lag.is_zero());
-        let aged = lag.map_or(Offset::MAX, |lag| self.older_than(log, lag));
+        let aged = lag.map_or(Offset::MAX, |lag| self.topics.older_than(log, lag));
         // A restart rebuilds the recent message ids from their records.
         let aged = aged.min(log.oldest_id().unwrap_or(Offset::MAX));
         let parts = self.finished_parts(log, aged).await?;
@@ -101,7 +101,7 @@ impl Retention {
         let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
         let is_full = self.node.health() == Health::Full;
         let deadline = self.duration_of(topic, COMPACTION_DEADLINE);
-        let is_overdue = deadline.is_some_and(|it| self.older_than(log, it) > state.clean);
+        let is_overdue = deadline.is_some_and(|it| self.topics.older_than(log, it) > state.clean);
         // Waiting for enough new data bounds the write amplification.
         let is_worthwhile = new as f64 >= (clean + new) as f64 * self.dirty_ratio(topic);
         if new == 0 || !(is_worthwhile || is_overdue || is_full) {
@@ -237,8 +237,9 @@ impl Retention {
             .duration_of(&topic, TOMBSTONE_RETENTION)
             .unwrap_or_default();
         let tombstone_retention = holds_all_keys.then(|| asked.max(TOMBSTONE_RETENTION_MIN));
-        let older_than =
-            |age: Option<Duration>| age.map_or(Offset::ZERO, |age| self.older_than(&pass.log, age));
+        let older_than = |age: Option<Duration>| {
+            age.map_or(Offset::ZERO, |age| self.topics.older_than(&pass.log, age))
+        };
         let limits = ExpiryOffsets {
             drop_tombstones_before: older_than(tombstone_retention),
             drop_before: older_than(retention),

@@ -3,22 +3,23 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, ChangeMode, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, Publish, PublishError, Receipt,
-    set_id,
+    Acks, Broker, ChangeMode, ID_BYTES_MAX, ID_HEADER, ID_WINDOW, NewTopic, Publish, PublishError,
+    Receipt, set_id,
 };
 use futures_util::future::join3;
 use model::{Header, Mode, NodeId, PartitionId, PartitionIndex, Record, TopicName};
 use seglog::{AppendError, Reader as _, Store as _};
-use test_broker::{eventually, options};
+use test_broker::{eventually, options, until};
+use tokio::time::sleep;
 
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::fixtures::{offset, record, texts, time};
+use crate::fixtures::{offset, record, texts, time, topic_in_mode};
 use crate::gossip::Reader;
 use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, on_both_engines};
 
-on_both_engines!(ids_survive_a_restart);
+on_both_engines!(ids_survive_a_restart, ids_outlast_their_messages);
 
 pub(crate) fn with_id(id: &str, text: &str) -> Record {
     let mut record = record(text);
@@ -167,6 +168,71 @@ async fn ids_survive_a_restart(engine: Engine) {
     assert_eq!(place(again), (1, true));
     let other = send(&node.broker, &name, with_id("a", "2")).await;
     assert_eq!(other, Err(PublishError::IdReused));
+}
+
+async fn ids_outlast_their_messages(engine: Engine) {
+    let (node, name) = Node::with_topic(engine, 1).await;
+    for id in ["a", "b", "c"] {
+        place(send(&node.broker, &name, with_id(id, "1")).await);
+    }
+    for end in [1, 2] {
+        node.delete_before(&name, PartitionIndex(0), offset(end))
+            .await;
+    }
+
+    let node = node.reopen(engine).await.reopen(engine).await;
+    for (at, id) in (0..).zip(["a", "b", "c"]) {
+        let again = send(&node.broker, &name, with_id(id, "1")).await;
+        assert_eq!(place(again), (at, true));
+    }
+    let other = send(&node.broker, &name, with_id("a", "2")).await;
+    assert_eq!(other, Err(PublishError::IdReused));
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_replica_knows_the_ids_of_deleted_messages_until_their_window_ends() {
+    for misses_messages in [false, true] {
+        let (hub, mut nodes, name) = Hub::with_topic(
+            3,
+            NewTopic {
+                partitions: Some(1),
+                ..topic_in_mode("t", Mode::Leader, Some(3))
+            },
+        )
+        .await;
+        let log = PartitionId {
+            topic: nodes[0].topic(&name).unwrap().id,
+            index: PartitionIndex(0),
+        };
+        let state = || hub.catalog().partition(log).unwrap().clone();
+        eventually("all replicas are in sync", || state().isr.len() == 3).await;
+        nodes.sort_by_key(|it| Some(it.id) != state().leader);
+
+        hub.set_down(nodes[2].id, misses_messages);
+        place(send(&nodes[0], &name, with_id("a", "1")).await);
+        nodes[0].delete_before(&name, log.index, offset(1)).await;
+        hub.set_down(nodes[2].id, false);
+        eventually("all replicas are in sync", || state().isr.len() == 3).await;
+
+        // The last node leads, first with its table in memory, and then with one from its disk.
+        let follower = nodes.pop().unwrap();
+        nodes.iter().for_each(|it| hub.set_down(it.id, true));
+        let repeat = async |node: &Broker| {
+            let sent = async || send(node, &name, with_id("a", "1")).await;
+            place(until(sent, Result::is_ok).await)
+        };
+        hub.set_down(nodes[1].id, false);
+        assert_eq!(state().leader, Some(follower.id));
+        assert_eq!(repeat(&follower).await, (0, true));
+        hub.set_down(nodes[1].id, true);
+        let follower = hub.restart(hub.crash(follower), options()).await;
+        hub.set_down(nodes[1].id, false);
+        assert_eq!(repeat(&follower).await, (0, true));
+
+        sleep(ID_WINDOW + Duration::from_secs(60)).await;
+        let follower = hub.restart(hub.crash(follower), options()).await;
+        assert!(!repeat(&follower).await.1);
+    }
 }
 
 #[tokio::test(start_paused = true)]

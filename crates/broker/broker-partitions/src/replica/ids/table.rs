@@ -10,7 +10,8 @@ use std::time::Duration;
 use broker_api::ID_WINDOW;
 use broker_api::error::PublishError;
 use memory::{FairPool, PoolShare};
-use model::{Clock, Instant, Offset};
+use model::{Clock, Instant, Offset, Timestamp};
+use sorted::Order as _;
 use wire::BatchHeader;
 
 use super::marker::Fingerprint;
@@ -28,6 +29,8 @@ const POOL_BYTES_MAX: u64 = 2 << 30;
 /// Large holders leave this fraction of the pool. Half of it is for small holders, and half for followers, which cannot
 /// refuse a batch.
 const REST_DIVISOR: usize = 8;
+/// The ids in one write to `hark.db`, or in one response to a follower.
+const PAGE_IDS_MAX: usize = 30_000;
 
 /// The number of entries in all tables of a node.
 #[derive(Debug)]
@@ -47,6 +50,16 @@ pub struct MessageIdTable {
     generations: VecDeque<Generation>,
     /// Ids before this offset have expired on the leader.
     skipped_before: Offset,
+    /// Ids before this offset are in `hark.db`, and so outlast their messages.
+    saved_before: Offset,
+}
+
+/// A message id, with all that the receipt of a repeat needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RememberedId {
+    pub message: Fingerprint,
+    pub offset: Offset,
+    pub timestamp: Timestamp,
 }
 
 #[derive(Debug)]
@@ -82,6 +95,7 @@ impl MessageIdTable {
             pool,
             generations: VecDeque::new(),
             skipped_before: Offset::ZERO,
+            saved_before: Offset::ZERO,
         }
     }
 
@@ -110,10 +124,30 @@ impl MessageIdTable {
 
     /// Records a marked batch whose offset is assigned.
     pub fn record(&mut self, message: Fingerprint, header: &BatchHeader) {
-        let (offset, now) = (header.base_offset, self.pool.clock.now());
+        self.insert(RememberedId {
+            message,
+            offset: header.base_offset,
+            timestamp: header.max_timestamp,
+        });
+    }
+
+    /// Adds an id from `hark.db`. It must follow all that the table has.
+    pub fn restore(&mut self, id: RememberedId) {
+        self.insert(id);
+        self.saved_before = id.offset.saturating_add(1);
+    }
+
+    fn insert(&mut self, id: RememberedId) {
+        let RememberedId {
+            message,
+            offset,
+            timestamp,
+        } = id;
         if offset < self.skipped_before {
             return;
         }
+
+        let now = self.pool.clock.now();
         let newest = self.generations.back();
         if newest.is_none_or(|it| now.since(it.opened) >= GENERATION) {
             self.share.set(self.share.bytes() + GENERATION_ENTRIES);
@@ -138,7 +172,6 @@ impl MessageIdTable {
             generation.is_complete = false;
             return;
         }
-        let timestamp = header.max_timestamp;
         generation
             .entries
             .insert(message, Original { offset, timestamp });
@@ -147,6 +180,23 @@ impl MessageIdTable {
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Fingerprint, Offset)> {
         let entries = self.generations.iter().flat_map(|it| &it.entries);
         entries.map(|(message, original)| (*message, original.offset))
+    }
+
+    /// Returns some of the first ids in a range of offsets, in order, and none only if the range has none.
+    pub(crate) fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+        let mut pages = self.generations.iter().map(|it| it.page(offsets));
+        pages.find(|it| !it.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns the offsets before `end` whose ids may have to be saved.
+    pub(crate) fn unsaved_before(&self, end: Offset) -> Option<Range<Offset>> {
+        let first = self.saved_before.max(self.start()?);
+        let after_last = self.generations.back()?.offsets.end;
+        (first < end.min(after_last)).then_some(self.saved_before..end)
+    }
+
+    pub(crate) fn note_saved(&mut self, end: Offset) {
+        self.saved_before = self.saved_before.max(end);
     }
 
     /// Returns the offset of the oldest id.
@@ -167,6 +217,7 @@ impl MessageIdTable {
     /// Removes the ids at or above `end`, whose records were lost or truncated.
     pub(crate) fn roll_back(&mut self, end: Offset) {
         self.skipped_before = self.skipped_before.min(end);
+        self.saved_before = self.saved_before.min(end);
         while let Some(lost) = self.generations.pop_back_if(|it| it.offsets.start >= end) {
             self.share.set(self.share.bytes() - lost.cost());
         }
@@ -189,6 +240,22 @@ impl MessageIdTable {
 }
 
 impl Generation {
+    fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+        if self.offsets.end <= offsets.start || offsets.end <= self.offsets.start {
+            return Vec::new();
+        }
+
+        let ids = self.entries.iter().map(|(message, it)| RememberedId {
+            message: *message,
+            offset: it.offset,
+            timestamp: it.timestamp,
+        });
+        let mut ids = Vec::from_iter(ids.filter(|it| offsets.contains(&it.offset)));
+        ids.order_by_key(|it| it.offset);
+        ids.truncate(PAGE_IDS_MAX);
+        ids
+    }
+
     fn cost(&self) -> usize {
         self.entries.len() + GENERATION_ENTRIES
     }

@@ -114,8 +114,8 @@ async fn administration_is_refused_by_the_edge_node_and_by_the_hubs() {
 #[tokio::test(start_paused = true)]
 async fn hubs_refuse_their_own_messages_from_an_edge_node() {
     // Replication, backups, markers, pauses, deletions, failure reports, and pushes of other nodes' logs.
-    const HUB_ONLY: [u8; 15] = [
-        9, 23, 135, 144, 145, 190, 151, 152, 194, 185, 193, 6, 170, 10, 142,
+    const HUB_ONLY: [u8; 16] = [
+        9, 23, 135, 164, 144, 145, 190, 151, 152, 194, 185, 193, 6, 170, 10, 142,
     ];
     let lines = include_str!("../../golden/messages.txt").lines();
     let samples = lines.filter_map(|it| it.strip_prefix("request ")?.split(' ').next());
