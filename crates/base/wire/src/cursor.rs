@@ -23,6 +23,7 @@
 mod browse;
 mod dense;
 mod multi;
+pub mod placeholder;
 
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -7,6 +7,7 @@ use model::{Delivered, NodeId, Offset, PartitionIndex, StartAt, Timestamp, Topic
 use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
+pub use wire::cursor::placeholder::{UNRESOLVED_END, UNRESOLVED_START, is_unresolved};
 
 use super::{Isolation, ReadAllowance, Watermarks};
 use crate::error::{FetchError, Outage};
@@ -328,18 +329,6 @@ pub fn truncate_records(
         *cursor = cursor.clone().before(surplus);
         gaps.retain(|gap| cursor.position(gap.partition) >= Some(gap.to));
     }
-}
-
-/// A placeholder for the end of a partition, until its leader has reported the offset. No record has this offset.
-pub const UNRESOLVED_END: Offset = Offset::MAX;
-/// A placeholder for the first retained offset, like [`UNRESOLVED_END`].
-pub const UNRESOLVED_START: Offset = match Offset::new(Offset::MAX.get() - 1) {
-    Some(offset) => offset,
-    None => Offset::MAX,
-};
-
-pub fn is_unresolved(at: Offset) -> bool {
-    at >= UNRESOLVED_START
 }
 
 /// Returns the deadline of a wait that starts now, capped at `POLL_TIMEOUT_MAX`.

@@ -9,6 +9,7 @@
 //! holder of `log` rolls it back.
 
 mod append;
+mod arrivals;
 mod idempotence;
 pub mod idle;
 pub mod ids;
@@ -39,6 +40,8 @@ use seglog::{Bounds, Store};
 use tokio::sync::Notify;
 use wire::Batch;
 
+use self::arrivals::ArrivalTimes;
+pub use self::arrivals::PastEnd;
 use self::idle::UnsettledPartitions;
 use self::ids::MessageIdTable;
 use self::jumps::RollbackTime;
@@ -158,6 +161,8 @@ pub struct ReplicaContext {
 struct Log {
     /// A follower accepts only batches replicated from the leader.
     leads: bool,
+    /// Set on the leader of a partition in leader mode.
+    arrivals: Option<Box<ArrivalTimes>>,
     last_epoch: Option<LeaderEpoch>,
     next: Offset,
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
@@ -191,6 +196,7 @@ impl Replica {
             marks: Mutex::new(held.marks),
             log: Mutex::new(Log {
                 leads: false,
+                arrivals: None,
                 last_epoch: None,
                 next: held.bounds.end,
                 epoch_start: None,
@@ -227,6 +233,12 @@ impl Replica {
     /// Returns the high watermark. Readers see at most the records before it; see [`Self::stable_end`].
     pub fn end(&self) -> Offset {
         Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
+    }
+
+    /// Returns the end that the log had at an earlier time, if this node leads it.
+    pub fn past_end(&self, time: tokio::time::Instant) -> Option<PastEnd> {
+        let log = self.log.lock();
+        Some(log.arrivals.as_ref()?.end_at(time, log.next))
     }
 
     pub fn synced_end(&self) -> Offset {
@@ -289,11 +301,14 @@ impl Replica {
         let mut log = self.lock_log();
         let led = std::mem::replace(&mut log.leads, agreed.leader == Some(self.context.me));
         if log.leads && !led {
+            log.arrivals = (!self.is_origin_log())
+                .then(|| Box::new(ArrivalTimes::new(log.next, tokio::time::Instant::now())));
             // After an unclean election, the producer table from the old leader may cover batches that this log lacks.
             let end = log.next;
             log.producers.roll_back(end);
         }
         if !log.leads {
+            log.arrivals = None;
             self.cache.tail.clear();
         }
         // A resignation ends with its epoch, even if this node has skipped the states in which another node led.

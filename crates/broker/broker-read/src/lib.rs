@@ -21,6 +21,7 @@ mod last;
 mod locate;
 pub mod multi_topic;
 mod output;
+mod past_end;
 mod peer;
 mod position;
 mod progress;
@@ -287,7 +288,12 @@ impl ReadService {
                 return Ok(read);
             }
             if read.follow_leaders(&self.calls, remote) {
+                let began = self.node.time();
                 Box::pin(read.receive_first_responses()).await;
+                self.date_ends(&mut read.scan, began);
+            }
+            if read.scan.has_past_ends() {
+                Box::pin(self.resolve_past_ends(&mut read.scan)).await?;
             }
             if read.scan.has_updates() {
                 if memory.is_missing() {

@@ -10,6 +10,7 @@ use broker_partitions::topic::{Topic, complete_locally, partition_in};
 use futures_util::future::{BoxFuture, join};
 use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
+use wire::cursor::placeholder::time_of_past_end;
 
 use super::scan::resolved;
 use super::stored::unanswered;
@@ -56,15 +57,18 @@ impl ReadService {
     /// Returns concrete start offsets, querying the leaders.
     ///
     /// If a leader does not respond, an earliest position is omitted (which means the same in a cursor), a latest one
-    /// becomes [`UNRESOLVED_END`], and an explicit offset is used unchecked. A timestamp needs all leaders.
+    /// becomes a [placeholder](Self::end_at), and an explicit offset is used unchecked. A timestamp needs all leaders.
     pub async fn located(
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
         start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let began = self.node.time();
         let found = self.positions_anywhere(topic, partitions, start).await?;
-        known_positions(found, start)
+        known_positions(found, start, || {
+            self.end_at(began).unwrap_or(UNRESOLVED_END)
+        })
     }
 
     /// Returns concrete start offsets, and fails unless all leaders respond.
@@ -160,8 +164,11 @@ impl ReadService {
         start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Position)>, FetchError> {
         let ReadStart::Time(time) = *start else {
-            let position = |index: &PartitionIndex| (*index, local_position(topic, *index, start));
-            return Ok(partitions.iter().map(position).collect());
+            let mut positions = Vec::with_capacity(partitions.len());
+            for index in partitions {
+                positions.push((*index, self.local_position(topic, *index, start).await));
+            }
+            return Ok(positions);
         };
         if partitions.is_empty() {
             return Ok(Vec::new());
@@ -176,12 +183,27 @@ impl ReadService {
             })
             .await
     }
+
+    async fn local_position(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        start: &ReadStart,
+    ) -> Position {
+        if let Some(end) = origin_log_end(topic, index, start) {
+            return Ok(end);
+        }
+        let replica = complete_locally(topic, index)?;
+        let position = position_in(&replica, start)?;
+        self.resolve_past_end(topic, replica, position).await
+    }
 }
 
 /// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
 fn known_positions(
     found: SortedMap<PartitionIndex, Position>,
     start: &ReadStart,
+    unknown_end: impl Fn() -> Offset,
 ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
     let mut positions = Vec::with_capacity(found.len());
     let mut silent = None;
@@ -189,7 +211,7 @@ fn known_positions(
         match (at, start) {
             (Ok(at), _) => positions.push((index, at)),
             (Err(FetchError::LeaderUnavailable(_)), ReadStart::Latest) => {
-                positions.push((index, UNRESOLVED_END));
+                positions.push((index, unknown_end()));
             }
             (Err(FetchError::LeaderUnavailable(_)), ReadStart::Offset(at)) => {
                 positions.push((index, *at));
@@ -209,13 +231,6 @@ fn known_positions(
     }
 }
 
-fn local_position(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Position {
-    match origin_log_end(topic, index, start) {
-        Some(end) => Ok(end),
-        None => position_in(&*complete_locally(topic, index)?, start),
-    }
-}
-
 /// Resolves `Latest` in an origin log, which may be longer on other nodes.
 fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Option<Offset> {
     topic
@@ -223,10 +238,11 @@ fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Op
         .filter(|_| *start == ReadStart::Latest)
 }
 
-/// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
+/// Resolves a start position in a local replica. The caller handles timestamps and past ends, which need the disk.
 fn position_in(local: &Replica, from: &ReadStart) -> Position {
     let (partition, start, end) = (local.id.index, local.start(), local.stable_end());
     match *from {
+        ReadStart::Offset(wanted) if time_of_past_end(wanted).is_some() => Ok(wanted),
         // The origin logs of one topic have unrelated offset ranges.
         ReadStart::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         // The offset lies in a successor, but another partition has it here.

@@ -15,6 +15,7 @@ use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{Offset, PartitionIndex, Timestamp};
+use wire::cursor::placeholder::time_of_past_end;
 use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
@@ -35,7 +36,16 @@ impl ReadService {
         mut wait: Duration,
         memory: &mut ResponseMemory,
     ) -> Result<Vec<FetchedPartition>, FetchError> {
+        let mut past_ends = Vec::new();
         for (index, next) in &mut positions {
+            if let Some(replica) = topic
+                .led(*index)
+                .filter(|_| time_of_past_end(*next).is_some())
+            {
+                *next = Box::pin(self.resolve_past_end(&topic, replica, *next)).await?;
+                past_ends.push(*index);
+            }
+
             let bounds = topic
                 .led(*index)
                 .map(|it| (it.start(), it.visible_end(isolation)));
@@ -69,7 +79,11 @@ impl ReadService {
         let parts = parts.into_iter().map(move |part| FetchedPartition {
             index: part.index,
             start: part.start,
-            end: part.end,
+            // The caller resolves a placeholder to the first batch, or else to the end. Other partitions may have filled the response.
+            end: match &part.batches {
+                Ok(run) if run.is_empty() && past_ends.contains(&part.index) => part.from,
+                _ => part.end,
+            },
             watermarks: topic.replica(part.index).and_then(|it| it.watermarks()),
             batches: match trim_to(&part) {
                 Some(records) => part.batches.map(|run| trim(&run, part.from, records)),

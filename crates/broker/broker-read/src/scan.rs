@@ -3,14 +3,15 @@
 //! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
 //! leader's last response.
 
+mod placeholders;
 mod skipping;
 
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
 use broker_api::{
-    DuplicatePolicy, FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END,
-    UNRESOLVED_START, is_unresolved,
+    DuplicatePolicy, FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_START,
+    is_unresolved,
 };
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
@@ -21,8 +22,10 @@ use model::{Offset, PartitionIndex, Timestamp};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
+use wire::cursor::placeholder::time_of_past_end;
 use wire::{Batch, BatchHeader, CompactedRange, EpochStart};
 
+pub(super) use self::placeholders::resolved;
 use super::ahead::AheadReader;
 use super::output::{BatchSource, ScanOutput};
 
@@ -189,18 +192,7 @@ impl<O: ScanOutput> Scan<O> {
             self.output.note_bounds(&part);
             self.fetched.insert(part.index, part);
         }
-        for (index, next) in self
-            .positions
-            .iter_mut()
-            .filter(|(_, at)| is_unresolved(*at))
-        {
-            if let Some(part) = self.fetched.get(index) {
-                // For "latest", `part.end` already includes the batches that arrived during the long poll.
-                let first = part.batches.iter().flatten().next();
-                let end = first.map_or(part.end, |batch| batch.header().base_offset);
-                *next = resolved(*next, part.start, end);
-            }
-        }
+        self.resolve_from_fetched();
     }
 
     /// Returns true if a pass would find anything. Costs a few atomic loads per partition.
@@ -298,6 +290,11 @@ impl<O: ScanOutput> Scan<O> {
         (partition, next): (PartitionIndex, Offset),
         reader: &mut AheadReader<'_>,
     ) -> Result<(), Stop> {
+        // This node has become the leader since the read resolved its positions.
+        if time_of_past_end(next).is_some() {
+            return Ok(());
+        }
+
         let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
         let bounds = local
             .as_ref()
@@ -483,14 +480,5 @@ impl ScanRange<'_> {
             error => return Err(Stop::Failed(error)),
         }
         Ok(())
-    }
-}
-
-/// Replaces a placeholder offset by the matching log bound.
-pub(super) const fn resolved(position: Offset, start: Offset, end: Offset) -> Offset {
-    match position {
-        UNRESOLVED_START => start,
-        UNRESOLVED_END => end,
-        known => known,
     }
 }

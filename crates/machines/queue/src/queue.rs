@@ -20,6 +20,7 @@ use core::time::Duration;
 use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
+use wire::cursor::placeholder::{UNRESOLVED_START, is_unresolved};
 
 pub use self::backup::SavedQueue;
 pub use self::sessions::SessionId;
@@ -268,7 +269,9 @@ impl Queue {
 
     fn move_cursor(&mut self, to: Cursor) {
         // A start at the unknown end of a partition must be resolved only once. A second time would skip messages.
-        let is_resolved = |&(index, at): &_| at == Offset::MAX && to.position(index) != Some(at);
+        let is_resolved = |&(index, at): &_| {
+            is_unresolved(at) && at != UNRESOLVED_START && to.position(index) != Some(at)
+        };
         if self.cursors.topic.positions().iter().any(is_resolved) {
             self.storage.require_write();
         }

@@ -17,7 +17,7 @@ use wire::cursor::Cursor;
 use super::MemberPoll;
 use super::join::Source;
 use crate::Groups;
-use crate::slot::Membership;
+use crate::slot::{Membership, MissedEnds};
 
 /// The time for which a slow leader of one topic may hold up the others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -128,16 +128,22 @@ impl Groups {
         if sources.iter().all(|it| unstarted(it).is_empty()) {
             return Ok(outages);
         }
-        let _lock = poll.slot.beginning.lock().await;
+
+        let mut missed = poll.slot.beginning.lock().await;
         let due = sources.iter().map(|it| (it, unstarted(it)));
         let due = Vec::from_iter(due.filter(|(_, partitions)| !partitions.is_empty()));
         let limit = poll.several.map_or(Duration::MAX, |_| RESOLVE_TIMEOUT);
-        let located = due.iter().map(|(it, partitions)| {
+        let starts = due
+            .iter()
+            .map(|(source, partitions)| self.note_start(source, partitions, &mut missed));
+        let starts = Vec::from_iter(starts);
+        let located = due.iter().zip(&starts).map(|((it, partitions), start)| {
             timeout(
                 limit,
-                self.read.initial_offsets(&it.topic, partitions, &it.start),
+                self.read.initial_offsets(&it.topic, partitions, start),
             )
         });
+
         let (mut positions, mut unknown) = (Vec::new(), Vec::new());
         for (located, (Source { topic, .. }, partitions)) in
             join_all(located).await.into_iter().zip(&due)
@@ -161,6 +167,10 @@ impl Groups {
             }
         }
         sources.retain(|source| !unknown.contains(&source.topic.id));
+        for (id, _) in &positions {
+            missed.remove(id);
+        }
+
         self.commit_and_gossip(
             Request::Begin,
             poll.coordinator,
@@ -170,6 +180,24 @@ impl Groups {
         )
         .await?;
         Ok(outages)
+    }
+
+    /// Returns the start for an attempt to find initial offsets. All attempts at `latest` mean the end at the time of the first.
+    fn note_start(
+        &self,
+        source: &Source,
+        partitions: &[PartitionIndex],
+        missed: &mut MissedEnds,
+    ) -> ReadStart {
+        let now = self.read.end_at(self.node.time());
+        let Some(now) = now.filter(|_| source.start == ReadStart::Latest) else {
+            return source.start.clone();
+        };
+
+        let ids = partitions.iter().map(|it| source.topic.partition_id(*it));
+        let first = ids.clone().filter_map(|id| missed.get(&id)).min().copied();
+        missed.extend(ids.map(|id| (id, first.unwrap_or(now))));
+        first.map_or(ReadStart::Latest, ReadStart::Offset)
     }
 
     /// Returns the partitions of a topic that need an initial offset.
@@ -222,11 +250,14 @@ impl Groups {
         let mut positions =
             SortedMap::from_iter(commits.into_iter().map(|(id, at)| (id.index, at)));
         for id in granted {
-            if let Some(at) = after.as_ref().and_then(|after| after.position(id.index))
-                && !is_unresolved(at)
-            {
+            let Some(at) = after.as_ref().and_then(|after| after.position(id.index)) else {
+                continue;
+            };
+            if !is_unresolved(at) {
                 let next = positions.entry(id.index).or_insert(at);
                 *next = at.max(*next);
+            } else if poll.options.never_commits {
+                positions.entry(id.index).or_insert(at);
             }
         }
         let unknown = granted

@@ -66,6 +66,10 @@ impl Replica {
                 return Err(PublishError::TooManyProducers);
             }
             self.skip_rolled_back(&mut log, store)?;
+            let end = log.next;
+            if let Some(arrivals) = &mut log.arrivals {
+                arrivals.note_append(end, tokio::time::Instant::now());
+            }
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
-use broker_api::{UNRESOLVED_END, UNRESOLVED_START};
+use broker_api::{UNRESOLVED_START, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_partitions::waiters::Waiter;
 use links::prelude::*;
@@ -218,7 +218,7 @@ fn has_updates(
     match (replica.as_ref().map(|it| it.stable_end()), next) {
         (None, _) => topic.needs_leaders(),
         (Some(end), UNRESOLVED_START) => end > Offset::ZERO,
-        (Some(_), UNRESOLVED_END) => true,
+        (Some(_), _) if is_unresolved(next) => true,
         (Some(end), _) => next < end || is_beyond(),
     }
 }

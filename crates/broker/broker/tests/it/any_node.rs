@@ -2,6 +2,7 @@
 
 mod fetch;
 pub(crate) mod groups;
+mod latest;
 mod minority;
 mod registration;
 mod response_limits;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::Offset;
 use wire::cursor::Cursor;
+use wire::cursor::placeholder::is_unresolved;
 
 use super::filtered::{FilteredConsumer, LastMessages};
 use super::{
@@ -145,10 +145,10 @@ impl BatchConsumer {
     }
 }
 
-/// Fails if a partition's end is unknown because its leader is down. The server marks that with [`Offset::MAX`] and
-/// resolves it in a later fetch, which would skip the messages published in between.
+/// Fails if a partition's end is unknown because its leader is down. Nodes up to release 0.4.0 resolve it to the end at
+/// a later fetch, which would skip the messages published in between.
 fn check_resolved(cursor: &Cursor) -> Result<(), CallError> {
-    match cursor.positions().iter().find(|(_, at)| *at == Offset::MAX) {
+    match cursor.positions().iter().find(|(_, at)| is_unresolved(*at)) {
         None => Ok(()),
         Some((partition, _)) => Err(CallError::leader_unavailable(format!(
             "cannot find the end of partition {partition}: its leader is down"

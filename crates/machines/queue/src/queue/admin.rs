@@ -5,6 +5,7 @@ use core::ops::Range;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
 use wire::Cursor;
+use wire::cursor::placeholder::is_unresolved;
 
 use super::Queue;
 use crate::message::Status;
@@ -168,7 +169,7 @@ impl Queue {
             .iter()
             .filter(|_| before.topic() == end.topic())
         {
-            if at != Offset::MAX && Some(at) > end.position(index) {
+            if !is_unresolved(at) && Some(at) > end.position(index) {
                 self.cursors.topic.set(index, at);
             }
         }

@@ -6,6 +6,7 @@ use core::ops::Range;
 use model::{Offset, PartitionId, TopicName};
 use sorted::{Order as _, SortedMap};
 use wire::Cursor;
+use wire::cursor::placeholder::is_unresolved;
 
 use super::Queue;
 use crate::open::Entry;
@@ -192,7 +193,7 @@ impl Queue {
             pending.extend(parked.map(|it| (it.from, it.to)));
             let unread = cursor
                 .position(id.index)
-                .filter(|at| id.topic == cursor.topic() && *at != Offset::MAX);
+                .filter(|at| id.topic == cursor.topic() && !is_unresolved(*at));
             pending.extend(unread.map(|at| (at, Offset::MAX)));
             pending.order();
             let mut end = pending.first().map_or(Offset::ZERO, |(from, _)| *from);

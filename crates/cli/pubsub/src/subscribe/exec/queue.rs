@@ -12,6 +12,7 @@ use hark_client::consumer::Positions;
 use http_api::{Encoding, RecordAnswer};
 use model::{Offset, PartitionId, TopicId};
 use sorted::{SortedMap, SortedSet};
+use wire::cursor::placeholder::is_unresolved;
 
 type Message = RecordAnswer<'static>;
 /// The topic if several are read, whether the key is UTF-8 rather than base64, and its text.
@@ -75,7 +76,7 @@ impl Queue {
         messages: Vec<(PartitionId, Message)>,
         up_to: &Positions,
     ) -> usize {
-        let places = up_to.iter().filter(|(_, at)| is_known(*at));
+        let places = up_to.iter().filter(|(_, at)| !is_unresolved(*at));
         let places: SortedMap<_, _> = places.map(|(id, at)| (id, at.get())).collect();
         self.partitions
             .retain(|id, partition| places.contains_key(id) || partition.revoke());
@@ -307,9 +308,4 @@ fn key(message: &Message) -> Option<Key> {
         message.key_encoding == Encoding::Utf8,
         key.as_ref().to_owned(),
     ))
-}
-
-/// Returns false for the two highest offsets, with which a server marks positions that it has not resolved yet.
-fn is_known(at: Offset) -> bool {
-    at.get() + 1 < Offset::MAX.get()
 }
