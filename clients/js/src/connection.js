@@ -18,7 +18,6 @@ import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Keeps the first retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -29,7 +28,6 @@ export const IN_BROWSER = "isSecureContext" in globalThis && "location" in globa
 
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 2000;
-const STICKY_MS = 10_000;
 const PROBE_MS = 2000;
 /** The slowest upload that does not time out: 64 KB a second. */
 const UPLOAD_BYTES_PER_MS = 64;
@@ -85,14 +83,12 @@ export class Connection {
 	 * Runs `attempt` until it succeeds, at one node after another.
 	 * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
 	 */
-	async retry({ signal, until = signal, retryForMs = this.retryForMs, persistent, sticky, onRetry }, attempt) {
+	async retry({ signal, until = signal, retryForMs = this.retryForMs, persistent, onRetry }, attempt) {
 		/** @type {Map<string, number>} */
 		const notBefore = new Map();
 		/** @type {{authorization: string, error: unknown}[]} */
 		const refusals = [];
 		let deadline = performance.now() + retryForMs;
-		/** @type {number | undefined} */
-		let stickyUntil;
 		let server = this.#server();
 		for (let failures = 0; ; failures++) {
 			signal?.throwIfAborted();
@@ -118,9 +114,7 @@ export class Connection {
 				}
 				onRetry?.();
 				notBefore.set(server, performance.now() + (retryAfterMs.get(error) ?? 0));
-				if (sticky && mayHaveExecuted(error)) stickyUntil ??= performance.now() + STICKY_MS;
-				const other = this.avoid(server);
-				if (performance.now() >= (stickyUntil ?? 0)) server = other;
+				server = this.avoid(server);
 				const backoff = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, (notBefore.get(server) ?? 0) - performance.now()), until);
 				signal?.throwIfAborted();
@@ -178,10 +172,6 @@ export class Connection {
 		}
 	}
 }
-
-/** @param {HarkError} error */
-const mayHaveExecuted = (error) =>
-	hasCode(error, "unreachable", "outcome_unknown", "cluster_unavailable", "internal_error", "invalid_response");
 
 /** @param {string} server @param {number} timeoutMs */
 export const noResponse = (server, timeoutMs) =>

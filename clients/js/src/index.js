@@ -3,9 +3,8 @@
 import { Connection, topicPath } from "./connection.js";
 import { Consumer } from "./consumer.js";
 import { HarkError, InvalidError, TimeoutError } from "./errors.js";
-import { Message, checkOptions, randomId } from "./message.js";
+import { Message, checkOptions, randomId, toWire } from "./message.js";
 import { Producer } from "./producer.js";
-import { Publisher } from "./publisher.js";
 import { TIMER_MAX_MS, childOf } from "./signals.js";
 import { Subscription } from "./subscription.js";
 import { Transaction } from "./transaction.js";
@@ -49,7 +48,6 @@ export { Message, Producer, Reject, Subscription, Transaction };
 /** A client of one cluster. It connects on demand, and needs no closing. */
 export class Hark {
 	#connection;
-	#publisher;
 
 	/**
 	 * @param {string | string[]} [servers] Addresses or URLs, separated by commas. By default `HARK_SERVER`, or `localhost:7070`.
@@ -70,7 +68,6 @@ export class Hark {
 			...options,
 			...(!hasLogin && login),
 		});
-		this.#publisher = new Publisher(this.#connection);
 	}
 
 	/**
@@ -82,7 +79,9 @@ export class Hark {
 	 */
 	async publish(topic, value, options = {}) {
 		checkOptions(options, "key headers id delayMs signal");
-		return this.#publisher.publish(topic, value, options);
+		const { id, delayMs, signal } = options;
+		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs };
+		return this.#connection.request("/publish", body, { signal });
 	}
 
 	/** Returns a producer, which publishes many messages in batches. @param {string} topic @param {{signal?: AbortSignal}} [options] */

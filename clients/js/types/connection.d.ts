@@ -16,7 +16,6 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Keeps the first retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -39,7 +38,7 @@ export class Connection {
      * Runs `attempt` until it succeeds, at one node after another.
      * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
      */
-    retry<T>({ signal, until, retryForMs, persistent, sticky, onRetry }: RequestOptions, attempt: (target: Target) => Promise<T>): Promise<T>;
+    retry<T>({ signal, until, retryForMs, persistent, onRetry }: RequestOptions, attempt: (target: Target) => Promise<T>): Promise<T>;
     /**
      * Sends one request. Returns a successful response, and throws for any other.
      * @param {Target} target @param {string} path @param {string | Uint8Array | undefined} body @param {AbortSignal} signal
@@ -83,10 +82,6 @@ export type RequestOptions = {
      * Retries without limit, and reports the error after each `retryForMs`.
      */
     persistent?: boolean | undefined;
-    /**
-     * Keeps the first retries at a node that may have executed the request.
-     */
-    sticky?: boolean | undefined;
     onRetry?: (() => unknown) | undefined;
     headers?: Record<string, string> | undefined;
 };

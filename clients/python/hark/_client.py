@@ -7,12 +7,12 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 from ._errors import InvalidError, Reject, UnavailableError
 from ._groups import Member
-from ._messages import Gap, Headers, Job, Key, Message, Receipt
-from ._publishing import AsyncProducer, AsyncTransaction, Producer, Publisher, Transaction
+from ._messages import Gap, Headers, Job, Key, Message, Receipt, to_json
+from ._publishing import AsyncProducer, AsyncTransaction, Producer, Transaction
 from ._queues import Worker
 from ._reading import AsyncSubscription, Subscription, last
 from ._runtime import AsyncRuntime, BlockingRuntime, Runtime, log, run
-from ._transport import Authority, Login, Transport, locate, milliseconds, time_limit
+from ._transport import Authority, Login, Request, Transport, locate, milliseconds, time_limit
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -41,7 +41,6 @@ class Client:
         """
         urls, options = locate(servers, ca)
         self._transport = Transport(self._runtime_class(options), urls, Login(token, user, password), timeout, retry_for)
-        self._publisher = Publisher(self._transport)
 
     def stop(self) -> None:
         """Ends all subscriptions, consumers and workers once their handlers have returned. A signal handler may call it."""
@@ -70,7 +69,9 @@ class AsyncHark(Client):
 
         Retries store it once. With an `id`, so do further calls within five minutes. `delay` is in seconds.
         """
-        return await self._publisher.publish(topic, value, key, headers, id, delay)
+        fields = to_json(topic, value, key, headers)
+        fields |= {"id": uuid.uuid4().hex if id is None else id, "delay_ms": milliseconds(delay)}
+        return Receipt._parse(await self._transport.call(Request("/publish", fields)))
 
     def producer(self: Client, topic: str) -> AsyncProducer:
         """Returns a producer for many messages. Use it as a context manager."""

@@ -1,4 +1,4 @@
-"""Single messages, batches and transactions, each stored once however often it is retried."""
+"""Batches and transactions, each stored once however often it is retried."""
 
 import os
 import random
@@ -13,14 +13,12 @@ from . import _formats as formats
 from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, UnavailableError
 from ._messages import Headers, Job, Key, Message, Receipt, header_pairs, to_bytes, to_json
 from ._runtime import Task, log, run
-from ._transport import Json, Request, Transport, milliseconds
+from ._transport import Json, Request, Transport
 
 # A producer's `send` waits while so much is unconfirmed.
 BUFFER_BYTES = 8 << 20
 # The checksum of a batch occupies an event loop, so batches are smaller than a topic allows.
 BATCH_BYTES = 256 << 10
-# The topics whose mode and producer ids a client remembers.
-TOPICS_MAX = 1000
 # After these errors a batch is not stored, and a new producer id can send it.
 OUTDATED = ("topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced")
 
@@ -116,50 +114,6 @@ def _batches(records: list[Record], topic: Json, batch_bytes: int) -> list[tuple
         filling[partition].append(record)
         room[partition] -= size
     return batches
-
-
-class Publisher:
-    """Publishes single messages.
-
-    In leader mode an id makes the retries safe. In a gossip topic, a stalled node would give its copy a late timestamp,
-    and so undo the next value of its key. There the message becomes a numbered batch, which has its own time. A batch
-    cannot carry the caller's id or a delay, so the first retries of such a message stay with one node.
-    """
-
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
-        # The idle writers of each gossip topic, and None for the other topics.
-        self._writers: dict[str, list[Writer] | None] = {}
-
-    async def publish(
-        self, topic: str, value: object, key: Key, headers: Headers, id: str | None, delay: float | None
-    ) -> Receipt:
-        fields = to_json(topic, value, key, headers)
-        idle = await self._idle_writers(topic)
-        if id is None and delay is None and idle is not None:
-            try:
-                writer = idle.pop()
-            except IndexError:
-                writer = Writer(self._transport, topic)
-            answer = await writer.write([Record.of(value, key, headers)])
-            idle.append(writer)
-        else:
-            fields |= {"id": uuid.uuid4().hex if id is None else id, "delay_ms": milliseconds(delay)}
-            answer = await self._transport.call(Request("/publish", fields, is_sticky=idle is not None))
-        if answer.get("mode") == "leader" or (answer.get("mode") == "gossip" and self._writers.get(topic) is None):
-            self._remember(topic, None if answer["mode"] == "leader" else [])
-        return Receipt._parse(answer)
-
-    async def _idle_writers(self, topic: str) -> list[Writer] | None:
-        if topic not in self._writers:
-            writer = Writer(self._transport, topic)
-            self._remember(topic, [writer] if (await writer.register())["topic"].get("mode") == "gossip" else None)
-        return self._writers.get(topic)
-
-    def _remember(self, topic: str, writers: list[Writer] | None) -> None:
-        if topic not in self._writers and len(self._writers) >= TOPICS_MAX:
-            self._writers.clear()
-        self._writers[topic] = writers
 
 
 class AsyncProducer:

@@ -25,8 +25,6 @@ Authority = str | os.PathLike[str] | ssl.SSLContext
 WAIT = 5.0
 # For so many seconds, a node that did not respond is passed over in favour of the others.
 AVOIDANCE = 15.0
-# The seconds for which a sticky request waits for its node.
-STICKY = 10.0
 # The renewals after consecutive refusals, which end the request if a function makes ever new, invalid tokens.
 RENEWALS_MAX = 2
 # These errors leave open whether the node has executed a request.
@@ -46,8 +44,6 @@ class Request:
     wait: float = 0
     # The seconds after which a node counts as hung, if that must be sooner than usual.
     timeout: float = math.inf
-    # Keeps the first retries at a node that may have executed it. In a gossip topic, another node may store a second copy.
-    is_sticky: bool = False
     # Set once an attempt has failed that may have had its effect.
     is_uncertain: bool = False
 
@@ -118,7 +114,6 @@ class Transport:
         """Sends the request until a node accepts or refuses it, the time is over, or `unless` returns true."""
         deadline = deadline_in(self.retry_for if retry_for is None else retry_for)
         server = self._server
-        sticky_until = math.inf
         failures = 0
         while True:
             timeout = min(self.timeout, request.timeout, max(1, deadline - time.monotonic()))
@@ -135,10 +130,7 @@ class Transport:
                 request.is_uncertain |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
                 self._avoided_until[server] = time.monotonic() + AVOIDANCE
             failures += 1
-            other = self.move_on(server)
-            is_sticky = request.is_sticky and request.is_uncertain
-            sticky_until = min(sticky_until, time.monotonic() + STICKY) if is_sticky else math.inf
-            server = server if is_sticky and time.monotonic() < sticky_until else other
+            server = self.move_on(server)
             # The first attempt on each node follows at once.
             rounds = min(failures // len(self._servers), 5)
             pause = max(retry_after, 0.05 * (2**rounds - 1)) * random.uniform(1, 1.3)

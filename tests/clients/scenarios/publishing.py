@@ -62,25 +62,13 @@ def a_retry_on_another_node_stores_nothing_twice(scene: Scene) -> None:
 
 
 @scenario("publishing", "gossip")
-def a_message_with_an_id_stays_with_the_node_that_may_have_it(scene: Scene) -> None:
+def a_message_with_an_id_is_retried_on_another_node(scene: Scene) -> None:
     topic = scene.topic()
-    # Only the second node of this client is up.
-    _, client = scene.relay("lose", "/publish")
-    client["servers"] = f"{free_address()},{client['servers']}"
-    scene.start("publish", client, topic=topic, messages=[{"text": "lost", "id": "a"}]).done()
     for text, option in ("id", {"id": "b"}), ("delay", {"delay_ms": 1}):
-        _, client = scene.relay("vanish", "/publish")
-        publisher = scene.start("publish", client | {"retry_for_ms": 1000}, topic=topic, messages=[{"text": text, **option}])
-        publisher.fails("UnavailableError", "unreachable")
-    scene.expect_stored(topic, ["lost", "id", "delay"])
-
-
-@scenario("publishing", "gossip", slow=True)
-def a_message_with_an_id_leaves_a_node_that_does_not_return(scene: Scene) -> None:
-    topic = scene.topic()
-    _, client = scene.relay("vanish", "/publish")
-    scene.start("publish", client, topic=topic, messages=[{"text": "id", "id": "a"}]).done()
-    scene.expect_stored(topic, ["id"])
+        relay, client = scene.relay("vanish", "/publish")
+        scene.start("publish", client, topic=topic, messages=[{"text": text, **option}]).done()
+        expect(relay.has_struck, True, "the fault happened")
+    scene.expect_stored(topic, ["id", "delay"])
 
 
 @scenario("publishing", "leader")

@@ -49,7 +49,6 @@ mod liveness;
 mod message;
 mod mqtt;
 mod overview;
-mod pinned;
 pub mod producer;
 mod proxy;
 mod queues;

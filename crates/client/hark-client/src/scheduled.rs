@@ -3,13 +3,11 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_api::{BulkReceipt, DeletedAnswer, DeliverAt, ModeName, ProducerAnswer, PublishLine};
+use http_api::{BulkReceipt, DeletedAnswer, DeliverAt, PublishLine};
 use model::PartitionIndex;
 use serde::de::DeserializeOwned;
 
 use crate::batcher::line_of;
-use crate::client::Call;
 use crate::error::topic_name;
 use crate::response::decode;
 use crate::worker::millis;
@@ -96,7 +94,7 @@ impl Client {
         let mut body = Vec::new();
         schedule.write(topic_name(topic)?.as_str(), message.into(), &mut body);
         let request = Request::post(&["publish"]).body("application/json", body);
-        self.send_scheduled(topic, request, schedule).await
+        self.send_scheduled(request, schedule).await
     }
 
     /// Publishes many messages later, in order and with one request. After an error, some may be scheduled.
@@ -112,7 +110,7 @@ impl Client {
         }
         let request = Request::post(&["topics", topic.as_str(), "records"]);
         let request = request.body("application/x-ndjson", body);
-        let sent = self.send_scheduled::<BulkReceipt>(topic.as_str(), request, schedule);
+        let sent = self.send_scheduled::<BulkReceipt>(request, schedule);
         sent.await.map(drop)
     }
 
@@ -137,45 +135,13 @@ impl Client {
 
     async fn send_scheduled<T: DeserializeOwned>(
         &self,
-        topic: &str,
         request: Request,
         schedule: &Schedule,
     ) -> Result<T, Error> {
         let request = request.query_opt("acks", schedule.acks.as_ref().map(|Acks(acks)| acks));
         let backoff = Backoff::lasting(schedule.retry_for.unwrap_or(RETRY_FOR));
-        let body = self.retry_with_id(topic, request.harmless(), backoff);
-        Ok(decode(&body.await?)?)
-    }
-
-    /// Retries a publish of messages with ids. It asks for the topic's mode only if it needs that to fail over.
-    fn retry_with_id<'a>(
-        &'a self,
-        topic: &'a str,
-        request: Request,
-        mut backoff: Backoff,
-    ) -> Call<'a, Bytes> {
-        Box::pin(async move {
-            let mut pinned = None;
-            let mut mode = None;
-            loop {
-                let error = match self.call_pinned(&request, &mut pinned).await {
-                    Ok(body) => return Ok(body),
-                    Err(error) if error.may_retry(&request) => error,
-                    Err(error) => return Err(error),
-                };
-                if !backoff.pause(&error).await {
-                    return Err(pinned.map_or(error, |it| it.error));
-                }
-                if pinned.is_some() && mode.is_none() {
-                    let describe = Request::post(&["producers"]).query("topic", topic);
-                    let described = self.call_hedged::<ProducerAnswer>(&describe).await;
-                    mode = described.ok().and_then(|it| it.topic?.mode);
-                }
-                if mode == Some(ModeName::Leader) {
-                    return self.call_bytes_with(&request, backoff).await;
-                }
-            }
-        })
+        let request = request.harmless();
+        Ok(decode(&self.call_bytes_with(&request, backoff).await?)?)
     }
 }
 

@@ -216,7 +216,6 @@ impl BatchSender {
         let mut request = self.request(batch, self.may_redirect);
         let mut backoff = None;
         let mut is_outcome_unknown = false;
-        let mut pinned = None;
         let in_flight = InFlightGuard::new(self, batch);
         let mut permit = self.window.admit(batch.bytes.len()).await;
         loop {
@@ -225,7 +224,6 @@ impl BatchSender {
             let had_predecessor = in_flight.has_predecessor();
             let body: Call<'_, _> = match self.may_hedge.load(Relaxed) {
                 true => self.client.call_bytes_hedged(&request),
-                false if batch.has_id => Box::pin(self.client.call_pinned(&request, &mut pinned)),
                 false => self.client.call_bytes(&request),
             };
             let answer = body.await.and_then(|body| match batch.has_id {
