@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
 use broker_api::{
-    BrowseRequest, KeyFilter, ReadAllowance, ReadMode, ReadStart, SearchFilter, cursor_at,
+    BrowseRequest, BrowsedRecord, KeyFilter, ReadAllowance, ReadMode, ReadStart, SearchFilter,
+    cursor_at,
 };
 use futures_util::future::BoxFuture;
 use model::{PartitionIndex, StartAt, TopicName};
@@ -72,12 +73,21 @@ impl ReadService {
             start = start
                 .filter(|start| page.records.iter().all(|it| it.topic == start.topic()))
                 .map(|start| start.before(found.map(|it| (it.partition, it.offset))));
-            request.max_records = request.max_records.saturating_sub(page.records.len());
+
+            // The reader gets one copy of a retried message.
+            let counted = page.records.iter().filter(|it| !self.is_second_copy(it));
+            request.max_records = request.max_records.saturating_sub(counted.count());
             let is_late = request.search.is_some() && Instant::now() >= until;
             match page.next {
                 Some(next) if request.max_records > 0 && !is_late => request.cursor = next,
                 next => return Ok(start.or_else(|| next?.generations.last().map(cursor_at))),
             }
         }
+    }
+
+    fn is_second_copy(&self, record: &BrowsedRecord) -> bool {
+        let spot = (record.delivered.partition, record.delivered.offset);
+        let topic = self.topics.by_id(record.topic);
+        topic.is_some_and(|it| it.has_primary_copy(spot, None))
     }
 }

@@ -292,3 +292,19 @@ async fn a_node_that_lacks_the_topic_asks_for_an_id_after_a_pause() {
     assert_eq!(receipts[1].timestamp, first.timestamp);
     check(std::slice::from_ref(replica), &name, 2, &["new", "old"]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_last_messages_count_a_retried_one_once() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    hub.part([NodeId(0)]);
+    for (node, id) in [(0, "a"), (0, "b"), (0, "c"), (1, "c")] {
+        send(&nodes[node], &name, with_id(id, id)).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+    }
+    hub.part([]);
+    check(&nodes, &name, 4, &["a", "b", "c"]).await;
+
+    let start = nodes[0].before_last(&name, None, 2, None).await.unwrap();
+    let polled = nodes[0].poll_from(&name, ReadStart::Cursor(start)).await;
+    assert_eq!(texts(&polled.records), ["b", "c"]);
+}
