@@ -1,6 +1,8 @@
 //! Sends the calls of a backup or a restore, and repeats them while the cluster fails over.
 
 use std::cell::Cell;
+use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::{ClusterSummary, Request, Response};
@@ -22,25 +24,45 @@ const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
 /// The size after which a call ends.
 const CALL_BYTES: usize = 2 << 20;
 
+/// The way to a cluster: HTTP for the commands, and function calls in the simulator.
+pub trait Transport: Debug + Send + Sync {
+    /// Sends a call, and repeats it after transient errors for as long as `backoff` allows.
+    fn send<'a>(
+        &'a self,
+        request: &'a Request,
+        backoff: Backoff,
+    ) -> BoxFuture<'a, Result<Response, CallError>>;
+}
+
+impl Transport for Client {
+    fn send<'a>(
+        &'a self,
+        request: &'a Request,
+        backoff: Backoff,
+    ) -> BoxFuture<'a, Result<Response, CallError>> {
+        Box::pin(send(self, to_http(request), backoff))
+    }
+}
+
 /// Sends a call, and returns its response.
 pub fn call<'a>(
-    client: &'a Client,
+    transport: &'a dyn Transport,
     request: &'a Request,
 ) -> BoxFuture<'a, Result<Response, CallError>> {
-    Box::pin(async move { send(client, to_http(request), Backoff::lasting(RETRY_FOR)).await })
+    transport.send(request, Backoff::lasting(RETRY_FOR))
 }
 
 /// Sends the calls of a backup. It waits for one failover only, because what has not returned by then may stay away.
 #[derive(Debug)]
 pub struct BackupClient {
-    client: Client,
+    transport: Arc<dyn Transport>,
     retry_for: Cell<Duration>,
 }
 
 impl BackupClient {
-    pub const fn new(client: Client, retry_for: Duration) -> Self {
+    pub const fn new(transport: Arc<dyn Transport>, retry_for: Duration) -> Self {
         Self {
-            client,
+            transport,
             retry_for: Cell::new(retry_for),
         }
     }
@@ -51,7 +73,7 @@ impl BackupClient {
     ) -> LocalBoxFuture<'a, Result<Response, CallError>> {
         Box::pin(async move {
             let backoff = Backoff::lasting(self.retry_for.get());
-            let response = send(&self.client, to_http(request), backoff).await;
+            let response = self.transport.send(request, backoff).await;
             match &response {
                 Err(CallError::Unreachable(_)) => self.retry_for.set(Duration::ZERO),
                 Err(error) if error.is_transient() => {

@@ -40,6 +40,7 @@ const MAGIC: &[u8; 8] = b"HARKBACK";
 pub struct Directory {
     path: PathBuf,
     keys: Keys,
+    uses_threads: bool,
     _lock: Arc<File>,
 }
 
@@ -100,8 +101,16 @@ impl Directory {
         Ok(Self {
             path: path.to_owned(),
             keys,
+            uses_threads: true,
             _lock: Arc::new(file),
         })
+    }
+
+    /// Makes [`Self::run`] block its caller, so that a simulation is repeatable.
+    #[must_use]
+    pub const fn without_threads(mut self) -> Self {
+        self.uses_threads = false;
+        self
     }
 
     pub fn path(&self) -> &Path {
@@ -117,6 +126,9 @@ impl Directory {
         &self,
         work: impl FnOnce(&Self) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
+        if !self.uses_threads {
+            return work(self);
+        }
         let directory = self.clone();
         tokio::task::spawn_blocking(move || work(&directory))
             .await

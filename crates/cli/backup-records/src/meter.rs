@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::io::{IsTerminal as _, stderr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use terminal::output::note;
@@ -11,6 +12,13 @@ use tokio::time::{Instant, sleep};
 
 const INTERVAL_IN_TERMINAL: Duration = Duration::from_secs(2);
 const INTERVAL_IN_LOG: Duration = Duration::from_secs(10);
+
+static IS_SILENT: AtomicBool = AtomicBool::new(false);
+
+/// Turns all reports of this process off.
+pub fn silence() {
+    IS_SILENT.store(true, Ordering::Relaxed);
+}
 
 #[derive(Debug)]
 pub struct Meter {
@@ -70,6 +78,10 @@ impl Meter {
     }
 
     fn report(&self) {
+        if IS_SILENT.load(Ordering::Relaxed) {
+            return;
+        }
+
         let step = self.step;
         let topics = self.topics_total;
         let bytes = self.bytes();

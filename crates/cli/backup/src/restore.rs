@@ -7,10 +7,11 @@ mod sessions;
 mod topic;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use archive::contents::SavedAccess;
 use archive::{ClusterSummary, Manifest, Request, Response};
-use backup_records::calls::{call, describe_cluster, unexpected};
+use backup_records::calls::{Transport, call, describe_cluster, unexpected};
 use backup_records::check::{Delivered, check, check_sessions};
 use backup_records::directory::{Directory, Opened};
 use backup_records::meter::Meter;
@@ -18,7 +19,6 @@ use backup_records::{Keys, hex};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use hark_client::Client;
 use model::{ClusterLineage, TopicId, TopicName};
 use serde::Serialize;
 use terminal::context::Context;
@@ -84,9 +84,18 @@ struct Summary {
     problems: Vec<String>,
 }
 
+/// The part of a backup to restore, and its target.
+struct Plan<'a> {
+    manifest: &'a Manifest,
+    cluster: ClusterSummary,
+    selected: Vec<Selected<'a>>,
+    access: SavedAccess,
+    is_whole: bool,
+}
+
 /// The state of one run.
 struct Run {
-    client: Client,
+    transport: Arc<dyn Transport>,
     directory: Directory,
     /// Identifies the backup in the catalog, so that only the same one resumes a topic.
     backup: String,
@@ -125,6 +134,53 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
              add --allow-unencrypted",
         ));
     }
+
+    let plan = Plan {
+        manifest: &manifest,
+        cluster,
+        selected,
+        access,
+        is_whole,
+    };
+    let summary = carry_out(plan, Arc::new(client), directory).await?;
+    for problem in &summary.problems {
+        note(&format!(
+            "hark: warning: the backup's run has reported: {problem}"
+        ));
+    }
+    out.show_text(&summary, || summary.text())
+}
+
+/// Restores a whole backup without a terminal.
+pub async fn restore_all(
+    transport: Arc<dyn Transport>,
+    directory: Directory,
+    cluster: ClusterSummary,
+) -> Outcome {
+    let manifest = read_manifest(&directory)?.value;
+    let plan = Plan {
+        manifest: &manifest,
+        cluster,
+        selected: select::for_restore(&manifest, &[], None)?,
+        access: manifest.access.clone(),
+        is_whole: true,
+    };
+    carry_out(plan, transport, directory).await.map(drop)
+}
+
+/// Checks the files of the topics that the cluster lacks, and restores them.
+async fn carry_out(
+    plan: Plan<'_>,
+    transport: Arc<dyn Transport>,
+    directory: Directory,
+) -> Outcome<Summary> {
+    let Plan {
+        manifest,
+        cluster,
+        selected,
+        access,
+        is_whole,
+    } = plan;
     let backup = hex(&manifest.id);
     let selected = select::missing_in(&cluster, selected, &backup)?;
     let delivered = check(
@@ -133,6 +189,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     )
     .await?;
     check_sessions(&directory, &manifest.sessions).await?;
+
     let bytes = selected
         .iter()
         .flat_map(|it| it.copied.files())
@@ -140,27 +197,22 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         .sum();
     let meter = Meter::start("restoring", selected.len(), Some(bytes));
     let run = Run {
-        client,
+        transport,
         directory,
         backup,
         meter,
         logs_at_once: Semaphore::new(AT_ONCE),
     };
+
     let restored = Box::pin(run.restore(
-        &manifest,
+        manifest,
         &cluster,
         selected.iter().zip(&delivered).collect(),
         (access, is_whole),
     ));
-    let summary = run.meter.during(restored).await.inspect_err(|_| {
+    run.meter.during(restored).await.inspect_err(|_| {
         note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
-    })?;
-    for problem in &summary.problems {
-        note(&format!(
-            "hark: warning: the backup's run has reported: {problem}"
-        ));
-    }
-    out.show_text(&summary, || summary.text())
+    })
 }
 
 /// Checks the files of the `wanted` topics, and shows the contents.
@@ -234,7 +286,7 @@ impl Run {
             true => Some(relocation.relocated(it, None)),
             false => groups::subscriptions_to(&names, it),
         }));
-        let groups = groups::restore(&self.client, groups).await?;
+        let groups = groups::restore(&*self.transport, groups).await?;
         let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
         let sessions = sessions.await?;
         let (users, rules) = (access.users.len(), access.rules.len());
@@ -277,7 +329,7 @@ impl Run {
                 SavedAccess::default()
             };
             match call(
-                &self.client,
+                &*self.transport,
                 &Request::Finish {
                     topics: topics.to_vec(),
                     access,

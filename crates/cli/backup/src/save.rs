@@ -14,21 +14,22 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::contents::SavedAccess;
 use archive::{
     BackupProgress, ClusterSummary, CopiedLog, CopiedTopic, Manifest, Request, Response,
 };
-use backup_records::calls::{BackupClient, describe_source, unexpected};
+use backup_records::calls::{BackupClient, Transport, describe_source, unexpected};
 use backup_records::directory::Directory;
 use backup_records::log::{CopyError, LogCopier};
 use backup_records::meter::Meter;
 use backup_records::{Keys, random};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use hark_client::Client;
+use futures_util::future::LocalBoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use model::{ClusterId, ClusterLineage, NodeId, Timestamp, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
 use terminal::context::Context;
@@ -72,6 +73,14 @@ pub struct BackupArgs {
     retry_for: Span,
 }
 
+/// The settings of one pass over the cluster.
+#[derive(Debug, Clone, Copy)]
+struct Pass {
+    is_full: bool,
+    prunes: bool,
+    retry_for: Duration,
+}
+
 /// The state of one run.
 struct Run {
     copier: LogCopier,
@@ -94,38 +103,66 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
         ));
     }
     let directory = Directory::to_write(&args.directory, keys)?;
-    let mut summary = update(&context.client, &directory, cluster, &args, args.full).await?;
+    let transport: Arc<dyn Transport> = Arc::new(context.client.clone());
+    let mut signal = StopSignal::new()?;
+    let mut pass = Pass {
+        is_full: args.full,
+        prunes: args.prune,
+        retry_for: args.retry_for.0,
+    };
+
+    let interrupt = Box::pin(signal.next().map(drop));
+    let mut summary = update(&transport, &directory, cluster, pass, interrupt).await?;
+    pass.is_full = false;
     for _ in 1..PASSES_MAX {
         if summary.is_past_cut {
             note("hark: a topic was compacted during the run; copying the transactions since then");
             let cluster = describe_source(&context.client).await?;
             let copied_bytes = summary.copied_bytes;
-            summary = update(&context.client, &directory, cluster, &args, false).await?;
+            let interrupt = Box::pin(signal.next().map(drop));
+            summary = update(&transport, &directory, cluster, pass, interrupt).await?;
             summary.copied_bytes += copied_bytes;
         }
     }
     summary.show(&mut context.out)
 }
 
+/// Makes one pass without a terminal. Returns the ways in which the backup is incomplete or inconsistent.
+pub async fn back_up(
+    transport: Arc<dyn Transport>,
+    directory: &Directory,
+    cluster: ClusterSummary,
+    retry_for: Duration,
+) -> Outcome<Vec<String>> {
+    let pass = Pass {
+        is_full: false,
+        prunes: false,
+        retry_for,
+    };
+    let never = Box::pin(std::future::pending());
+    let summary = update(&transport, directory, (cluster, false), pass, never).await?;
+    Ok(summary.problems)
+}
+
 /// Makes one pass, which leaves a finished backup.
 async fn update(
-    client: &Client,
+    transport: &Arc<dyn Transport>,
     directory: &Directory,
     (cluster, is_stale): (ClusterSummary, bool),
-    args: &BackupArgs,
-    is_full: bool,
+    pass: Pass,
+    interrupt: LocalBoxFuture<'_, ()>,
 ) -> Outcome<Summary> {
-    let (previous, changed) = earlier_runs(directory, cluster.id, is_full)?;
+    let (previous, changed) = earlier_runs(directory, cluster.id, pass.is_full)?;
     // The newest state of a topic comes first in a manifest, and so last here.
     let topics = previous
         .iter()
         .flat_map(|it| it.topics.iter().enumerate().rev());
     let earlier = topics
         .clone()
-        .filter(|_| !is_full)
+        .filter(|_| !pass.is_full)
         .flat_map(|(_, it)| &it.logs);
     let copier = LogCopier {
-        client: BackupClient::new(client.clone(), args.retry_for.0),
+        client: BackupClient::new(Arc::clone(transport), pass.retry_for),
         meter: Meter::start("copying", cluster.topics.len(), None),
         earlier: earlier.map(|it| (it.id, it.clone())).collect(),
         changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
@@ -145,8 +182,8 @@ async fn update(
         unreachable: RefCell::default(),
         deletions: RefCell::default(),
     };
-    let mut manifest = run.until_interrupted(cluster).await?;
-    if !args.prune {
+    let mut manifest = run.until_interrupted(cluster, interrupt).await?;
+    if !pass.prunes {
         let kept = run.states_to_keep(&manifest.topics);
         manifest.topics.extend(kept);
     }
@@ -193,13 +230,17 @@ fn earlier_runs(
 
 impl Run {
     /// Copies the cluster. Saves the progress periodically, and if the run fails.
-    async fn until_interrupted(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
-        let mut signal = StopSignal::new()?;
+    async fn until_interrupted(
+        &self,
+        cluster: ClusterSummary,
+        interrupt: LocalBoxFuture<'_, ()>,
+    ) -> Outcome<Manifest> {
         self.save_progress()?;
         let copied = tokio::select! {
-            copied = self.copier.meter.during(Box::pin(self.copy(cluster))) => copied,
+            biased;
+            () = interrupt => Err(Failure::interrupted()),
             saved = self.save_progress_regularly() => saved.map(|never| match never {}),
-            _ = signal.next() => Err(Failure::interrupted()),
+            copied = self.copier.meter.during(Box::pin(self.copy(cluster))) => copied,
         };
         if copied.is_err() && self.save_progress().is_ok() {
             note("hark: the backup is not finished; the same command continues it");

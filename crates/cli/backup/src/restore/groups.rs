@@ -2,10 +2,9 @@
 
 use archive::Request;
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
-use backup_records::calls::call;
+use backup_records::calls::{Transport, call};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use groups::DurableSubscription;
-use hark_client::Client;
 use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
@@ -131,10 +130,10 @@ impl Relocation {
 }
 
 /// Returns the number of groups and queues that were restored.
-pub(super) async fn restore(client: &Client, groups: Vec<SavedGroup>) -> Outcome<usize> {
+pub(super) async fn restore(transport: &dyn Transport, groups: Vec<SavedGroup>) -> Outcome<usize> {
     let stored = stream::iter(groups.into_iter().flat_map(parts)).map(|group| async move {
         let name = group.name.clone();
-        match call(client, &Request::PutGroup(Box::new(group))).await {
+        match call(transport, &Request::PutGroup(Box::new(group))).await {
             Ok(_) => Ok(Some(name)),
             Err(error) if matches!(error.code(), Some(ErrorCode::WrongGroupKind | ErrorCode::WrongTopic)) => {
                 note(&format!("hark: '{name}' is left as it is, because it is of another kind or reads another topic now"));

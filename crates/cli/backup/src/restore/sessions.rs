@@ -47,7 +47,7 @@ impl Run {
     }
 
     async fn put_sessions(&self, sessions: Vec<(SavedSession, Vec<TopicName>)>) -> Outcome {
-        match call(&self.client, &Request::PutSessions(sessions)).await? {
+        match call(&*self.transport, &Request::PutSessions(sessions)).await? {
             Response::SessionsStored(true) => Ok(()),
             Response::SessionsStored(false) => Err(Failure::refused(
                 "a node's memory for MQTT sessions is used up; give the nodes more memory",

@@ -69,7 +69,7 @@ impl Run {
             messages.retain(|it| !delivered.contains(&it.id));
             delayed += messages.len();
             call(
-                &self.client,
+                &*self.transport,
                 &Request::PutDelayed {
                     topic: current,
                     messages,
@@ -97,7 +97,7 @@ impl Run {
         topic.name = selected.name.clone();
         let (saved, backup) = (topic.replication, self.backup.clone());
         let Response::Begun { links, replication } =
-            call(&self.client, &Request::BeginTopic { topic, backup }).await?
+            call(&*self.transport, &Request::BeginTopic { topic, backup }).await?
         else {
             return Err(unexpected());
         };
@@ -169,7 +169,7 @@ impl Run {
             append.log.index,
             append.from.max(append.until).max(last.unwrap_or_default()),
         );
-        match call(&self.client, &Request::Append(append)).await? {
+        match call(&*self.transport, &Request::Append(append)).await? {
             Response::Appended(end) if end >= expected => Ok(end),
             Response::Appended(end) => Err(Failure::failed(format!(
                 "partition {index} has lost its records from offset {end} on"
