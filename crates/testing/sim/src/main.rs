@@ -2,15 +2,18 @@
 
 #![expect(clippy::print_stdout, reason = "the report is for a person or a log")]
 
+mod histories;
+
 use std::process::ExitCode;
 
+use sim::cluster::replicas::histories::History;
 use sim::cluster::replicas::{Report, Scenario};
 use sim::cluster::{pure, whole};
 use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|histories|long-histories|history TEXT|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--every N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -38,6 +41,12 @@ transactions
         brokers with transactions of both protocols and of single requests, COUNT seeds from N on
 edge    brokers with a gossip topic and an edge node, COUNT seeds from N on
 mqtt    brokers with MQTT clients that change nodes, COUNT seeds from N on
+histories
+        all histories of a topic with --steps steps (4), or a sample with --every
+long-histories
+        random histories of a topic, COUNT seeds from N on
+history TEXT
+        one history, such as 'gossip; publish 0; stop 2; switch 1; restore'
 offsets one partition through restored disks and changes of mode, COUNT schedules from N on
 rare-faults
         scripted faults of disks and gossip topics, on COUNT seeds from N on
@@ -45,14 +54,17 @@ rare-faults
 --per-page N  flips that many random bits in each 4 KiB
 --trace prints the trace of the seed and does nothing else";
 
+const DISK_STEPS: usize = 1000;
 const CHAOS_SEEDS: u64 = 200;
 const QUICK_REPLICA_SEEDS: u64 = 20;
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Args {
     seed: u64,
     seeds: u64,
-    steps: usize,
+    steps: Option<usize>,
+    every: usize,
+    history: Option<History>,
     op: Option<u64>,
     /// Random bit flips per 4 KiB.
     per_page: u64,
@@ -60,8 +72,15 @@ struct Args {
 }
 
 impl Args {
-    const fn sample(&self, seeds: u64) -> Self {
-        Self { seeds, ..*self }
+    fn sample(&self, seeds: u64) -> Self {
+        Self {
+            seeds,
+            ..self.clone()
+        }
+    }
+
+    fn disk_steps(&self) -> usize {
+        self.steps.unwrap_or(DISK_STEPS)
     }
 }
 
@@ -72,7 +91,10 @@ fn main() -> ExitCode {
     };
     let scenario = Scenario::ALL.into_iter().find(|it| it.name() == what);
     let result = match (what.as_str(), scenario) {
+        _ if let Some(history) = &args.history => histories::replay(history, &args),
         _ if args.trace => print_trace(&what, scenario, &args),
+        ("histories", _) => histories::enumerate(&args),
+        (_, Some(Scenario::Histories)) => histories::draw(&args),
         (_, Some(scenario)) => every_broker_seed(scenario, &args),
         ("crash", _) => every_crash(&args),
         ("flip", _) => every_flip(&args),
@@ -105,7 +127,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
     let mut args = Args {
         seed: 1,
         seeds: CHAOS_SEEDS,
-        steps: 1000,
+        steps: None,
+        every: 1,
+        history: None,
         op: None,
         per_page: 40,
         trace: false,
@@ -115,12 +139,17 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "retries"
             | "new-topics" | "access" | "queues" | "scheduled" | "transactions" | "edge"
-            | "mqtt" | "offsets" | "rare-faults" => {
+            | "mqtt" | "histories" | "long-histories" | "offsets" | "rare-faults" => {
                 what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
             "--seeds" => args.seeds = words.next()?.parse().ok()?,
-            "--steps" => args.steps = words.next()?.parse().ok()?,
+            "history" => {
+                let history = words.next()?.parse();
+                args.history = Some(history.inspect_err(|why| println!("{why}\n")).ok()?);
+            }
+            "--steps" => args.steps = Some(words.next()?.parse().ok()?),
+            "--every" => args.every = words.next()?.parse().ok().filter(|it| *it > 0)?,
             "--op" => args.op = Some(words.next()?.parse().ok()?),
             "--per-page" => args.per_page = words.next()?.parse().ok()?,
             "--trace" => args.trace = true,
@@ -152,15 +181,15 @@ fn print_trace(what: &str, scenario: Option<Scenario>, args: &Args) -> Result<()
         ("chaos", _) => chaos::trace(args.seed),
         ("pure", _) => Ok(pure::trace(args.seed)),
         ("cluster", _) => Ok(whole::trace(args.seed)),
-        _ => sim::trace(args.seed, args.steps),
+        _ => sim::trace(args.seed, args.disk_steps()),
     };
     print!("{}", trace.map_err(|violation| violation.to_string())?);
     Ok(())
 }
 
 fn every_crash(args: &Args) -> Result<(), String> {
-    let command = format!("crash --seed {} --steps {}", args.seed, args.steps);
-    let report = crash::explore_all(args.seed, args.steps, args.op);
+    let command = format!("crash --seed {} --steps {}", args.seed, args.disk_steps());
+    let report = crash::explore_all(args.seed, args.disk_steps(), args.op);
     let report = report.map_err(|violation| failed(&violation, &command))?;
     let (points, recoveries) = (report.crash_points, report.recoveries);
     println!("crash: {points} crash points, {recoveries} recoveries, all invariants hold");
@@ -168,12 +197,8 @@ fn every_crash(args: &Args) -> Result<(), String> {
 }
 
 fn every_flip(args: &Args) -> Result<(), String> {
-    let Args {
-        seed,
-        steps,
-        per_page,
-        ..
-    } = *args;
+    let Args { seed, per_page, .. } = *args;
+    let steps = args.disk_steps();
     let command = format!("flip --seed {seed} --steps {steps} --per-page {per_page}");
     let report = flip::explore(seed, steps, per_page);
     let report = report.map_err(|violation| failed(&violation, &command))?;
@@ -244,6 +269,7 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
             sum(|it| it.gaps),
             slowest.unwrap_or_default()
         ),
+        Scenario::Histories => format!("{starts} starts"),
         Scenario::Retries => format!("{acked} batches, {} deliveries", sum(|it| it.deliveries)),
         Scenario::NewTopics => format!(
             "{acked} messages acknowledged, {} topics merged",
@@ -328,8 +354,8 @@ fn quick(args: &Args) -> Result<(), String> {
         })?;
     }
     every_flip(&Args {
-        steps: 150,
+        steps: Some(150),
         per_page: 4,
-        ..*args
+        ..args.clone()
     })
 }

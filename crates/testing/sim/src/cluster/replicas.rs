@@ -12,6 +12,7 @@ mod converge;
 mod edge;
 pub(crate) mod gossip;
 mod groups;
+pub mod histories;
 mod history;
 mod in_sync;
 pub(crate) mod late_writes;
@@ -19,6 +20,7 @@ mod life;
 mod machine;
 mod member;
 mod mqtt;
+mod mqtt_door;
 mod new_topics;
 mod operator;
 mod origins;
@@ -106,10 +108,11 @@ pub enum Scenario {
     Transactions,
     Edge,
     Mqtt,
+    Histories,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Replicas,
         Self::Gossip,
         Self::Retries,
@@ -120,6 +123,7 @@ impl Scenario {
         Self::Transactions,
         Self::Edge,
         Self::Mqtt,
+        Self::Histories,
     ];
 
     /// Returns the name on the simulator's command line.
@@ -135,6 +139,7 @@ impl Scenario {
             Self::Transactions => "transactions",
             Self::Edge => "edge",
             Self::Mqtt => "mqtt",
+            Self::Histories => "long-histories",
         }
     }
 
@@ -158,13 +163,16 @@ impl Scenario {
             Self::Scheduled => scheduled::live(world).await,
             Self::Transactions => transactions::live(world).await,
             Self::Mqtt => mqtt::live(world, seed).await,
+            Self::Histories => histories::live(world, &histories::History::draw(seed)).await,
         })
     }
 
     /// Returns the mode of the topics that a seed tests.
     const fn mode(self, seed: u64) -> Mode {
         match self {
-            Self::Gossip | Self::Retries | Self::NewTopics | Self::Edge => Mode::Gossip,
+            Self::Gossip | Self::Retries | Self::NewTopics | Self::Edge | Self::Histories => {
+                Mode::Gossip
+            }
             Self::Mqtt if !seed.is_multiple_of(3) => Mode::Gossip,
             Self::Queues | Self::Scheduled if seed.is_multiple_of(4) => Mode::Gossip,
             _ => Mode::Leader,
@@ -174,7 +182,7 @@ impl Scenario {
     /// Returns whether a seed's cluster has an edge node besides its hubs.
     fn has_edge(self, seed: u64) -> bool {
         match self {
-            Self::Edge => true,
+            Self::Edge | Self::Histories => true,
             Self::Mqtt => self.mode(seed) == Mode::Gossip && seed.is_multiple_of(2),
             _ => false,
         }

@@ -27,9 +27,8 @@ pub(super) struct MockRaft {
 }
 
 impl MockRaft {
-    pub(super) fn new(machines: usize) -> Self {
+    pub(super) fn new(machines: usize, cluster: ClusterId) -> Self {
         let mut catalog = Catalog::default();
-        let cluster = ClusterId::from_bytes([1; 16]);
         // Cannot fail on an empty catalog.
         let _ = catalog.apply(&Command::Found { cluster });
         Self {

@@ -49,6 +49,11 @@
 //! | M6 | after faults stop, no node resumes a subscription from before its client's last clean start, unless one did so during the faults in gossip mode | `mqtt::device` |
 //! | M7 | after faults stop, all nodes retain the will of a dead device, unless the mode has changed | `mqtt::device` |
 //! | M8 | after faults stop, a backlog has each will once, unless the mode has changed | `mqtt::wills` |
+//! | H1 | whatever a topic has been through, each operation on it succeeds, with one hub absent too | `histories` |
+//! | H2 | every kind of reader gets each message, and a new reader no deleted one | `histories::oracle` |
+//! | H3 | a reader gets a message twice only after a fault, and the messages of a key and node in order | `histories::oracle` |
+//! | H4 | an offset never names two messages | `histories::oracle` |
+//! | H5 | lookups, retained messages, counts and lags agree with the messages | `histories::checks` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const D1: &str = "D1";
@@ -56,6 +61,11 @@ pub(super) const D2: &str = "D2";
 pub(super) const D3: &str = "D3";
 pub(super) const D4: &str = "D4";
 pub(super) const E1: &str = "E1";
+pub(super) const H1: &str = "H1";
+pub(super) const H2: &str = "H2";
+pub(super) const H3: &str = "H3";
+pub(super) const H4: &str = "H4";
+pub(super) const H5: &str = "H5";
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
 pub(super) const L3: &str = "L3";

@@ -52,10 +52,18 @@ impl World {
         while self.lock().agreement.newest.hubs().next().is_none() {
             sleep(CHECK_INTERVAL).await;
         }
+        self.admit_edge(machine);
+        self.maintain_edge_connections().await;
+    }
+
+    pub(super) fn admit_edge(&self, machine: Machine) {
         let version = VERSION_OF_EDGES;
         // Cannot be refused.
         let _ = self.lock().apply(&Command::RaiseVersion { version });
         self.start(machine);
+    }
+
+    pub(super) async fn maintain_edge_connections(self) {
         loop {
             let now = self.now();
             self.lock().update_edge_connections(now);

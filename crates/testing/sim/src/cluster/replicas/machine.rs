@@ -25,7 +25,7 @@ pub(super) struct SimMachine {
     /// The directory of `hark.db`. It is on the real file system, because SQLite does its own I/O.
     pub(super) files: Option<PathBuf>,
     /// The parent directory of `files`.
-    root: PathBuf,
+    pub(super) root: PathBuf,
     pub(super) starts: usize,
     pub(super) storage: StorageId,
     /// The last registered boot, followed by the boots attempted since.
@@ -76,6 +76,22 @@ impl SimMachine {
             clock_error_ms: Arc::default(),
             is_cut_off: false,
         }
+    }
+
+    /// Gives a stopped machine an empty disk.
+    pub(super) fn wipe(&mut self, seed: u64) {
+        self.disk = SimDisk::new(seed);
+        self.files = None;
+        self.storage = StorageId::from_bytes(bytes(seed, 1));
+        self.boots.clear();
+        self.incarnation = Incarnation(0);
+        self.known = Arc::default();
+
+        let mut contents = self.contents.lock();
+        *contents = Contents {
+            number: contents.number + 1,
+            ..Contents::default()
+        };
     }
 
     /// Copies the current directory for the next process, which so never sees late writes of the killed one.

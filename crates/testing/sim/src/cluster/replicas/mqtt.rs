@@ -6,7 +6,6 @@
 
 mod client;
 mod device;
-mod door;
 mod ledger;
 mod wills;
 
@@ -20,12 +19,12 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use self::client::{ALL_MESSAGES, Client, subscribe};
+use self::client::{ALL_MESSAGES, Client};
 use self::device::Device;
-use self::door::{Login, Socket};
 use self::ledger::Ledger;
 use super::super::links::Machine;
 use super::check::{M1, M5, M7};
+use super::mqtt_door::{Login, Socket, subscribe};
 use super::world::World;
 use crate::check::{Violation, ensure};
 

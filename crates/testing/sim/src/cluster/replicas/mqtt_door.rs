@@ -6,14 +6,14 @@ use std::task::{Context, Poll};
 
 use broker::{MqttConnect, MqttConnection};
 use mqtt::coordinator::Disconnection;
-use mqtt::session::{InboundPacket, Options, OutboundPacket};
-use mqtt::{ClientId, Filter, SessionExpiry, Will};
+use mqtt::session::{InboundPacket, Options, OutboundPacket, RetainHandling, SubscriptionRequest};
+use mqtt::{ClientId, Filter, PacketId, Qos, SessionExpiry, SubscriptionOptions, Will};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use super::super::super::links::Machine;
-use super::super::life::Life;
-use super::super::world::World;
+use super::super::links::Machine;
+use super::life::Life;
+use super::world::World;
 
 /// The client's end of a connection. The node notices when it is dropped.
 pub(super) struct Socket {
@@ -141,4 +141,17 @@ impl Door {
         }
         Poll::Ready(true)
     }
+}
+
+pub(super) fn subscribe(filter: &str, qos: Qos, retained: RetainHandling) -> InboundPacket {
+    let filter = filter.parse();
+    let request = SubscriptionRequest {
+        filter: filter.unwrap_or_else(|error| panic!("the workload's filter: {error}")),
+        options: SubscriptionOptions {
+            qos,
+            ..SubscriptionOptions::default()
+        },
+        retained,
+    };
+    InboundPacket::Subscribe(PacketId::MAX, vec![request])
 }

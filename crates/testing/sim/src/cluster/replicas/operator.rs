@@ -4,12 +4,9 @@ use std::sync::Arc;
 
 use catalog::{Catalog, Command, PartitionState};
 use model::limits::GROUPS_PARTITIONS;
-use model::{Incarnation, PartitionId, PartitionIndex, Rng, StorageId};
-use simdisk::SimDisk;
+use model::{PartitionId, PartitionIndex, Rng};
 
 use super::super::links::Machine;
-use super::contents::Contents;
-use super::machine::bytes;
 use super::publishers::Topic;
 use super::world::{State, World};
 
@@ -98,20 +95,7 @@ impl State {
             return;
         }
         let seed = self.rng.next();
-        let place = &mut self.machines[machine];
-        place.disk = SimDisk::new(seed);
-        place.files = None;
-        place.storage = StorageId::from_bytes(bytes(seed, 1));
-        place.boots.clear();
-        place.incarnation = Incarnation(0);
-        place.known = Arc::default();
-        let mut contents = place.contents.lock();
-        let number = contents.number + 1;
-        *contents = Contents {
-            number,
-            ..Contents::default()
-        };
-        drop(contents);
+        self.machines[machine].wipe(seed);
         self.report.replaced += 1;
     }
 }

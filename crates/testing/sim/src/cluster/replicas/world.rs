@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use model::{Instant, Mode, NodeId, Rng, Timestamp};
+use model::{ClusterId, Instant, Mode, NodeId, Rng, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
@@ -18,7 +18,7 @@ use super::history::History;
 use super::life::Life;
 use super::machine::SimMachine;
 use super::uplink::Uplink;
-use super::{Report, Scenario, in_sync};
+use super::{Report, Scenario, histories, in_sync};
 use crate::Violation;
 use crate::trace::Trace;
 
@@ -57,7 +57,10 @@ pub(super) struct State {
 impl World {
     pub(super) fn new(seed: u64, trace: Trace, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
-        let hubs = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
+        let hubs = match scenario {
+            Scenario::Histories => histories::HUBS,
+            _ => *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3),
+        };
         let edge = scenario.has_edge(seed).then(|| EdgeNode::new(hubs));
         let machines = hubs + usize::from(edge.is_some());
         let origin = tokio::time::Instant::now();
@@ -68,7 +71,7 @@ impl World {
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),
-            agreement: MockRaft::new(machines),
+            agreement: MockRaft::new(machines, ClusterId::from_bytes([1; 16])),
             witness: Witness::default(),
             scenario,
             mode: scenario.mode(seed),

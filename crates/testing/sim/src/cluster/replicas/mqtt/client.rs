@@ -4,18 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mqtt::session::{
-    InboundPacket, OutboundPacket, OutboundPublish, RetainHandling, SubscriptionRequest,
-};
-use mqtt::{Message, PacketId, Qos, SubscriptionOptions};
+use mqtt::session::{InboundPacket, OutboundPacket, OutboundPublish, RetainHandling};
+use mqtt::{Message, PacketId, Qos};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::super::super::links::Machine;
 use super::super::check::M1;
+use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;
-use super::door::{Login, Socket};
 use super::ledger::Ledger;
 use crate::Violation;
 
@@ -212,17 +210,4 @@ impl Client {
             self.number, self.machine
         ));
     }
-}
-
-pub(super) fn subscribe(filter: &str, qos: Qos, retained: RetainHandling) -> InboundPacket {
-    let filter = filter.parse();
-    let request = SubscriptionRequest {
-        filter: filter.unwrap_or_else(|error| panic!("the workload's filter: {error}")),
-        options: SubscriptionOptions {
-            qos,
-            ..SubscriptionOptions::default()
-        },
-        retained,
-    };
-    InboundPacket::Subscribe(PacketId::MAX, vec![request])
 }

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::super::super::links::Machine;
 use super::super::check::M6;
+use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;
-use super::client::{CONNECT_TIMEOUT, KEEP_ALIVE, subscribe};
-use super::door::{Login, Socket};
+use super::client::{CONNECT_TIMEOUT, KEEP_ALIVE};
 use super::ledger::Ledger;
 use super::{members, retained_on};
 use crate::check::{Violation, ensure};

@@ -9,9 +9,9 @@ use tokio::time::timeout;
 
 use super::super::super::links::Machine;
 use super::super::check::M8;
+use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;
-use super::client::{CONNECT_TIMEOUT, subscribe};
-use super::door::{Login, Socket};
+use super::client::CONNECT_TIMEOUT;
 use crate::check::{Violation, ensure};
 
 const CLIENT: &str = "watcher";

@@ -1,0 +1,172 @@
+//! The reference model: a topic is a list of messages, whatever happens to its mode, partitions and nodes.
+
+use model::{Delivered, Offset, PartitionIndex};
+use sorted::{SortedMap, SortedSet};
+
+use super::super::super::links::Machine;
+use super::super::check::{H2, H3, H4};
+use crate::check::{Violation, ensure};
+
+/// The index of a message in the oracle. It is also the message's value.
+pub(super) type Number = usize;
+
+#[derive(Debug, Default)]
+pub(super) struct Oracle {
+    messages: Vec<Message>,
+    /// The message that each offset has named since the topic was created.
+    places: SortedMap<(PartitionIndex, Offset), Number>,
+    /// Each of these messages begins a new order of the keys.
+    order_ends: Vec<Number>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Message {
+    pub(super) key: &'static str,
+    pub(super) node: Machine,
+    pub(super) fate: Fate,
+    /// True if its node was cut off. Such a message may be republished, which gives it another offset and a later place.
+    pub(super) is_late: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Stored,
+    /// Its publish has failed, or a deletion may have missed it.
+    Unknown,
+    Deleted,
+}
+
+/// The messages that a reader has received, and the promises that it has.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Received {
+    numbers: SortedSet<Number>,
+    /// The latest message of each key, node and order.
+    latest: SortedMap<(&'static str, Machine, usize), Number>,
+    /// The messages before this one may come again, because the reader has been through a fault.
+    pub(super) repeats_before: Number,
+    /// True if the reader may have read a late message before it was republished.
+    pub(super) is_lasting: bool,
+}
+
+impl Oracle {
+    pub(super) const fn next_number(&self) -> Number {
+        self.messages.len()
+    }
+
+    pub(super) fn add(&mut self, message: Message) {
+        self.messages.push(message);
+    }
+
+    /// Deletes all messages. Late ones may be on their way, and then stay.
+    pub(super) fn empty(&mut self) {
+        for message in &mut self.messages {
+            message.fate = match message.fate {
+                Fate::Stored if message.is_late => Fate::Unknown,
+                Fate::Stored | Fate::Deleted => Fate::Deleted,
+                Fate::Unknown => Fate::Unknown,
+            };
+        }
+    }
+
+    /// Lets later messages overtake the earlier ones of their key.
+    pub(super) fn end_order(&mut self) {
+        self.order_ends.push(self.messages.len());
+    }
+
+    pub(super) fn delete_topic(&mut self) {
+        for message in &mut self.messages {
+            message.fate = Fate::Deleted;
+        }
+        self.places.clear();
+    }
+
+    /// Returns the number of messages, if it is known.
+    pub(super) fn count(&self) -> Option<u64> {
+        let count = |fate| self.messages.iter().filter(|it| it.fate == fate).count();
+        (count(Fate::Unknown) == 0).then(|| count(Fate::Stored) as u64)
+    }
+
+    /// Returns the values that a lookup of a key may find.
+    pub(super) fn values_of(&self, key: &str) -> Vec<Option<Number>> {
+        let mut values = Vec::new();
+        let numbered = self.messages.iter().enumerate();
+        for (number, message) in numbered.rev().filter(|(_, it)| it.key == key) {
+            if message.fate != Fate::Deleted {
+                values.push(Some(number));
+            }
+            if message.fate == Fate::Stored {
+                return values;
+            }
+        }
+        values.push(None);
+        values
+    }
+
+    /// Returns the messages that a reader has yet to get. It cannot get late ones from nodes that are `absent`.
+    pub(super) fn missing(&self, received: &Received, absent: &[Machine]) -> Vec<Number> {
+        let is_due =
+            |it: &Message| it.fate == Fate::Stored && !(it.is_late && absent.contains(&it.node));
+        let numbered = self.messages.iter().enumerate();
+        let due = numbered
+            .filter(|(_, it)| is_due(it))
+            .map(|(number, _)| number);
+        due.filter(|it| !received.numbers.contains(it)).collect()
+    }
+
+    /// Returns the deleted messages that a reader has received.
+    pub(super) fn deleted(&self, received: &Received) -> Vec<Number> {
+        let numbers = received.numbers.iter().copied();
+        numbers
+            .filter(|it| self.messages[*it].fate == Fate::Deleted)
+            .collect()
+    }
+
+    /// Checks a record that has an offset, and adds it to those of its reader.
+    pub(super) fn receive_record(
+        &mut self,
+        received: &mut Received,
+        record: &Delivered,
+    ) -> Result<(), Violation> {
+        let number = self.receive(received, record.record.value.as_deref())?;
+        let message = self.messages[number];
+        if message.is_late || message.fate != Fate::Stored {
+            return Ok(());
+        }
+
+        let place = (record.partition, record.offset);
+        let first = *self.places.entry(place).or_insert(number);
+        ensure(first == number, H4, || {
+            format!("{place:?} has the messages {first} and {number}")
+        })
+    }
+
+    /// Checks a message, and adds it to those of its reader.
+    pub(super) fn receive(
+        &self,
+        received: &mut Received,
+        value: Option<&[u8]>,
+    ) -> Result<Number, Violation> {
+        let number = number_in(value).filter(|it| *it < self.messages.len());
+        let number = number.ok_or_else(|| Violation::new(H2, format!("{value:?} is unknown")))?;
+        let message = self.messages[number];
+
+        if !received.numbers.insert(number) {
+            let may_repeat =
+                number < received.repeats_before || message.is_late && received.is_lasting;
+            ensure(may_repeat, H3, || format!("message {number} comes twice"))?;
+        } else if !message.is_late && message.fate == Fate::Stored {
+            let order = self.order_ends.partition_point(|it| *it <= number);
+            let previous = received
+                .latest
+                .insert((message.key, message.node, order), number);
+            ensure(previous < Some(number), H3, || {
+                format!("message {number} comes after {previous:?}")
+            })?;
+        }
+        Ok(number)
+    }
+}
+
+pub(super) fn number_in(value: Option<&[u8]>) -> Option<Number> {
+    str::from_utf8(value?).ok()?.parse().ok()
+}

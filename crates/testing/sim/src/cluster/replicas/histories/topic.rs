@@ -1,0 +1,106 @@
+//! The steps that change the topic.
+
+use broker::{ChangeMode, NewTopic};
+use model::{ErrorCode, Mode};
+
+use super::super::super::links::Machine;
+use super::Run;
+use crate::Violation;
+
+const PARTITIONS: u32 = 2;
+
+pub(super) const fn other_mode(mode: Mode) -> Mode {
+    match mode {
+        Mode::Leader => Mode::Gossip,
+        Mode::Gossip => Mode::Leader,
+    }
+}
+
+impl Run<'_> {
+    pub(super) async fn create(&self, hub: Machine) -> Result<(), Violation> {
+        let new = NewTopic {
+            mode: self.mode,
+            partitions: (self.mode == Mode::Leader).then_some(PARTITIONS),
+            ..NewTopic::named(self.name.clone())
+        };
+        let created = self.until_done(hub, async |broker| {
+            match broker.create_topic(new.clone()).await {
+                // An earlier attempt has succeeded.
+                Err(_)
+                    if broker
+                        .topic(&self.name)
+                        .is_ok_and(|it| it.mode == self.mode) =>
+                {
+                    Ok(())
+                }
+                created => created.map(drop),
+            }
+        });
+        created.await
+    }
+
+    pub(super) async fn switch(&mut self, hub: Machine) -> Result<(), Violation> {
+        self.mode = other_mode(self.mode);
+        let switched = self.until_done(hub, async |broker| {
+            broker.switch_mode(&self.name, self.mode, None).await
+        });
+        switched.await.map(drop)
+    }
+
+    pub(super) async fn repartition(&self, hub: Machine) -> Result<(), Violation> {
+        let Some(count) = self.partition_count() else {
+            return Ok(());
+        };
+        let count = count % 3 + 1;
+        let changed = self.until_done(hub, async |it| it.repartition(&self.name, count).await);
+        changed.await.map(drop)
+    }
+
+    pub(super) async fn add_partition(&mut self, hub: Machine) -> Result<(), Violation> {
+        let Some(count) = self.partition_count() else {
+            return Ok(());
+        };
+        // As in Kafka, keys move to other partitions at once.
+        self.oracle.end_order();
+
+        let added = self.until_done(hub, async |broker| {
+            if self.partition_count() > Some(count) {
+                return Ok(());
+            }
+            broker
+                .add_partitions(&self.name, count + 1, &[], ChangeMode::Apply)
+                .await
+        });
+        added.await
+    }
+
+    pub(super) async fn empty(&mut self, hub: Machine) -> Result<(), Violation> {
+        self.until_done(hub, async |it| it.empty_topic(&self.name).await)
+            .await?;
+        self.oracle.empty();
+        Ok(())
+    }
+
+    pub(super) async fn recreate(&mut self, hub: Machine) -> Result<(), Violation> {
+        let deleted = self.until_done(hub, async |broker| {
+            match broker.delete_topic(&self.name).await {
+                Err(error) if error.code() == ErrorCode::UnknownTopic => Ok(()),
+                deleted => deleted,
+            }
+        });
+        deleted.await?;
+        self.oracle.delete_topic();
+        self.readers.forget_cursors();
+        self.absences.with_deleted_topic = self.absences.all();
+
+        self.mode = other_mode(self.mode);
+        self.create(hub).await
+    }
+
+    /// Returns `None` in gossip mode.
+    fn partition_count(&self) -> Option<u32> {
+        let state = self.world.lock();
+        let topic = state.agreement.newest.topic(&self.name)?;
+        (topic.mode == Mode::Leader).then(|| topic.partitions.len() as u32)
+    }
+}
