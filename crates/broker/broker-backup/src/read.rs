@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::contents::{DelayedMessage, SavedAccess, SavedConfinement, SavedLog};
+use archive::contents::{DelayedMessage, SavedAccess, SavedConfinement, SavedLog, SavedTopic};
 use archive::{BatchPage, ReadLogRequest, Request, Response, TopicState};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_api::{Isolation, SCHEDULED_PAGE_MAX};
@@ -14,7 +14,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::topic::{GossipTopic, Topic, led_locally};
 use broker_topics::log_extent::LogExtent;
-use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
+use model::{Mode, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use tasks::join_all;
@@ -121,6 +121,8 @@ impl Backups {
         }
         unreachable.order();
         unreachable.dedup();
+        self.leave_out_emptied(current.id, &mut topic);
+
         let deleted_at = match self.topics.has_retention(&current) {
             true => self.node.catalog().records_deleted_at(current.id),
             false => Some(began),
@@ -132,6 +134,16 @@ impl Backups {
             unavailable,
             deleted_at,
         })
+    }
+
+    /// Raises the starts of origin logs to those of the catalog. A node that has just returned still has the deleted records.
+    fn leave_out_emptied(&self, id: TopicId, topic: &mut SavedTopic) {
+        for (index, start) in self.node.catalog().emptied_before(id) {
+            let links = topic.links.iter_mut().filter(|it| it.mode == Mode::Gossip);
+            for log in links.filter_map(|it| it.logs.get_mut(index.0 as usize)) {
+                log.start = log.start.max(start).min(log.end);
+            }
+        }
     }
 
     /// Returns the partitions whose leader has not answered, with the cause.
