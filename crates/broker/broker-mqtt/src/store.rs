@@ -13,7 +13,7 @@ use model::limits::RECORD_HEADERS_MAX;
 use model::{Header, Record, TopicName};
 use mqtt::presence::RefusedPacket;
 use mqtt::session::Publication;
-use mqtt::{Qos, Refusal, RefusalReason, mark_as_will};
+use mqtt::{Qos, Refusal, RefusalReason, Routes, mark_as_will};
 use quota::Tenant;
 use sorted::SortedMap;
 
@@ -55,8 +55,36 @@ pub(crate) struct Pending<'a> {
 
 impl Mqtt {
     /// Returns an outcome for each message. Fails if the outcome of any append is unknown.
+    ///
+    /// A message whose topic is deleted meanwhile goes to the topic that has its name now.
     pub(crate) async fn store(
         &self,
+        publisher: &Publisher,
+        round: &[Publication],
+    ) -> Result<Vec<Outcome>, Refusal> {
+        let catalog = self.node.catalog();
+        let routes = self.routes();
+        let mut outcomes = self.store_by(&routes, publisher, round).await?;
+
+        let refused = round.iter().zip(&outcomes).filter(|it| it.1.is_err());
+        let refused = refused.map(|it| it.0);
+        let has_lost_topic = |it: &Publication| {
+            let topic = catalog.topic(routes.topic_of(&it.message.name));
+            topic.is_some_and(|it| self.node.catalog().is_deleted(it.id))
+        };
+        if refused.clone().any(has_lost_topic) {
+            let refused = Vec::from_iter(refused.cloned());
+            let retried = Box::pin(self.store_by(&self.routes(), publisher, &refused)).await?;
+            for (outcome, new) in outcomes.iter_mut().filter(|it| it.is_err()).zip(retried) {
+                *outcome = new;
+            }
+        }
+        Ok(outcomes)
+    }
+
+    async fn store_by(
+        &self,
+        routes: &Routes,
         publisher: &Publisher,
         round: &[Publication],
     ) -> Result<Vec<Outcome>, Refusal> {
@@ -64,7 +92,7 @@ impl Mqtt {
             true => None,
             false => Some(Box::pin(self.wait_for_lingering(&publisher.client, round)).await),
         };
-        let (routes, time) = (self.routes(), self.node.time());
+        let time = self.node.time();
         let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
         let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
         for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {

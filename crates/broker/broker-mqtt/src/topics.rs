@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Permit;
+use broker_api::NewTopic;
 use broker_api::error::{PermissionError, TopicError};
-use broker_api::{NewTopic, TopicKind, TopicSettings, UNLIMITED};
 use broker_partitions::topic::Topic;
 use catalog::Catalog;
 use model::{Mode, TopicName};
@@ -19,8 +19,6 @@ use crate::{Mqtt, refusal};
 
 /// The retention of the default topic on a node without a default of its own.
 pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Small, because compaction leaves the newest segment alone.
-const COMPANION_SEGMENT_BYTES: u64 = 8 << 20;
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a subscription waits until other nodes know that this one stores a gossip topic.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -140,7 +138,8 @@ impl Mqtt {
         }
     }
 
-    /// Gives each companion the mode of its topic, and creates the missing ones once a client has connected. The controller does it.
+    /// Gives each companion the mode of its topic, repairs it, and creates the missing ones once a client has connected. The controller
+    /// does it.
     pub(crate) async fn align_companions(&self) {
         let mut applied = self.topics.applied.watcher();
         let mut pause = ALIGN_INTERVAL;
@@ -203,14 +202,7 @@ impl Mqtt {
         };
         let Some(companion) = self.topics.by_name(&name) else {
             let new = NewTopic {
-                kind: TopicKind::Compacted,
                 replication_factor: topic.copies().copies,
-                settings: TopicSettings {
-                    retention: Some(Duration::from_millis(UNLIMITED)),
-                    retention_bytes: Some(UNLIMITED),
-                    segment_bytes: Some(COMPANION_SEGMENT_BYTES),
-                    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
-                },
                 ..new_topic(name.clone(), topic.mode())
             };
             unless_exists(self.topics.create_companion(topic, new).await)?;
@@ -222,7 +214,8 @@ impl Mqtt {
                 .switch_mode(&name, topic.mode(), partitions, Permit::Node)
                 .await?;
         }
-        Ok(())
+        let companion = self.topics.topic(&name)?;
+        self.topics.repair_companion(&companion).await
     }
 }
 

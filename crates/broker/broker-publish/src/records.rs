@@ -53,7 +53,11 @@ impl PublishService {
             for record in &publish.records {
                 has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
             }
-            let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
+            let topic = match permit {
+                // The node's own publishes must not revive a topic that was deleted while they were under way.
+                Permit::Node => self.topics.find_topic(&publish.topic).await?,
+                _ => self.topics.topic_to_publish(&publish.topic, permit).await?,
+            };
             if let Some(principal) = permit.principal() {
                 self.stamp(&topic, principal.user(), &mut publish.records);
             }

@@ -94,6 +94,7 @@ impl Topics {
         }
         let checked = catalog.check_mqtt_claim(name, filter);
         checked.map_err(|refusal| refused(refusal.into(), name))?;
+        self.check_companion_name(name)?;
         self.remote.require_version(VERSION_OF_MQTT).await
     }
 
@@ -127,11 +128,12 @@ impl Topics {
     pub(super) async fn create_with(
         &self,
         id: TopicId,
-        new: NewTopic,
+        mut new: NewTopic,
         mut properties: Properties,
         assignment: &[Vec<NodeId>],
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
+        self.fit_companion(&mut new)?;
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
         if let Some(user) = permit.tenant().name() {
             properties.insert(catalog::CREATOR_PROPERTY.into(), user.into());

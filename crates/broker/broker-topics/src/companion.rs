@@ -1,20 +1,25 @@
-//! Creates and deletes the companion of a topic, which holds its retained MQTT messages.
+//! Creates, repairs and deletes the companion of a topic, which holds its retained MQTT messages.
 //!
 //! A companion's id derives from its topic's, and the catalog never reuses an id. A deletion uses up the next one, so the catalog
 //! refuses the companion of a node that has not learned of the deletion yet.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::TopicError;
-use broker_api::{NewTopic, Properties};
+use broker_api::error::{InvalidSetting, TopicError};
+use broker_api::{ConfiguredTopic, NewTopic, Properties, TopicKind, TopicSettings, UNLIMITED};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
-use catalog::{Catalog, Command};
+use catalog::{Catalog, Command, RETENTION_POLICY};
+use model::limits::BATCH_BYTES_MAX;
 use model::{TopicId, TopicName, mix};
 use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
 
 use super::Topics;
+
+/// Small, because compaction leaves the newest segment alone.
+const SEGMENT_BYTES: u64 = 8 << 20;
 
 impl Topics {
     pub async fn find_companion(&self, name: &TopicName) -> Result<Option<Arc<Topic>>, TopicError> {
@@ -22,8 +27,7 @@ impl Topics {
             return Ok(None);
         }
         self.refresh().await?;
-        let companion = format!("{name}{RETAINED_SUFFIX}").parse().ok();
-        Ok(companion.and_then(|it| self.by_name(&it)))
+        Ok(self.companion_by_name(name))
     }
 
     /// Fails if the topic is deleted first.
@@ -35,6 +39,58 @@ impl Topics {
         let (_, id) = companion_ids(&catalog, topic.id);
         let created = self.create_with(id, new, Properties::new(), &[], Permit::Node);
         created.await.map(drop)
+    }
+
+    /// Makes a companion of an ordinary topic that has a companion's name. An earlier release, or a node without a majority, may have
+    /// created it.
+    pub async fn repair_companion(&self, companion: &Topic) -> Result<(), TopicError> {
+        if self.node.catalog().is_compacted(companion.id) {
+            return Ok(());
+        }
+
+        let edit = |topic: &ConfiguredTopic| {
+            let mut configuration = topic.configuration.clone();
+            configuration.is_compacted = true;
+            configuration.properties.remove(RETENTION_POLICY);
+            fill_in_defaults(&mut configuration.settings);
+            Ok(configuration)
+        };
+        let name = &companion.name;
+        let plan = self.plan_update(name, Box::new(edit)).await?;
+        self.apply_update(name, plan, Permit::Node).await?;
+        tracing::info!(topic = %name, "made the topic for retained MQTT messages a compacted one");
+        Ok(())
+    }
+
+    /// Makes a new topic a companion if it has the name of one, whoever creates it.
+    pub(super) fn fit_companion(&self, new: &mut NewTopic) -> Result<(), TopicError> {
+        if self.is_companion(&new.name) {
+            new.kind = TopicKind::of(true, new.kind == TopicKind::Signed)?;
+            fill_in_defaults(&mut new.settings);
+        }
+        Ok(())
+    }
+
+    /// Refuses a claim for a topic whose companion's name belongs to an ordinary topic, because compaction would delete its messages.
+    pub(super) fn check_companion_name(&self, name: &TopicName) -> Result<(), TopicError> {
+        let ordinary = self.companion_by_name(name);
+        match ordinary.filter(|it| !self.node.catalog().is_compacted(it.id)) {
+            Some(topic) => {
+                let taken = InvalidSetting::CompanionNameTaken(Box::new(topic.name.clone()));
+                Err(TopicError::Setting(taken))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn is_companion(&self, name: &TopicName) -> bool {
+        let topic = name.as_str().strip_suffix(RETAINED_SUFFIX);
+        let topic = topic.and_then(|it| it.parse().ok());
+        topic.is_some_and(|it| self.serves_mqtt(&it))
+    }
+
+    fn companion_by_name(&self, topic: &TopicName) -> Option<Arc<Topic>> {
+        self.by_name(&format!("{topic}{RETAINED_SUFFIX}").parse().ok()?)
     }
 
     pub(super) fn serves_mqtt(&self, name: &TopicName) -> bool {
@@ -68,6 +124,15 @@ impl Topics {
         }
         Ok(())
     }
+}
+
+/// The node's defaults do not apply: a retained message never ages out, and is as large as its topic allows.
+fn fill_in_defaults(settings: &mut TopicSettings) {
+    let forever = Duration::from_millis(UNLIMITED);
+    settings.retention.get_or_insert(forever);
+    settings.retention_bytes.get_or_insert(UNLIMITED);
+    settings.segment_bytes.get_or_insert(SEGMENT_BYTES);
+    settings.max_message_bytes.get_or_insert(BATCH_BYTES_MAX);
 }
 
 /// Returns the id of a topic's latest companion, and that of its next one.

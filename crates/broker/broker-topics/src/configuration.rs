@@ -106,7 +106,7 @@ impl Topics {
         if let Some(logs) = logs.filter(|logs| definition.partitions > Some(*logs)) {
             return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
         }
-        let new = NewTopic {
+        let mut new = NewTopic {
             name: definition.name,
             partitions: definition.partitions.filter(|_| logs.is_none()),
             replication_factor: definition.replication_factor,
@@ -118,6 +118,10 @@ impl Topics {
             stamps_publisher: false,
             mqtt_filter: None,
         };
+        self.fit_companion(&mut new)?;
+        configuration.is_compacted = new.kind == TopicKind::Compacted;
+        configuration.settings = new.settings.clone();
+
         let partitions = settings::check_new(&new, options.default_partitions)?;
         let copies = new.replication_factor;
         copies.map_or(Ok(()), |copies| self.check_replication_factor(copies))?;
@@ -158,6 +162,9 @@ impl Topics {
             self.fit_in_sync_min(&mut after, topic.copies().copies);
         }
         let update = difference(topic.id, &before, &after);
+        if update.is_compacted == Some(false) && self.is_companion(name) {
+            return Err(TopicError::Setting(InvalidSetting::CompanionNotCompacted));
+        }
         check_settings(&after.settings)?;
         TopicKind::of(after.is_compacted, self.node.catalog().is_signed(topic.id))?;
         self.check_properties(topic.id, name, &after)?;

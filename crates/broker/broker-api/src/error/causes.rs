@@ -66,6 +66,12 @@ pub enum InvalidSetting {
     SignedWithoutGossip,
     #[error("a topic cannot be both signed and compacted: a compacted batch has no signature")]
     SignedAndCompacted,
+    #[error("a topic for retained MQTT messages is always compacted")]
+    CompanionNotCompacted,
+    #[error(
+        "the retained MQTT messages would go to '{0}', which is an ordinary topic; delete it, make it compacted, or choose another name"
+    )]
+    CompanionNameTaken(Box<TopicName>),
     #[error(
         "'acks=copies=N' works only with gossip topics: use 'acks=all' and the setting 'min_isr'"
     )]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{MqttPublish, MqttQos, NewTopic};
+use broker::{MqttPublish, MqttQos, NewTopic, Publish, TopicSettings, UNLIMITED};
 use futures_util::FutureExt as _;
 use model::{Mode, PartitionId, PartitionIndex, TopicId};
 use test_broker::eventually;
@@ -10,18 +10,21 @@ use tokio::time::sleep;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{keyed, new_topic, topic};
+use crate::fixtures::{assert_code, keyed, new_topic, time, topic};
 
-/// Returns true if the message was stored.
-async fn retain(node: &ClusterNode) -> bool {
-    let publish = MqttPublish {
+fn value(retain: bool) -> MqttPublish {
+    MqttPublish {
         template: keyed("name", ""),
         payloads: vec!["value".into()],
         qos: MqttQos::AtLeastOnce,
-        retain: true,
+        retain,
         id: None,
-    };
-    node.publish_mqtt(publish).await.is_ok()
+    }
+}
+
+/// Returns true if the message was stored.
+async fn retain(node: &ClusterNode) -> bool {
+    node.publish_mqtt(value(true)).await.is_ok()
 }
 
 fn companion(hub: &Hub) -> Option<TopicId> {
@@ -66,11 +69,7 @@ async fn a_companion_that_is_created_during_the_deletion_is_deleted_too() {
 async fn a_companion_follows_a_change_of_mode_that_comes_while_another_does() {
     let (hub, nodes, default) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
     assert!(retain(&nodes[0]).await);
-    let claiming = NewTopic {
-        mqtt_filter: Some("name".parse().unwrap()),
-        ..new_topic("t", 1)
-    };
-    let claiming = nodes[0].create(claiming).await.name;
+    let claiming = nodes[0].create(claiming("t")).await.name;
     assert!(retain(&nodes[0]).await);
     until_applied(&nodes).await;
     let mode_of = |name| hub.catalog().topic(&topic(name)).unwrap().mode;
@@ -93,4 +92,91 @@ async fn a_companion_follows_a_change_of_mode_that_comes_while_another_does() {
     tokio::join!(other.switch(&claiming, Mode::Gossip, None), second);
     sleep(Duration::from_secs(5)).await;
     assert_eq!(mode_of("mqtt.retained"), Mode::Gossip);
+}
+
+fn claiming(name: &str) -> NewTopic {
+    NewTopic {
+        mqtt_filter: Some("name".parse().unwrap()),
+        ..new_topic(name, 1)
+    }
+}
+
+fn keeps_values_forever(hub: &Hub, name: &str) -> bool {
+    let catalog = hub.catalog();
+    let companion = catalog.topic(&topic(name)).unwrap();
+    catalog.is_compacted(companion.id) && companion.settings.retention_bytes == Some(UNLIMITED)
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_that_are_under_way_do_not_revive_a_deleted_topic() {
+    let (hub, nodes) = Hub::of(2).await;
+    for (delay, is_retained) in (0..12).flat_map(|it| [(it, false), (it, true)]) {
+        let name = nodes[0].create(claiming("t")).await.name;
+        let publishing = async {
+            for _ in 0..20 {
+                let published = nodes[1].publish_mqtt(value(is_retained)).await;
+                // A retained message has no place between the deletions of the companion and of the topic.
+                assert!(published.is_ok() || is_retained, "{published:?}");
+                sleep(Duration::from_micros(300)).await;
+            }
+        };
+        let deleting = async {
+            sleep(Duration::from_millis(delay)).await;
+            nodes[0].delete_topic(&name).await.unwrap();
+        };
+        tokio::join!(publishing, deleting);
+
+        let catalog = hub.catalog();
+        assert_eq!(catalog.topic(&name), None);
+        assert_eq!(catalog.topic(&topic("t.retained")), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_creates_a_topic_with_the_name_of_a_companion_creates_a_companion() {
+    let (hub, nodes) = Hub::of(1).await;
+    let node = &nodes[0];
+    node.create(claiming("t")).await;
+
+    let published = Publish::new(&topic("mqtt.retained"), vec![keyed("name", "value")]);
+    node.submit(published).await;
+    let created = node.add_topic("t.retained", 1).await;
+    node.add_topic("other.retained", 1).await;
+    assert!(keeps_values_forever(&hub, "mqtt.retained"));
+    assert!(keeps_values_forever(&hub, "t.retained"));
+    assert!(!keeps_values_forever(&hub, "other.retained"));
+
+    assert_code!(
+        node.set_compaction(&created, false).await,
+        "invalid_setting"
+    );
+    node.delete_topic(&topic("t")).await.unwrap();
+    let refused = node.create_topic(claiming("other")).await.unwrap_err();
+    assert!(
+        refused.to_string().contains("'other.retained'"),
+        "{refused}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordinary_topic_of_an_earlier_release_becomes_the_companion() {
+    let (hub, nodes, _) = Hub::with_topic(1, new_topic("mqtt", 1)).await;
+    let id = TopicId::from_bytes([7; 16]);
+    let ordinary = catalog::Command::CreateTopic {
+        id,
+        name: topic("mqtt.retained"),
+        partitions: 1,
+        replication_factor: 1,
+        mode: Mode::Leader,
+        settings: TopicSettings::default(),
+        created: time(1),
+        preferred_leader: None,
+    };
+    hub.agree(&ordinary).unwrap();
+    until_applied(&nodes).await;
+
+    let is_repaired = || keeps_values_forever(&hub, "mqtt.retained");
+    eventually("the companion is repaired", is_repaired).await;
+    assert_eq!(companion(&hub), Some(id));
+    assert!(retain(&nodes[0]).await);
 }
