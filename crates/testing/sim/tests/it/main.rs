@@ -8,6 +8,7 @@
 
 mod brokers;
 mod cluster;
+mod histories;
 
 use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};

@@ -23,7 +23,8 @@ use crate::Violation;
 use crate::trace::Trace;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-const EPOCH_MS: i64 = 1_700_000_000_000;
+/// A day in 2027. Offsets that jump derive from the time since 2026.
+const EPOCH_MS: i64 = 1_800_000_000_000;
 
 /// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]

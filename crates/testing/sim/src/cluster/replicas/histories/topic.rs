@@ -1,6 +1,6 @@
 //! The steps that change the topic.
 
-use broker::{ChangeMode, NewTopic};
+use broker::{ChangeMode, InvalidGrowth, InvalidSetting, NewTopic, TopicError};
 use model::{ErrorCode, Mode};
 
 use super::super::super::links::Machine;
@@ -57,21 +57,30 @@ impl Run<'_> {
     }
 
     pub(super) async fn add_partition(&mut self, hub: Machine) -> Result<(), Violation> {
-        let Some(count) = self.partition_count() else {
+        let Some(before) = self.partition_count() else {
             return Ok(());
         };
         // As in Kafka, keys move to other partitions at once.
         self.oracle.end_order();
 
-        let added = self.until_done(hub, async |broker| {
-            if self.partition_count() > Some(count) {
+        // The count includes the partitions that only predecessors have.
+        let mut count = before + 1;
+        loop {
+            let added = self.until_done(hub, async |broker| {
+                let added = broker.add_partitions(&self.name, count, &[], ChangeMode::Apply);
+                match added.await {
+                    Err(TopicError::Setting(InvalidSetting::Growth(
+                        InvalidGrowth::NoIncrease { .. },
+                    ))) => Ok(()),
+                    added => added,
+                }
+            });
+            added.await?;
+            if self.partition_count() > Some(before) {
                 return Ok(());
             }
-            broker
-                .add_partitions(&self.name, count + 1, &[], ChangeMode::Apply)
-                .await
-        });
-        added.await
+            count += 1;
+        }
     }
 
     pub(super) async fn empty(&mut self, hub: Machine) -> Result<(), Violation> {
