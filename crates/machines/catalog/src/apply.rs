@@ -25,8 +25,17 @@ impl Catalog {
     /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
     /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
     /// changes the users or rules that authorized it is refused the second time.
-    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn apply(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
+        let before = cfg!(debug_assertions).then(|| self.clone());
+        let outcome = self.dispatch(command);
+        if let Some(before) = before {
+            self.assert_follows(&before);
+        }
+        outcome
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
+    fn dispatch(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {
             return Err(Refusal::Founding);
         }

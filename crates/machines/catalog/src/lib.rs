@@ -21,6 +21,7 @@ mod encryption;
 mod failed_topics;
 mod guard;
 pub mod internal;
+mod invariants;
 mod issuers;
 mod load;
 mod mqtt;
