@@ -8,6 +8,7 @@
 //! After a rebalance or a handover the poll does not wait again, but returns at once with the new assignment.
 
 mod join;
+mod missed_end;
 mod plan;
 mod read;
 

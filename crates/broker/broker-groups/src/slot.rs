@@ -11,7 +11,7 @@ use broker_api::Origin;
 use broker_api::error::GroupError;
 use groups::{Error, GroupName, InstanceId, MemberFence, MemberId};
 use model::limits::{GROUP_TOPICS_PER_MEMBER_MAX, SESSION_TIMEOUT_MAX};
-use model::{Instant, Offset, PartitionId, TopicName};
+use model::{Instant, PartitionId, TopicName};
 use parking_lot::Mutex;
 use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -36,16 +36,13 @@ pub(super) struct ConsumerSlots {
 #[derive(Debug, Default)]
 struct GroupSlots {
     changed: Arc<Notify>,
-    beginning: Arc<tokio::sync::Mutex<MissedEnds>>,
+    beginning: Arc<tokio::sync::Mutex<()>>,
     consumers: SortedMap<InstanceId, Arc<ConsumerSlot>>,
     /// The earliest moment at which a consumer subscribed, or polled several topics.
     origin: Option<Origin>,
 }
 
-type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<MissedEnds>>);
-
-/// The partitions whose leaders were unreachable when a group started at their end, each with the placeholder for that end.
-pub(super) type MissedEnds = SortedMap<PartitionId, Offset>;
+type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
 
 impl GroupSlots {
     fn shared(&self) -> GroupSync {
@@ -60,7 +57,7 @@ pub(super) struct ConsumerSlot {
     /// Notified when a member joins or leaves the group, or a topic changes.
     pub(super) changed: Arc<Notify>,
     /// Held while the group's initial offsets in a topic are committed.
-    pub(super) beginning: Arc<tokio::sync::Mutex<MissedEnds>>,
+    pub(super) beginning: Arc<tokio::sync::Mutex<()>>,
     pub(super) joining: Arc<tokio::sync::Mutex<()>>,
     /// Serializes the consumer's commits, because a commit is invisible to the next one until it is stored.
     pub(super) committing: tokio::sync::Mutex<()>,

@@ -16,8 +16,9 @@ use wire::cursor::Cursor;
 
 use super::MemberPoll;
 use super::join::Source;
+use super::missed_end::{self, MissedEnds};
 use crate::Groups;
-use crate::slot::{Membership, MissedEnds};
+use crate::slot::Membership;
 
 /// The time for which a slow leader of one topic may hold up the others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -129,14 +130,12 @@ impl Groups {
             return Ok(outages);
         }
 
-        let mut missed = poll.slot.beginning.lock().await;
+        let _lock = poll.slot.beginning.lock().await;
+        let now = self.read.end_at(self.node.time());
         let due = sources.iter().map(|it| (it, unstarted(it)));
         let due = Vec::from_iter(due.filter(|(_, partitions)| !partitions.is_empty()));
         let limit = poll.several.map_or(Duration::MAX, |_| RESOLVE_TIMEOUT);
-        let starts = due
-            .iter()
-            .map(|(source, partitions)| self.note_start(source, partitions, &mut missed));
-        let starts = Vec::from_iter(starts);
+        let starts = Vec::from_iter(due.iter().map(|it| missed_end::start_of(poll, it.0)));
         let located = due.iter().zip(&starts).map(|((it, partitions), start)| {
             timeout(
                 limit,
@@ -145,9 +144,11 @@ impl Groups {
         });
 
         let (mut positions, mut unknown) = (Vec::new(), Vec::new());
-        for (located, (Source { topic, .. }, partitions)) in
-            join_all(located).await.into_iter().zip(&due)
-        {
+        let mut missed = MissedEnds::default();
+        for (located, (source, partitions)) in join_all(located).await.into_iter().zip(&due) {
+            let topic = &source.topic;
+            let is_whole = matches!(&located, Ok(Ok(found)) if found.len() == partitions.len());
+            missed.note(poll, source, now.filter(|_| !is_whole));
             match (
                 located.unwrap_or(Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout))),
                 poll.several,
@@ -167,10 +168,8 @@ impl Groups {
             }
         }
         sources.retain(|source| !unknown.contains(&source.topic.id));
-        for (id, _) in &positions {
-            missed.remove(id);
-        }
 
+        missed.store(poll).await?;
         self.commit_and_gossip(
             Request::Begin,
             poll.coordinator,
@@ -179,25 +178,8 @@ impl Groups {
             positions,
         )
         .await?;
+        missed.forget_resolved(poll).await;
         Ok(outages)
-    }
-
-    /// Returns the start for an attempt to find initial offsets. All attempts at `latest` mean the end at the time of the first.
-    fn note_start(
-        &self,
-        source: &Source,
-        partitions: &[PartitionIndex],
-        missed: &mut MissedEnds,
-    ) -> ReadStart {
-        let now = self.read.end_at(self.node.time());
-        let Some(now) = now.filter(|_| source.start == ReadStart::Latest) else {
-            return source.start.clone();
-        };
-
-        let ids = partitions.iter().map(|it| source.topic.partition_id(*it));
-        let first = ids.clone().filter_map(|id| missed.get(&id)).min().copied();
-        missed.extend(ids.map(|id| (id, first.unwrap_or(now))));
-        first.map_or(ReadStart::Latest, ReadStart::Offset)
     }
 
     /// Returns the partitions of a topic that need an initial offset.

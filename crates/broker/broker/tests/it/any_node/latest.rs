@@ -75,6 +75,11 @@ async fn readers_get_what_is_published_between_the_return_of_a_leader_and_their_
         reader.poll_until(member.clone(), 3).await;
         assert!(reader.take(take.clone()).await.unwrap().records.is_empty());
 
+        // The group's start must outlast its coordinator.
+        let coordinator = hub.crash(nodes.remove(0));
+        nodes.insert(0, hub.restart(coordinator, options()).await);
+        let reader = &nodes[0];
+
         sleep(STEP).await;
         hub.set_down(away, false);
         if let Outage::Restart = outage {

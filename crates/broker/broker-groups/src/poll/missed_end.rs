@@ -1,0 +1,84 @@
+//! Remembers when a group started at `latest` in a topic, for the partitions whose leaders were unreachable then.
+//!
+//! The [placeholder](wire::cursor::placeholder) for that end is stored like a durable subscription without a selector. So it outlasts
+//! the members and the coordinator, and earlier releases ignore it.
+
+use std::sync::Arc;
+
+use broker_api::error::GroupError;
+use broker_api::{ReadStart, is_unresolved};
+use broker_partitions::topic::Topic;
+use groups::Request;
+use model::{Offset, PartitionId, PartitionIndex};
+use wire::{DURABLE_SUBSCRIPTIONS, murmur2};
+
+use super::MemberPoll;
+use super::join::Source;
+
+/// The outcome of one attempt to find a group's initial offsets.
+#[derive(Debug, Default)]
+pub(super) struct MissedEnds {
+    new: Vec<(PartitionId, Offset)>,
+    /// The topics that have a stored placeholder.
+    known: Vec<Arc<Topic>>,
+}
+
+/// Returns the start for an attempt. All attempts at `latest` mean the end at the time of the first.
+pub(super) fn start_of(poll: &MemberPoll<'_>, source: &Source) -> ReadStart {
+    match stored(poll, &source.topic) {
+        Some(end) if source.start == ReadStart::Latest => ReadStart::Offset(end),
+        _ => source.start.clone(),
+    }
+}
+
+impl MissedEnds {
+    /// Notes a topic of the attempt. `missed` is the placeholder, if the attempt has left out a partition.
+    pub(super) fn note(&mut self, poll: &MemberPoll<'_>, source: &Source, missed: Option<Offset>) {
+        if stored(poll, &source.topic).is_some() {
+            self.known.push(Arc::clone(&source.topic));
+        } else if source.start == ReadStart::Latest {
+            self.new
+                .extend(missed.map(|it| (key_of(&source.topic), it)));
+        }
+    }
+
+    pub(super) async fn store(&mut self, poll: &MemberPoll<'_>) -> Result<(), GroupError> {
+        let new = std::mem::take(&mut self.new);
+        let group = &poll.slot.group;
+        let stored = poll.coordinator.commit(Request::Begin, group, None, new);
+        stored.await.map_err(|error| poll.slot.refused(&error))
+    }
+
+    /// Deletes the placeholders of the topics in which the group now has all its initial offsets.
+    pub(super) async fn forget_resolved(&self, poll: &MemberPoll<'_>) {
+        let group = &poll.slot.group;
+        let is_resolved = |topic: &&Arc<Topic>| {
+            let logs = Vec::from_iter(topic.indexes().map(|it| topic.partition_id(it)));
+            logs.len() == poll.coordinator.commits(group, Some(logs)).len()
+        };
+        let resolved = self.known.iter().filter(is_resolved);
+        let changes = Vec::from_iter(resolved.map(|it| (key_of(it), None)));
+        if changes.is_empty() {
+            return;
+        }
+
+        let count = changes.len();
+        let group = group.clone();
+        let request = Request::Amend { group, changes };
+        // A placeholder that stays can only make a later start earlier.
+        drop(poll.coordinator.call_with_permits(request, count).await);
+    }
+}
+
+fn stored(poll: &MemberPoll<'_>, topic: &Topic) -> Option<Offset> {
+    let key = key_of(topic);
+    let mut commits = poll.coordinator.commits(&poll.slot.group, Some(vec![key]));
+    commits.remove(&key).filter(|it| is_unresolved(*it))
+}
+
+fn key_of(topic: &Topic) -> PartitionId {
+    PartitionId {
+        topic: DURABLE_SUBSCRIPTIONS,
+        index: PartitionIndex(murmur2(topic.id.as_bytes()).cast_unsigned()),
+    }
+}
