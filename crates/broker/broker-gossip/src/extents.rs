@@ -1,4 +1,4 @@
-//! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
+//! Finds the offset ranges of a gossip topic's logs, from another node if this one does not have the topic's records.
 
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;
@@ -32,7 +32,7 @@ impl Gossip {
     pub fn logs_anywhere<'a>(&'a self, topic: &'a GossipTopic) -> BoxFuture<'a, Vec<LogExtent>> {
         Box::pin(async move {
             let local = self.local_logs(topic);
-            if self.is_stored_here(topic) {
+            if self.is_stored_here(topic) && !self.is_catching_up(topic) {
                 return local;
             }
             for node in self.others_nearest_first(topic) {

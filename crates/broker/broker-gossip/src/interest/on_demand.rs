@@ -28,6 +28,17 @@ impl Gossip {
         topic.is_none_or(|it| self.is_stored_here(&it))
     }
 
+    /// Returns true if a read has subscribed this node, and the topic's earlier records may still be on their way.
+    pub(crate) fn is_catching_up(&self, topic: &GossipTopic) -> bool {
+        let demand = &topic.gossip.demand;
+        demand.is_recent(self.node.now())
+            && !demand.is_whole()
+            && !self
+                .topics
+                .assigned_replicas(topic)
+                .contains(&self.node.id())
+    }
+
     /// Records a read of the topic on this node, and catches up first if the local logs may be incomplete.
     pub async fn prepare_read(&self, topic: &GossipTopic) {
         let was_recent = topic.gossip.demand.is_recent(self.node.now());
