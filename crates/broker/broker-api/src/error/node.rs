@@ -29,6 +29,10 @@ pub enum NodeError {
         "node {0} is down or cut off, and may have taken messages for gossip topics that no other node has; start it and drain it, or accept their loss with --lose-partitions"
     )]
     Silent(NodeId),
+    #[error(
+        "node {0} has the only replica of the gossip topic '{1}'; its records would be lost. Delete that topic, or accept the loss with --lose-partitions"
+    )]
+    OnlyReplica(NodeId, Box<TopicName>),
     /// The node holds the only replica of some data, or is the last node.
     #[error("{0}")]
     InUse(Refusal),
@@ -51,7 +55,7 @@ codes!(NodeError {
     Self::Name(_) => InvalidNodeId;
     Self::Invalid(_) => InvalidRequest;
     Self::Running(_) => NodeInUse;
-    Self::HandsOn(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;
+    Self::HandsOn(_) | Self::Silent(_) | Self::OnlyReplica(..) | Self::InUse(_) => NodeInUse;
     Self::Unavailable(_) => ClusterUnavailable;
     Self::NotRegistered(_) => NotRegistered;
 });

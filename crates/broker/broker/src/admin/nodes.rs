@@ -107,6 +107,7 @@ impl Admin {
                     return Err(NodeError::Running(id));
                 }
                 if !lose_partitions && !is_running {
+                    self.check_no_only_replica(id)?;
                     self.gossip.check_handed_off(id, true).await?;
                 }
                 Command::ForgetDisk {
@@ -129,6 +130,16 @@ impl Admin {
         match is_active && self.is_running(id) {
             true => Err(NodeError::Running(id)),
             false => Ok(()),
+        }
+    }
+
+    /// The catalog checks the same for partitions with a leader.
+    fn check_no_only_replica(&self, id: NodeId) -> Result<(), NodeError> {
+        let mut topics = self.topics.gossip_topics().into_iter();
+        match topics.find(|it| !it.name.is_internal() && self.topics.assigned_replicas(it) == [id])
+        {
+            Some(topic) => Err(NodeError::OnlyReplica(id, Box::new(topic.name.clone()))),
+            None => Ok(()),
         }
     }
 
