@@ -114,6 +114,9 @@ impl Gossip {
         let limit = self.accept_limit(log.id);
         batches.retain(|batch| batch.header().base_offset < limit);
         let start = start.min(limit);
+        if log.synced_end() < start && self.next_offset_of(log) < start {
+            Box::pin(self.topics.fetch_deleted_ids(from, log, start)).await?;
+        }
         let prepared = self.topics.prepare_to_replicate(log, &batches).await;
         prepared.map_err(|error| error.to_string())?;
         if batches.iter().any(is_marked) {
@@ -153,8 +156,9 @@ impl Gossip {
         let restarts = log.restart_offset(start, &batches).is_some();
         let copied = if restarts {
             let log = Arc::clone(log);
+            let metadata = self.node.metadata.clone();
             self.node
-                .try_on_disk(move |store| log.restart(store, start, batches, now))
+                .try_on_disk(move |store| log.restart(store, &metadata, start, batches, now))
                 .await?
         } else {
             log.take(&*self.node.store, batches, now)
@@ -183,9 +187,7 @@ impl Gossip {
     /// An edge node frees its disk of records that only one hub may have. A hub that lags must get those from there, because
     /// restarting its log after them would also drop all earlier ones.
     async fn check_no_hub_has_next(&self, log: &Replica, start: Offset) -> Result<(), String> {
-        // The offsets before a log's first one belong to the topic's predecessors.
-        let first = self.node.catalog().first_offset(log.id);
-        let next = log.synced_end().max(first.unwrap_or_default());
+        let next = self.next_offset_of(log);
         let topic = self.topics.gossip_by_id(log.id.topic);
         let Some(topic) = topic.filter(|_| next < start) else {
             return Ok(());
@@ -203,6 +205,12 @@ impl Gossip {
             }
         }
         Ok(())
+    }
+
+    /// Returns the first offset that a replica lacks. Those before a log's first one belong to the topic's predecessors.
+    fn next_offset_of(&self, log: &Replica) -> Offset {
+        let first = self.node.catalog().first_offset(log.id);
+        log.synced_end().max(first.unwrap_or_default())
     }
 
     /// Returns the offset from which received records are dropped, because their origin republishes them to the topic's

@@ -334,16 +334,17 @@ impl Replication {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
                 let from_leader = self.fetch_producers(leader, copy, at).await?;
-                self.fetch_deleted_ids(leader, copy, at).await?;
+                self.topics.fetch_deleted_ids(leader, &replica, at).await?;
 
+                let metadata = self.node.metadata.clone();
                 self.node
                     .try_on_disk(move |store| {
                         replica.begin_at(store, at)?;
                         replica.learn_producers(from_leader, at);
+                        replica.restore_ids(&metadata);
                         Ok::<_, StoreError>(())
                     })
                     .await?;
-                self.restore_ids(copy).await?;
                 Ok(None)
             }
         }

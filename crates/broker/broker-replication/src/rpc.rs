@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_api::error::FetchError;
-use broker_partitions::replica::ids::RememberedId;
-use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
@@ -14,7 +12,7 @@ use broker_remote::{
     RpcHandler, RpcRequest,
 };
 use bytes::Bytes;
-use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicId};
+use model::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::Replication;
 use crate::message::{
@@ -52,13 +50,6 @@ pub enum Request {
         topic: TopicId,
         partition: PartitionEpoch,
     },
-    /// Returns the first of the message ids that the leader remembers in `from..to`, for a follower whose log begins at `to`.
-    Ids {
-        topic: TopicId,
-        partition: PartitionEpoch,
-        from: Offset,
-        to: Offset,
-    },
     /// Transfers these partitions to their preferred leaders.
     HandOver {
         topic: TopicId,
@@ -89,8 +80,6 @@ pub enum Response {
     },
     /// The offset before which all message ids have expired.
     IdWindow(Offset),
-    /// In the order of their offsets. Empty only if the range has none.
-    Ids(Vec<IdEntry>),
     HandedOver,
     /// The part ends at the last stable offset. `aborted` has the base offsets of its aborted batches, in order.
     Outcomes {
@@ -99,22 +88,12 @@ pub enum Response {
     },
 }
 
-/// A [`RememberedId`] on the wire.
-#[derive(Debug)]
-pub struct IdEntry {
-    message: [u8; 16],
-    offset: Offset,
-    timestamp: Timestamp,
-}
-
 wire::coded! { RpcFormat:
-    struct IdEntry { message, offset, timestamp }
     enum Request {
         9 => Follow { lane, session, replicas, changed, max_bytes, wait },
         190 => Repair { topic, partition, from, to },
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
-        164 => Ids { topic, partition, from, to },
         144 => HandOver { topic, partitions },
         145 => Extend { kind, session, first, replicas },
     }
@@ -124,30 +103,9 @@ wire::coded! { RpcFormat:
         16 => UnknownSession,
         23 => Producers { table, up_to },
         135 => IdWindow(start),
-        164 => Ids(ids),
         144 => HandedOver,
         146 => FetchBulk(updates),
         190 => Outcomes { part, aborted },
-    }
-}
-
-impl From<RememberedId> for IdEntry {
-    fn from(id: RememberedId) -> Self {
-        Self {
-            message: id.message.to_bytes(),
-            offset: id.offset,
-            timestamp: id.timestamp,
-        }
-    }
-}
-
-impl From<IdEntry> for RememberedId {
-    fn from(entry: IdEntry) -> Self {
-        Self {
-            message: Fingerprint::from_bytes(entry.message),
-            offset: entry.offset,
-            timestamp: entry.timestamp,
-        }
     }
 }
 
@@ -179,7 +137,6 @@ impl RpcRequest for Request {
             Response::Updates(updates) | Response::FetchBulk(updates) => {
                 updates.iter().map(size).sum()
             }
-            Response::Ids(ids) => size_of_val(ids.as_slice()),
             _ => 0,
         }
     }
@@ -195,7 +152,6 @@ impl RpcHandler for Replication {
             | Request::Repair { .. }
             | Request::Producers { .. }
             | Request::IdWindow { .. }
-            | Request::Ids { .. }
             | Request::HandOver { .. } => Err(EdgeRefusal::HubOnly),
         }
     }
@@ -254,15 +210,6 @@ impl RpcHandler for Replication {
                 }
                 Request::IdWindow { topic, partition } => {
                     Response::IdWindow(led(topic, partition)?.id_window_start())
-                }
-                Request::Ids {
-                    topic,
-                    partition,
-                    from,
-                    to,
-                } => {
-                    let ids = led(topic, partition)?.page_of_ids(&(from..to));
-                    Response::Ids(ids.into_iter().map(IdEntry::from).collect())
                 }
             })
         })

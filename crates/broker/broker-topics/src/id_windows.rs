@@ -9,11 +9,13 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::MessageIdTable;
 use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
-use model::{Offset, PartitionId, PartitionIndex};
+use broker_remote::version::VERSION_OF_ID_QUERIES;
+use model::{NodeId, Offset, PartitionId, PartitionIndex};
 use seglog::{Bounds, Health, ReadError, Store};
 use wire::Batch;
 
 use super::Topics;
+use crate::retention::rpc;
 
 impl Topics {
     /// Prepares for a batch with a message id: ensures that a restart will look for ids in this partition.
@@ -44,6 +46,38 @@ impl Topics {
             .run(move |db| saving.save_ids_before(db, end));
         if let Err(error) = Box::pin(saved).await {
             tracing::warn!(partition = %replica.id, %error, "could not save the ids of deleted messages; retrying");
+        }
+    }
+
+    /// Fetches and saves the ids that another hub remembers of the messages before `end`, for a replica that will begin there.
+    pub async fn fetch_deleted_ids(
+        &self,
+        source: NodeId,
+        replica: &Arc<Replica>,
+        end: Offset,
+    ) -> Result<(), String> {
+        let catalog = self.node.catalog();
+        let can_tell = |it: &catalog::Node| it.supports(VERSION_OF_ID_QUERIES) && !it.is_edge();
+        if self.node.cluster.is_edge() || !catalog.node(source).is_some_and(|it| can_tell(it)) {
+            return Ok(());
+        }
+
+        let log = replica.id;
+        let mut from = Offset::ZERO;
+        loop {
+            let ids = rpc::ids(&self.remote, source, log, from..end).await;
+            let ids = ids.map_err(|error| error.to_string())?;
+            let Some(last) = ids.last() else {
+                return Ok(());
+            };
+            let offsets = from..last.offset.saturating_add(1);
+            from = offsets.end;
+
+            let noted = self.note_ids(replica).await;
+            noted.map_err(|error| error.to_string())?;
+            let metadata = &self.node.metadata;
+            let saved = metadata.run(move |db| db.save_deleted_ids(log, offsets, &ids));
+            saved.await.map_err(|error| error.to_string())?;
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 use self::marker::Fingerprint;
 pub use self::table::{MessageIdPool, MessageIdTable, RememberedId};
-use super::{AppendOutcome, Replica};
+use super::{AppendOutcome, Log, Replica};
 use crate::metadata::MetadataDb;
 
 impl Replica {
@@ -96,8 +96,16 @@ impl Replica {
     }
 
     /// Loads the saved ids into the table of a log that has just been emptied. Blocks.
-    pub fn restore_ids(&self, db: &MetadataDb) -> rusqlite::Result<()> {
-        db.read_deleted_ids(self.id, self.start(), |id| self.log.lock().ids.restore(id))
+    pub fn restore_ids(&self, db: &MetadataDb) {
+        self.restore_ids_into(&mut self.log.lock(), db);
+    }
+
+    pub(super) fn restore_ids_into(&self, log: &mut Log, db: &MetadataDb) {
+        if self.has_had_ids()
+            && let Err(error) = db.read_deleted_ids(self.id, log.next, |id| log.ids.restore(id))
+        {
+            tracing::warn!(partition = %self.id, %error, "could not load the ids of deleted messages; their repeats are stored");
+        }
     }
 
     /// Reports a reused id as the batch's outcome. A rejection would also stop the later batches of its publish.

@@ -19,6 +19,7 @@ use super::producers::Verdict;
 use super::replication::WriteCompletion;
 use super::signer::Signer;
 use super::{AppendOutcome, Log, Replica, SkippedOffsets};
+use crate::metadata::MetadataDb;
 
 #[derive(Debug)]
 pub struct OriginLogState {
@@ -87,6 +88,7 @@ impl Replica {
     pub fn restart(
         self: &Arc<Self>,
         store: &dyn Store,
+        metadata: &MetadataDb,
         start: Offset,
         batches: Vec<Batch>,
         now: Timestamp,
@@ -95,6 +97,7 @@ impl Replica {
         let at = self.restart_offset(start, &batches);
         if let Some(at) = at.filter(|_| log.next == self.synced_end()) {
             self.set_end(&mut log, store, at)?;
+            self.restore_ids_into(&mut log, metadata);
             self.measure(store);
             self.update(|machine| machine.synced(at));
         }

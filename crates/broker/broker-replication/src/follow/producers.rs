@@ -1,12 +1,9 @@
 //! Fetches the leader's state of producers and message ids, which a follower cannot rebuild from a log with deleted or
 //! compacted records.
 
-use std::sync::Arc;
-
 use broker_partitions::metadata::SavedProducers;
-use broker_partitions::replica::ids::RememberedId;
 use broker_partitions::replica::producers::ProducerTable;
-use broker_remote::version::{VERSION_OF_ID_QUERIES, VERSION_OF_QUEUES};
+use broker_remote::version::VERSION_OF_QUEUES;
 use broker_remote::{CALL_TIMEOUT, unexpected};
 use model::{NodeId, Offset};
 
@@ -44,56 +41,6 @@ impl Replication {
             self.topics.has_producers(&copy.replica);
         }
         Ok(Some(read.complete_before(up_to)))
-    }
-
-    /// Fetches and saves the ids that the leader remembers of the messages before `end`.
-    pub(super) async fn fetch_deleted_ids(
-        &self,
-        leader: NodeId,
-        copy: &FollowerReplica,
-        end: Offset,
-    ) -> Result<(), String> {
-        let catalog = self.node.catalog();
-        let node = catalog.node(leader);
-        if !node.is_some_and(|it| it.supports(VERSION_OF_ID_QUERIES)) {
-            return Ok(());
-        }
-
-        let log = copy.replica.id;
-        let mut from = Offset::ZERO;
-        loop {
-            let request = Request::Ids {
-                topic: log.topic,
-                partition: copy.partition(),
-                from,
-                to: end,
-            };
-            let ids = match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
-                Ok(Response::Ids(ids)) => Vec::from_iter(ids.into_iter().map(RememberedId::from)),
-                other => return Err(unexpected(leader, other).to_string()),
-            };
-            let Some(last) = ids.last() else {
-                return Ok(());
-            };
-            let offsets = from..last.offset.saturating_add(1);
-            from = offsets.end;
-
-            let noted = self.topics.note_ids(&copy.replica).await;
-            noted.map_err(|error| error.to_string())?;
-            let metadata = &self.node.metadata;
-            let saved = metadata.run(move |db| db.save_deleted_ids(log, offsets, &ids));
-            saved.await.map_err(|error| error.to_string())?;
-        }
-    }
-
-    /// Loads the ids that [`Self::fetch_deleted_ids`] has saved, once the log begins after them.
-    pub(super) async fn restore_ids(&self, copy: &FollowerReplica) -> Result<(), String> {
-        if !copy.replica.has_had_ids() {
-            return Ok(());
-        }
-        let replica = Arc::clone(&copy.replica);
-        let restored = self.node.metadata.run(move |db| replica.restore_ids(db));
-        restored.await.map_err(|error| error.to_string())
     }
 
     /// Prepares a follower for batches with message ids. One that `catches_up` asks where the leader's window starts.

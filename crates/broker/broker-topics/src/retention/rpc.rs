@@ -1,15 +1,19 @@
-//! The messages of retention: the ages of replicated records.
+//! The messages of retention: the ages of replicated records, and the ids of deleted ones.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
+use broker_partitions::replica::ids::RememberedId;
+use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest,
+    CALL_TIMEOUT, EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
+    unexpected,
 };
-use model::{NodeId, Offset, PartitionId};
+use model::{NodeId, Offset, PartitionId, Timestamp};
 
 use super::Retention;
 
@@ -17,17 +21,60 @@ use super::Retention;
 pub enum Request {
     /// Returns the ages of the records in the receiver's replicas of these logs.
     Ages { logs: Vec<PartitionId> },
+    /// Returns the first of the message ids that the receiver remembers in `from..to`, for a replica that begins at `to`.
+    Ids {
+        log: PartitionId,
+        from: Offset,
+        to: Offset,
+    },
 }
 
 #[derive(Debug)]
 pub enum Response {
     /// For each log, pairs of an offset and the minimum age of all records before it.
     Ages(Vec<Vec<(Offset, Duration)>>),
+    /// In the order of their offsets. Empty only if the range has none.
+    Ids(Vec<IdEntry>),
+}
+
+/// A [`RememberedId`] on the wire.
+#[derive(Debug)]
+pub struct IdEntry {
+    message: [u8; 16],
+    offset: Offset,
+    timestamp: Timestamp,
 }
 
 wire::coded! { RpcFormat:
-    enum Request { 31 => Ages { logs } }
-    enum Response { 31 => Ages(ages) }
+    struct IdEntry { message, offset, timestamp }
+    enum Request {
+        31 => Ages { logs },
+        164 => Ids { log, from, to },
+    }
+    enum Response {
+        31 => Ages(ages),
+        164 => Ids(ids),
+    }
+}
+
+impl From<RememberedId> for IdEntry {
+    fn from(id: RememberedId) -> Self {
+        Self {
+            message: id.message.to_bytes(),
+            offset: id.offset,
+            timestamp: id.timestamp,
+        }
+    }
+}
+
+impl From<IdEntry> for RememberedId {
+    fn from(entry: IdEntry) -> Self {
+        Self {
+            message: Fingerprint::from_bytes(entry.message),
+            offset: entry.offset,
+            timestamp: entry.timestamp,
+        }
+    }
 }
 
 impl RpcRequest for Request {
@@ -42,14 +89,24 @@ impl RpcHandler for Retention {
     type Request = Request;
 
     fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
-        let Request::Ages { .. } = request;
-        Ok(())
+        match request {
+            Request::Ages { .. } => Ok(()),
+            Request::Ids { .. } => Err(EdgeRefusal::HubOnly),
+        }
     }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
-            let Request::Ages { logs } = request;
-            Ok(Response::Ages(self.ages_for_peer(&logs)))
+            Ok(match request {
+                Request::Ages { logs } => Response::Ages(self.ages_for_peer(&logs)),
+                Request::Ids { log, from, to } => {
+                    let replica = self.topics.replica(log);
+                    let ids = replica
+                        .into_iter()
+                        .flat_map(|it| it.page_of_ids(&(from..to)));
+                    Response::Ids(ids.map(IdEntry::from).collect())
+                }
+            })
         })
     }
 }
@@ -60,6 +117,25 @@ pub(super) async fn ages(
     logs: Vec<PartitionId>,
 ) -> Result<Vec<Vec<(Offset, Duration)>>, Outage> {
     let response = remote.request(node, 0, Request::Ages { logs }, TIME_TIMEOUT);
-    let Response::Ages(ages) = response.await.map_err(RpcError::into_cause)?;
-    Ok(ages)
+    match response.await {
+        Ok(Response::Ages(ages)) => Ok(ages),
+        other => Err(unexpected(node, other)),
+    }
+}
+
+pub(crate) async fn ids(
+    remote: &RpcClient,
+    node: NodeId,
+    log: PartitionId,
+    offsets: Range<Offset>,
+) -> Result<Vec<RememberedId>, Outage> {
+    let request = Request::Ids {
+        log,
+        from: offsets.start,
+        to: offsets.end,
+    };
+    match remote.request(node, 0, request, CALL_TIMEOUT).await {
+        Ok(Response::Ids(ids)) => Ok(ids.into_iter().map(RememberedId::from).collect()),
+        other => Err(unexpected(node, other)),
+    }
 }

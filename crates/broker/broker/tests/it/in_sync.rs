@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, GapReason, NodeChange, NodeState, ReadStart, ReplicationChanges, SyncObstacle,
+    Acks, GapReason, NodeChange, NodeState, Publish, ReadStart, ReplicationChanges, SyncObstacle,
     TopicHealth,
 };
 use catalog::{Command, Registration};
@@ -16,8 +16,10 @@ use tokio::time::{Instant, sleep};
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fixtures::{
-    after, gap, peek, publish_of, replicated_topic, texts, three_replicas, topic_in_mode,
+    after, assert_mentions, gap, peek, publish_of, replicated_topic, texts, three_replicas,
+    topic_in_mode,
 };
+use crate::ids::{send, with_id};
 
 const BYTES_PER_SECOND: usize = 100_000;
 const MESSAGES: usize = 200;
@@ -437,4 +439,38 @@ async fn readers_get_a_gap_for_the_log_of_the_only_replica() {
         [gap(new[0].partition, missing, GapReason::Damaged)]
     );
     assert_eq!(texts(&polled.records), ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn disks_that_are_replaced_in_turn_keep_the_ids_of_deleted_messages() {
+    let mut it = Hubs::new(3, 3).await;
+    let publish = Publish::new(&it.name, vec![with_id("a", "1")]);
+    it.nodes[0].publish(publish, Acks::All).await.unwrap();
+    it.nodes[0].empty_topic(&it.name).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+
+    for node in 0..3 {
+        it.replace_disk(node).await;
+        it.until_in_sync(node).await;
+        let repeat = send(&it.nodes[node], &it.name, with_id("a", "1")).await;
+        assert!(repeat.unwrap().duplicate, "node {node}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_replica_of_a_gossip_topic_is_given_up_only_on_request() {
+    let mut it = Hubs::new(3, 1).await;
+    let lost = it.nodes.remove(it.by_role()[0]);
+    let id = lost.id;
+    drop(it.hub.crash(lost));
+    it.hub.fence(id, true);
+    until_applied(&it.nodes).await;
+
+    let forget = |lose_partitions| NodeChange::ForgetDisk { lose_partitions };
+    let refused = it.nodes[0].change_node(id, forget(false)).await;
+    assert_mentions(
+        refused.unwrap_err(),
+        "only replica of the gossip topic 'news'",
+    );
+    it.nodes[0].change_node(id, forget(true)).await.unwrap();
 }
