@@ -203,16 +203,21 @@ fn simulate(
     let mut times = Rng::new(seed);
     let draw = move || Duration::from_micros(20 + times.below(2_000));
     broker::testing::simulate_disk_time(Some(Box::new(draw)));
-    let lived = in_simulated_time(async {
+    let (world, lived) = in_simulated_time(async {
         let world = World::new(seed, trace, files.path(), scenario);
         let result = live(&world).await;
         let at = world.now().since(model::Instant::ZERO);
         let mut state = world.lock();
         let result = result.map(|()| state.summary());
         let result = result.map_err(|it| it.at(format!("at {at:?}")));
-        (result, std::mem::take(&mut state.trace))
+        let trace = std::mem::take(&mut state.trace);
+        (world.clone(), (result, trace))
     });
     broker::testing::simulate_disk_time(None);
+
+    // The brokers refer to the world, so nothing else would free them.
+    let machines = std::mem::take(&mut world.lock().machines);
+    drop(machines);
     lived
 }
 
