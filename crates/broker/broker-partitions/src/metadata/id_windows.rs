@@ -8,8 +8,15 @@ use model::{Offset, PartitionId, Timestamp};
 use rusqlite::params;
 
 use super::{MetadataDb, rows, save_offsets};
-use crate::replica::ids::RememberedId;
-use crate::replica::ids::marker::Fingerprint;
+
+/// A message id, with all that the receipt of a repeat needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RememberedId {
+    /// The fingerprint of the id and its message.
+    pub message: [u8; 16],
+    pub offset: Offset,
+    pub timestamp: Timestamp,
+}
 
 impl MetadataDb {
     pub fn id_windows(&self) -> rusqlite::Result<HashMap<PartitionId, Offset>> {
@@ -56,9 +63,8 @@ impl MetadataDb {
             )?;
             for id in ids {
                 let offset = id.offset.to_wire();
-                let message = id.message.to_bytes();
                 let timestamp = id.timestamp.as_millis();
-                insert.execute(params![topic, log.index.0, offset, message, timestamp])?;
+                insert.execute(params![topic, log.index.0, offset, id.message, timestamp])?;
             }
             Ok(())
         })
@@ -80,7 +86,7 @@ impl MetadataDb {
         while let Some(row) = rows.next()? {
             visit(RememberedId {
                 offset: Offset::from_wire(row.get(0)?).unwrap_or_default(),
-                message: Fingerprint::from_bytes(row.get(1)?),
+                message: row.get(1)?,
                 timestamp: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),
             });
         }

@@ -17,9 +17,9 @@ use model::Offset;
 use tokio::sync::oneshot;
 
 use self::marker::Fingerprint;
-pub use self::table::{MessageIdPool, MessageIdTable, RememberedId};
+pub use self::table::{MessageIdPool, MessageIdTable};
 use super::{AppendOutcome, Log, Replica};
-use crate::metadata::MetadataDb;
+use crate::metadata::{MetadataDb, RememberedId};
 
 impl Replica {
     /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. No id that may have to

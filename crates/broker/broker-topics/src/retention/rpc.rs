@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
-use broker_partitions::replica::ids::RememberedId;
-use broker_partitions::replica::ids::marker::Fingerprint;
+use broker_partitions::metadata::RememberedId;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
     CALL_TIMEOUT, EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
@@ -60,7 +59,7 @@ wire::coded! { RpcFormat:
 impl From<RememberedId> for IdEntry {
     fn from(id: RememberedId) -> Self {
         Self {
-            message: id.message.to_bytes(),
+            message: id.message,
             offset: id.offset,
             timestamp: id.timestamp,
         }
@@ -70,7 +69,7 @@ impl From<RememberedId> for IdEntry {
 impl From<IdEntry> for RememberedId {
     fn from(entry: IdEntry) -> Self {
         Self {
-            message: Fingerprint::from_bytes(entry.message),
+            message: entry.message,
             offset: entry.offset,
             timestamp: entry.timestamp,
         }

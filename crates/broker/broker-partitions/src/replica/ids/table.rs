@@ -15,6 +15,7 @@ use sorted::Order as _;
 use wire::BatchHeader;
 
 use super::marker::Fingerprint;
+use crate::metadata::RememberedId;
 use crate::replica::outcome::Original;
 
 /// The time for which a generation takes new ids. An id outlives [`ID_WINDOW`] by at most this much.
@@ -52,14 +53,6 @@ pub struct MessageIdTable {
     skipped_before: Offset,
     /// Ids before this offset are in `hark.db`, and so outlast their messages.
     saved_before: Offset,
-}
-
-/// A message id, with all that the receipt of a repeat needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RememberedId {
-    pub message: Fingerprint,
-    pub offset: Offset,
-    pub timestamp: Timestamp,
 }
 
 #[derive(Debug)]
@@ -124,25 +117,16 @@ impl MessageIdTable {
 
     /// Records a marked batch whose offset is assigned.
     pub fn record(&mut self, message: Fingerprint, header: &BatchHeader) {
-        self.insert(RememberedId {
-            message,
-            offset: header.base_offset,
-            timestamp: header.max_timestamp,
-        });
+        self.insert(message, header.base_offset, header.max_timestamp);
     }
 
     /// Adds an id from `hark.db`. It must follow all that the table has.
     pub fn restore(&mut self, id: RememberedId) {
-        self.insert(id);
+        self.insert(Fingerprint::from_bytes(id.message), id.offset, id.timestamp);
         self.saved_before = id.offset.saturating_add(1);
     }
 
-    fn insert(&mut self, id: RememberedId) {
-        let RememberedId {
-            message,
-            offset,
-            timestamp,
-        } = id;
+    fn insert(&mut self, message: Fingerprint, offset: Offset, timestamp: Timestamp) {
         if offset < self.skipped_before {
             return;
         }
@@ -246,7 +230,7 @@ impl Generation {
         }
 
         let ids = self.entries.iter().map(|(message, it)| RememberedId {
-            message: *message,
+            message: message.to_bytes(),
             offset: it.offset,
             timestamp: it.timestamp,
         });
