@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{GroupPollRequest, LeaseRequest, Publish, ReadStart};
-use model::{PartitionIndex, Record};
+use model::{PartitionIndex, Record, Timestamp, TopicName};
 use test_broker::{options, until};
 use tokio::time::sleep;
 
@@ -21,6 +21,22 @@ const STEP: Duration = Duration::from_millis(10);
 enum Outage {
     Restart,
     CutOff,
+}
+
+fn publish_to(
+    name: &TopicName,
+    partition: PartitionIndex,
+    timestamp: Option<Timestamp>,
+    text: &str,
+) -> Publish {
+    let record = Record {
+        timestamp,
+        ..record(text)
+    };
+    Publish {
+        partition: Some(partition),
+        ..Publish::new(name, vec![record])
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -55,16 +71,7 @@ async fn readers_get_what_is_published_between_the_return_of_a_leader_and_their_
             ..request(10, Duration::from_secs(1))
         };
         let partition = PartitionIndex(led_by(reader, &name, away)[0]);
-        let message = |text| Publish {
-            partition: Some(partition),
-            ..Publish::new(
-                &name,
-                vec![Record {
-                    timestamp,
-                    ..record(text)
-                }],
-            )
-        };
+        let message = |text| publish_to(&name, partition, timestamp, text);
 
         leader.submit(message("before")).await;
         sleep(STEP).await;

@@ -114,7 +114,7 @@ impl Run<'_> {
                 other => {
                     deadline
                         .pause(format!("a subscription gets {other:?}"))
-                        .await?
+                        .await?;
                 }
             }
         }
