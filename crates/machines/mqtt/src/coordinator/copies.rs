@@ -46,12 +46,13 @@ impl Coordinator {
             return Reply::Fenced;
         };
 
-        // An open connection does not see what a merge has added to its session, so its client must resume that.
+        // An open connection does not see what a merge has added to its session, and its next save would overwrite that. So its
+        // client must resume the session.
+        if has_changed && current.is_online() && !offered.is_held_by(current.connection) {
+            self.dismiss(&client, current.connection);
+            return Reply::Merged(current.connection);
+        }
         if current.connection != offered.connection {
-            if has_changed && current.is_online() {
-                self.dismiss(&client, current.connection);
-                return Reply::Merged(current.connection);
-            }
             return Reply::Fenced;
         }
         if offered.is_online() && current.lineage != offered.lineage {

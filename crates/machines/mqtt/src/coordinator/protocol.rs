@@ -103,7 +103,7 @@ pub enum Request {
     ///
     /// - `Done`, or `Occupied` if the copy has replaced a connection that must be closed;
     /// - `Fenced` if the session has ended, is from a later connection, or is another user's;
-    /// - `Merged` if that later connection began without this session, and must be closed so that its client resumes it;
+    /// - `Merged` if an open connection began without this session, and must be closed so that its client resumes it;
     /// - `Session` if the copy's open connection began without this session. The sender must close it, and import the session;
     /// - `Lost` or `Full`.
     Import {

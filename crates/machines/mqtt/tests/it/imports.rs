@@ -170,6 +170,37 @@ fn an_open_copy_that_missed_its_session_gets_that_until_its_client_resumes_it() 
     assert_eq!(reply, Reply::Occupied(id));
 }
 
+/// The client has left a connection open, and its next connect downloads the session that the cluster has merged meanwhile.
+#[test]
+fn an_open_connection_cannot_overwrite_the_session_that_was_merged_into_it() {
+    let mut hub = visited(connection(HUB, 1), 10, false, "hub", 5);
+    let mut edge = Host::with_log(EDGE, LogKind::Local);
+    let id = connection(EDGE, 1);
+    edge.advance_to(20);
+    edge.connect(connect(id, 100, Some(0)));
+    import(&mut hub, edge.session().unwrap(), false);
+
+    let merged = hub.session().unwrap().clone().detached(time(20));
+    let reply = import(&mut edge, &merged, false);
+    let progress = SessionProgress {
+        cursors: vec![(topic(), cursor(0, [9]))],
+        ..SessionProgress::default()
+    };
+    edge.call(Request::Save {
+        client: CLIENT.into(),
+        connection: id,
+        update: SessionUpdate {
+            revision: 1,
+            edits: Vec::new(),
+            progress,
+        },
+    });
+
+    assert_eq!(summary(&edge), (vec!["hub"], 4));
+    assert_eq!(reply, Reply::Merged(id));
+    assert!(edge.session().unwrap().header.will.is_some());
+}
+
 #[test]
 fn a_dismissed_connection_has_its_will_published_unless_its_client_returns() {
     let timeout = RETURN_TIMEOUT.as_secs() as i64;
