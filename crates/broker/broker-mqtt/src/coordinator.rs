@@ -16,7 +16,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use memory::PoolShare;
-use model::{Header, PartitionIndex};
+use model::{Header, PartitionIndex, Record};
 use mqtt::coordinator::{
     COORDINATORS, CallId, Input, LogKind, Output, ROUND_INTERVAL, Reply, Request, SessionTable,
     StateRecord, WriteId,
@@ -39,6 +39,8 @@ const CONCURRENT_WILLS_MAX: usize = 256;
 /// Tombstones take at most this fraction of the memory for sessions in the local log, and as much in all logs of the cluster. No
 /// quota counts them.
 const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
+/// The header that holds a [`StateRecord::Parts`], where release 0.4.0 ignores it.
+const PARTS_HEADER: &[u8] = b"hark-parts";
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
@@ -141,8 +143,7 @@ impl Coordinator {
                 tracker,
             ),
             |(table, tenants, tracker), _, record| {
-                let decoded = StateRecord::decode(record.value.as_deref().unwrap_or_default());
-                let mut decoded = decoded.map_err(|it| it.to_string())?;
+                let mut decoded = decode(&record)?;
                 if tenants.of_record(&record).name() == Some(DELETED_USER) {
                     decoded.set_user(DELETED_USER);
                 }
@@ -346,11 +347,20 @@ impl Coordinator {
 
     fn encode(&self, record: &StateRecord, header: Option<Header>) -> LogValue {
         let tenant = record.user().map(|it| self.node.tenants.of(Some(it)));
-        LogValue {
+        let mut stored = LogValue {
             value: record.encode(),
             tenant: tenant.unwrap_or_default(),
             header,
+        };
+
+        if matches!(record, StateRecord::Parts(..)) {
+            let value = std::mem::replace(&mut stored.value, StateRecord::placeholder().encode());
+            stored.header = Some(Header {
+                name: PARTS_HEADER.into(),
+                value: Some(value.into()),
+            });
         }
+        stored
     }
 }
 
@@ -395,4 +405,10 @@ impl broker_coordinator::Coordinator for Coordinator {
         machine.answers.clear();
         machine.memory.set(0);
     }
+}
+
+fn decode(record: &Record) -> Result<StateRecord, String> {
+    let parts = record.headers.iter().find(|it| it.name == PARTS_HEADER);
+    let value = parts.map_or(&record.value, |it| &it.value);
+    StateRecord::decode(value.as_deref().unwrap_or_default()).map_err(|it| it.to_string())
 }

@@ -223,6 +223,7 @@ impl Mqtt {
         if is_closed && !self.mirror.is_final.load(SeqCst) {
             defer_will(&mut session.header, is_will_copied, time);
         }
+        let is_offline = !session.header.is_online();
         let has_will = session.header.will.is_some();
         let implied = Tombstone::implied_by(&session.header);
         let is_uploaded = |it: &Arc<Handle>| it.is_uploaded.load(SeqCst);
@@ -240,8 +241,10 @@ impl Mqtt {
             Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
-                // The client's next connect downloads a merged session. Release 0.4.0 leaves the merge to this node.
-                if is_closed || earlier.header.connection != id {
+                // The client's next connect downloads a merged session. Imported now, it would return to the cluster as one copy, of
+                // which a late tombstone could remove no part. Only release 0.4.0 leaves the merge to this node, or refuses an
+                // offline copy until that is merged.
+                if is_offline || earlier.header.connection != id {
                     self.import_locally(client, *earlier).await?;
                 }
                 self.mirror.mark(client, None);

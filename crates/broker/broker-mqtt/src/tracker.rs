@@ -160,5 +160,6 @@ impl Tracker {
 }
 
 fn is_annotated(record: &StateRecord) -> bool {
-    !matches!(record, StateRecord::Updated(..)) && record.tombstone().is_none()
+    !matches!(record, StateRecord::Updated(..) | StateRecord::Parts(..))
+        && record.tombstone().is_none()
 }

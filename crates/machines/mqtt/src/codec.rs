@@ -80,6 +80,7 @@ wire::coded! { SessionFormat:
         2 => Header(client, header),
         3 => Updated(client, update),
         4 => Ended(client),
+        5 => Parts(client, parts),
     }
     struct StoredSession { header, subscriptions, progress }
     struct SessionHeader {

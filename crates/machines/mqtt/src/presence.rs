@@ -114,7 +114,7 @@ impl Presence {
             StateRecord::Session(client, session) => (client, Some(&session.header)),
             StateRecord::Header(client, header) => (client, Some(header)),
             StateRecord::Ended(client) => (client, None),
-            StateRecord::Updated(..) => return Change::default(),
+            StateRecord::Updated(..) | StateRecord::Parts(..) => return Change::default(),
         };
         let (key, old) = self.entries.remove_entry(client).unzip();
         let same = old

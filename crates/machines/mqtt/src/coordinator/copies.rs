@@ -12,6 +12,11 @@ use crate::{
     StoredSession, Tombstone,
 };
 
+/// The number of copies up to which the parts of a merged session are kept.
+const PARTS_MAX: usize = 8;
+/// The same for their total size. It keeps their record within one batch.
+const PARTS_BYTES_MAX: usize = 12 << 20;
+
 impl Coordinator {
     pub(super) fn export(&self, client: &str) -> Reply {
         let session = self.table.get(client).cloned();
@@ -163,9 +168,22 @@ impl Coordinator {
             });
         }
 
-        let parts = Vec::from_iter(copies.parts(self.time));
-        self.table.set_parts(client, &parts);
+        self.write_parts(client, &copies);
         has_changed
+    }
+
+    /// Stores the copies of which a merged session consists, so that a late tombstone can still remove one of them.
+    fn write_parts(&mut self, client: &ClientId, copies: &SessionCopies) {
+        let count = copies.parts(self.time).count();
+        let bytes: usize = copies.parts(self.time).map(|it| size(client, it)).sum();
+        let mut parts = Vec::new();
+        if (2..=PARTS_MAX).contains(&count) && bytes <= PARTS_BYTES_MAX {
+            parts.extend(copies.parts(self.time).cloned());
+        }
+
+        if parts != self.table.parts_of(client) {
+            self.write(StateRecord::Parts(client.clone(), parts));
+        }
     }
 
     /// Gives a merged header the current state of its connection: whether it is open, and its will. That state changes without a
@@ -197,6 +215,10 @@ impl Coordinator {
 
 pub(super) fn size(client: &str, session: &StoredSession) -> usize {
     header_size(client, &session.header) + session.size()
+}
+
+pub(super) fn total_size(client: &str, copies: &[StoredSession]) -> usize {
+    copies.iter().map(|it| size(client, it)).sum()
 }
 
 /// Returns the reply that names the connection of an ended session, if it is still open.

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -205,12 +205,21 @@ pub enum StateRecord {
     Header(ClientId, SessionHeader),
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
+    /// The copies of which a merged session consists. They count until its next record, unless that is a header of the same
+    /// connection. Release 0.4.0 cannot decode this kind, so it is stored beside a [placeholder](Self::placeholder).
+    Parts(ClientId, Vec<StoredSession>),
 }
 
 impl StateRecord {
     pub fn of_tombstone(client: &str, tombstone: &Tombstone) -> Self {
         let key = format!("{TOMBSTONE_PREFIX}{client}");
         Self::Header(key.into(), tombstone.to_header())
+    }
+
+    /// Returns a record that has no effect in any release: the update of a session that cannot exist.
+    pub fn placeholder() -> Self {
+        let key = TOMBSTONE_PREFIX.to_string();
+        Self::Updated(key.into(), SessionUpdate::default())
     }
 
     /// Returns the client id and the tombstone, if the record stores one.
@@ -226,7 +235,8 @@ impl StateRecord {
         let (Self::Session(client, _)
         | Self::Header(client, _)
         | Self::Updated(client, _)
-        | Self::Ended(client)) = self;
+        | Self::Ended(client)
+        | Self::Parts(client, _)) = self;
         client
     }
 
@@ -235,6 +245,7 @@ impl StateRecord {
         match self {
             Self::Session(_, session) => session.header.user.as_deref(),
             Self::Header(_, header) => header.user.as_deref(),
+            Self::Parts(_, parts) => parts.first()?.header.user.as_deref(),
             Self::Updated(..) | Self::Ended(_) => None,
         }
     }
@@ -243,6 +254,11 @@ impl StateRecord {
         match self {
             Self::Session(_, session) => session.header.user = Some(user.into()),
             Self::Header(_, header) => header.user = Some(user.into()),
+            Self::Parts(_, parts) => {
+                for part in parts {
+                    part.header.user = Some(user.into());
+                }
+            }
             Self::Updated(..) | Self::Ended(_) => {}
         }
     }

@@ -10,7 +10,7 @@ use quota::TenantRegistry;
 use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
-use super::copies::size;
+use super::copies::total_size;
 use super::tenants::SessionHoldings;
 use crate::tombstone::Tombstones;
 use crate::{
@@ -20,8 +20,6 @@ use crate::{
 
 /// The size of a session besides its variable parts, with its entries in the indexes.
 const SESSION_BYTES: usize = 512;
-/// The number of copies up to which the parts of a merged session are kept.
-const PARTS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LogKind {
@@ -76,7 +74,7 @@ impl SessionTable {
         let client = record.client().clone();
         let connection = self.get(&client).map(|it| it.header.connection);
         if !matches!(&record, StateRecord::Header(_, it) if Some(it.connection) == connection) {
-            self.set_parts(&client, &[]);
+            self.remove_parts(&client);
         }
 
         let before = self.bytes;
@@ -90,6 +88,7 @@ impl SessionTable {
             StateRecord::Header(client, header) => self.set_header(&client, header),
             StateRecord::Updated(client, update) => self.update(&client, update),
             StateRecord::Ended(client) => self.remove(&client),
+            StateRecord::Parts(client, parts) => self.insert_parts(client, parts),
         }
         // The index shares the text of the known key.
         let known = self.sessions.get_key_value(&client);
@@ -141,9 +140,11 @@ impl SessionTable {
     /// Returns records that replace all earlier ones.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         let sessions = self.sessions.iter();
+        let parts = self.parts.iter();
         let tombstones = self.tombstones.iter();
         sessions
             .map(|(client, session)| StateRecord::Session(client.clone(), session.clone()))
+            .chain(parts.map(|(client, it)| StateRecord::Parts(client.clone(), it.clone())))
             .chain(tombstones.map(|(client, it)| StateRecord::of_tombstone(client, it)))
     }
 
@@ -164,16 +165,9 @@ impl SessionTable {
         copies.fold(ended.unwrap_or_default(), SessionCopies::merged)
     }
 
-    /// Remembers the copies of which a client's session consists, if there are several.
-    pub(super) fn set_parts(&mut self, client: &ClientId, parts: &[&StoredSession]) {
-        let old = self.parts.remove(client).unwrap_or_default();
-        self.parts_bytes -= old.iter().map(|it| size(client, it)).sum::<usize>();
-
-        if (2..=PARTS_MAX).contains(&parts.len()) {
-            self.parts_bytes += parts.iter().map(|it| size(client, it)).sum::<usize>();
-            let parts = parts.iter().copied().cloned().collect();
-            self.parts.insert(client.clone(), parts);
-        }
+    /// Returns the copies of which a client's session consists. Returns none unless it is a merged one.
+    pub(super) fn parts_of(&self, client: &str) -> &[StoredSession] {
+        self.parts.get(client).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn forget_tombstone(&mut self, client: &ClientId, tombstone: &Tombstone) {
@@ -227,6 +221,18 @@ impl SessionTable {
                 .values()
                 .for_each(|it| self.unindex_subscription(it));
         }
+    }
+
+    fn insert_parts(&mut self, client: ClientId, parts: Vec<StoredSession>) {
+        if !parts.is_empty() && self.sessions.contains_key(&client) {
+            self.parts_bytes += total_size(&client, &parts);
+            self.parts.insert(client, parts);
+        }
+    }
+
+    fn remove_parts(&mut self, client: &ClientId) {
+        let parts = self.parts.remove(client).unwrap_or_default();
+        self.parts_bytes -= total_size(client, &parts);
     }
 
     fn set_header(&mut self, client: &ClientId, header: SessionHeader) {

@@ -90,12 +90,13 @@ fn check<T: Debug + PartialEq>(
 }
 
 impl Generator {
-    fn records(&mut self) -> [StateRecord; 4] {
+    fn records(&mut self) -> [StateRecord; 5] {
         [
             StateRecord::Session(self.client(), self.session()),
             StateRecord::Header(self.client(), self.header()),
             StateRecord::Updated(self.client(), self.update()),
             StateRecord::Ended(self.client()),
+            StateRecord::Parts(self.client(), self.list(|it| *it.session())),
         ]
     }
 

@@ -8,7 +8,7 @@ use mqtt::{
     Tombstone,
 };
 
-use crate::fixtures::{CLIENT, Host, connection, subscription, time, topic};
+use crate::fixtures::{CLIENT, Host, connection, owner, subscription, time, topic};
 use crate::log::{cursor, link_id};
 
 const SEEDS: u64 = 1_000;
@@ -37,7 +37,7 @@ fn merging_is_commutative_associative_and_idempotent() {
 }
 
 #[test]
-fn a_coordinator_ends_with_the_same_session_in_any_order_and_after_repeats() {
+fn a_coordinator_ends_with_the_same_session_in_any_order_and_after_repeats_and_restarts() {
     let mut unions = 0;
     let mut ends = 0;
     for seed in 0..SEEDS {
@@ -57,6 +57,9 @@ fn a_coordinator_ends_with_the_same_session_in_any_order_and_after_repeats() {
                 session: Box::new(copy.clone()),
                 is_known: false,
             });
+            if rng.chance(20) {
+                hub.restart(owner(0));
+            }
         }
         assert_eq!(hub.session(), expected.as_ref(), "seed {seed}");
     }

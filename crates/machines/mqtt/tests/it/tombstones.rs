@@ -120,6 +120,28 @@ fn a_clean_start_on_an_isolated_node_ends_a_session_that_it_never_had() {
 }
 
 #[test]
+fn a_late_end_removes_its_part_of_a_merged_session_also_after_restarts() {
+    // The client starts clean on an isolated node, and then finds no session on a third one.
+    let clean = visited(connection(HUB, 1), 20, true, "clean", 7);
+    let third = visited(connection(OTHER, 1), 30, false, "third", 9);
+
+    let mut hub = Host::new(HUB);
+    for copy in [
+        &stale_copy(),
+        third.session().unwrap(),
+        clean.session().unwrap(),
+    ] {
+        import(&mut hub, copy, false);
+        hub.restart(owner(HUB));
+    }
+    let filters = hub.session().unwrap().subscriptions.keys();
+    assert_eq!(
+        Vec::from_iter(filters.map(|it| it.as_str())),
+        ["clean", "third"]
+    );
+}
+
+#[test]
 fn a_local_log_that_gives_up_its_copy_ends_nothing() {
     let mut node = Host::with_log(OTHER, LogKind::Local);
     import(&mut node, &stale_copy(), false);
