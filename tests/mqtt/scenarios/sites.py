@@ -77,6 +77,62 @@ def an_id_that_an_isolated_node_has_reused_hides_no_message(scene: Scene) -> Non
     inbox.receive_up_to(resume_when_available(scene, device), "first")
 
 
+def check_reused_id(scene: Scene, *, begins_on_edge: bool, is_healed: bool) -> None:
+    """A client completes a publish across a broken link, and publishes the same again with its packet id. That packet is lost, so
+    the client resends it to its first node. The two nodes run in turns."""
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    first, second = (edge, hub) if begins_on_edge else (hub, edge)
+    name = scene.name("pulse")
+
+    scene.address = first.address
+    device = eventually(scene.persistent)
+    send_with_first_id(scene, device, name, dup=False)
+    device.disconnect()
+    first.kill()
+
+    visitor = eventually(lambda: scene.try_connect(device.id, at=second.address, clean=False, session_expiry=3600))
+    visitor.send(packets.acknowledgement(Kind.PUBREL, 1))
+    visitor.take(Kind.PUBCOMP)
+    visitor.disconnect()
+    second.kill()
+
+    first.restart()
+    if is_healed:
+        second.restart()
+    send_with_first_id(scene, resume_when_available(scene, device), name, dup=True)
+    eventually(lambda: expect(len(stored(first, "mqtt", name)), 2, "the records"))
+
+
+add("failures/sites/a-reused-id-loses-no-publish/hub", partial(check_reused_id, begins_on_edge=False, is_healed=False))
+add("failures/sites/a-reused-id-loses-no-publish/edge", partial(check_reused_id, begins_on_edge=True, is_healed=False))
+add("failures/sites/a-reused-id-loses-no-publish/back", partial(check_reused_id, begins_on_edge=False, is_healed=True))
+
+
+@scenario("failures/sites")
+def a_resend_is_stored_once_while_all_sites_are_online(scene: Scene) -> None:
+    """The edge nodes have no link to each other."""
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edges = [scene.own_node("--edge", "--peers", hub.node.peer_address, role=it) for it in ("north", "south")]
+    for edge in edges:
+        edge.wait_for_topic("mqtt")
+
+    for n, node in enumerate([hub, *edges]):
+        name = scene.name(f"pulse/{n}")
+        device = scene.persistent(at=node.address)
+        send_with_first_id(scene, device, name, dup=False)
+        send_with_first_id(scene, scene.resume(device, at=node.address), name, dup=True)
+        expect(len(stored(node, "mqtt", name)), 1, "the records")
+
+
+def send_with_first_id(scene: Scene, device: Device, name: str, *, dup: bool) -> None:
+    device.send(packets.publish(scene.version, name, "1", 2, 1, dup=dup))
+    device.expect_success(Kind.PUBREC, 1)
+
+
 def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
     """A client leaves each node with open QoS 2 exchanges in both directions. It acknowledges no message."""
     name = scene.name("moves")

@@ -75,13 +75,16 @@ impl Mqtt {
             self.prepare(handle.home).await.map_err(unavailable)?;
             let began = Instant::now();
             let is_abandoned = &*request.is_abandoned;
-            let download = match handle.is_local() {
-                true => {
-                    let (client, user) = (&handle.client, caller.user());
-                    Box::pin(self.download(client, user, request.is_clean, is_abandoned)).await?
+            let mut download = Download::default();
+            if handle.is_local() {
+                let client = &handle.client;
+                let user = caller.user();
+                download =
+                    Box::pin(self.download(client, user, request.is_clean, is_abandoned)).await?;
+                if !request.is_clean {
+                    Box::pin(self.verify_open_publishes(client, user, is_abandoned)).await?;
                 }
-                false => Download::default(),
-            };
+            }
             let connect = ConnectRequest {
                 client: handle.client.clone(),
                 user: caller.user().map(Arc::from),

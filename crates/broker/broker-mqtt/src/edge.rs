@@ -25,6 +25,7 @@ impl Mqtt {
             } => Err(EdgeRefusal::HubOnly),
             rpc::Request::Evict { .. }
             | rpc::Request::HandOver { .. }
+            | rpc::Request::Gather { .. }
             | rpc::Request::Inspect { .. } => Ok(()),
         }
     }
@@ -67,7 +68,7 @@ impl Mqtt {
     }
 
     /// Sessions belong to no topic, so any topic of MQTT names suffices.
-    fn check_sessions(&self, edge: EdgeRights<'_>) -> Result<(), EdgeRefusal> {
+    pub(crate) fn check_sessions(&self, edge: EdgeRights<'_>) -> Result<(), EdgeRefusal> {
         if !edge.is_confined() {
             return Ok(());
         }

@@ -40,7 +40,8 @@ impl Mqtt {
 
     /// A copy that stayed here would bring the session back after the cluster has ended it.
     pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) -> Result<(), Outage> {
-        let connection = self.local_header(&client).map(|it| it.connection);
+        let local = self.local_coordinator(&client).await?;
+        let connection = local.and_then(|it| Some(it.header_of(&client)?.connection));
         if let Some(connection) = connection {
             self.evict_own(connection, Eviction::TakenOver).await;
             if is_clean {

@@ -6,6 +6,7 @@
 mod download;
 mod marks;
 mod tombstones;
+mod visits;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;

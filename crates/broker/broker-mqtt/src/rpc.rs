@@ -46,6 +46,9 @@ pub enum Request {
         boot: u64,
         number: u64,
     },
+    /// Makes a hub send `HandOver` to all nodes except the caller, an edge node that has no link to the others. Refused unless
+    /// all have confirmed.
+    Gather { client: ClientId },
 }
 
 #[derive(Debug)]
@@ -62,6 +65,7 @@ wire::coded! { RpcFormat:
         202 => HandOver { client, is_clean },
         203 => Annotated { coordinator, request, info },
         204 => Inspect { coordinator, client, node, boot, number },
+        205 => Gather { client },
     }
     enum Response {
         200 => Replied(reply),
@@ -93,7 +97,7 @@ impl RpcRequest for Request {
             | Self::Inspect { coordinator, .. } => {
                 Destination::Coordinator(SESSIONS.id, *coordinator)
             }
-            Self::Evict { .. } | Self::HandOver { .. } => Destination::Node,
+            Self::Evict { .. } | Self::HandOver { .. } | Self::Gather { .. } => Destination::Node,
         }
     }
 }
@@ -105,7 +109,7 @@ impl RpcHandler for Mqtt {
         self.check_edge_request(edge, request)
     }
 
-    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             match request {
                 Request::Coordinator {
@@ -155,6 +159,11 @@ impl RpcHandler for Mqtt {
                 Request::HandOver { client, is_clean } => {
                     let handed = self.hand_over(client, is_clean).await;
                     handed.map_err(Rejection::refused)?;
+                    Ok(Response::Evicted)
+                }
+                Request::Gather { client } => {
+                    let gathered = self.gather(&client, call.from).await;
+                    gathered.map_err(Rejection::refused)?;
                     Ok(Response::Evicted)
                 }
             }

@@ -60,6 +60,8 @@ pub const VERSION_OF_SYNC_CHECKS: u8 = 22;
 pub const VERSION_OF_ID_QUERIES: u8 = 22;
 /// Adds the positions that stand for a partition's end at an earlier time. They raise no version.
 pub const VERSION_OF_PAST_ENDS: u8 = 22;
+/// Adds the request with which an edge node has a hub collect the copies of an MQTT session. It raises no version.
+pub const VERSION_OF_SESSION_GATHERING: u8 = 22;
 
 #[derive(Debug)]
 pub enum Request {

@@ -105,6 +105,7 @@ impl Coordinator {
                 }
                 self.dismiss(&client, connection);
             }
+            Input::ForgetIncoming(client, connection) => self.forget_incoming(&client, connection),
             Input::End(client, tombstone) => drop(self.import_tombstone(&client, tombstone)),
             Input::TombstoneUploaded(client, tombstone) => {
                 self.table.forget_tombstone(&client, &tombstone);

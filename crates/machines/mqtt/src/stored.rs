@@ -288,11 +288,9 @@ impl SessionProgress {
         self.outgoing = adopted;
     }
 
-    /// Forgets the client's open QoS 2 publishes, so that a resend is stored as a new message. Call it if the client may have
-    /// completed them at another node: it can then reuse a packet id for the same name and payload.
-    pub fn forget_incoming(&mut self) {
-        self.received.clear();
-        self.intents.clear();
+    /// Returns true if the client has open QoS 2 publishes.
+    pub const fn has_incoming(&self) -> bool {
+        !self.received.is_empty() || !self.intents.is_empty()
     }
 
     /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,

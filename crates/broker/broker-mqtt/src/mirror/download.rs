@@ -114,9 +114,6 @@ impl Mqtt {
         if !is_final || local.as_ref().is_some_and(is_own) {
             copy.progress.packet_ids = PacketIdState::Unknown;
         }
-        if !is_final {
-            copy.progress.forget_incoming();
-        }
 
         if !copy.header.is_tombstone() {
             // The client id has passed to another user since this node last served it.
@@ -136,20 +133,12 @@ impl Mqtt {
         let _ = self.import_locally(client, copy).await;
     }
 
-    /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers. Does the same
-    /// for the open publishes from its client, unless all hubs are in reach.
+    /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers.
     pub(crate) fn verify_packet_ids(&self, download: &Download, progress: &mut SessionProgress) {
         let is_consulted =
             |it: Option<NodeId>| it.is_some_and(|it| self.has_consulted(download, it));
         if !self.issuers(progress).into_iter().all(is_consulted) {
             progress.packet_ids = PacketIdState::Unknown;
-        }
-
-        // The client may have visited a hub that cannot report that. A site that is offline keeps its own devices.
-        let catalog = self.node.catalog();
-        let reaches_hubs = catalog.hubs().all(|it| self.node.is_up(it.id));
-        if !reaches_hubs && !catalog.is_edge(self.node.id()) {
-            progress.forget_incoming();
         }
     }
 

@@ -63,7 +63,7 @@ impl Mqtt {
     }
 
     /// Waits while the coordinator loads. Returns `None` if this node has no local log.
-    async fn local_coordinator(
+    pub(crate) async fn local_coordinator(
         &self,
         client: &ClientId,
     ) -> Result<Option<Arc<Coordinator>>, Outage> {

@@ -160,6 +160,26 @@ impl Coordinator {
         self.apply_disconnection(client, Disconnection::default(), Some(offline_since));
     }
 
+    pub(super) fn forget_incoming(&mut self, client: &ClientId, connection: ConnectionId) {
+        let session = self.table.get(client);
+        let Some(session) = session.filter(|it| it.header.connection == connection) else {
+            return;
+        };
+        let is_online = session.header.is_online();
+        let mut update = SessionUpdate {
+            revision: session.header.revision,
+            edits: Vec::new(),
+            progress: session.progress.clone(),
+        };
+        update.progress.received.clear();
+        update.progress.intents.clear();
+
+        self.write(StateRecord::Updated(client.clone(), update));
+        if is_online {
+            self.go_offline(client, Disconnection::default());
+        }
+    }
+
     /// Applies the end of a session's last connection. `offline_since` is `None` if that is offline already.
     fn apply_disconnection(
         &mut self,

@@ -39,6 +39,9 @@ pub enum Input {
         connection: ConnectionId,
         update: Option<SessionUpdate>,
     },
+    /// Forgets the open QoS 2 publishes of a session's last connection, which its client may have completed at another node. A
+    /// resend is then stored as a new message. If the connection is open it counts as lost, because it could save them again.
+    ForgetIncoming(ClientId, ConnectionId),
     /// Ends the copies that a tombstone covers, as an import of it does.
     End(ClientId, Tombstone),
     /// Forgets a tombstone that the cluster has stored, unless a later one has replaced it.

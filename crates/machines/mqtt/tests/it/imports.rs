@@ -231,6 +231,31 @@ fn a_dismissed_connection_has_its_will_published_unless_its_client_returns() {
     }
 }
 
+#[test]
+fn forgotten_publishes_return_neither_with_a_late_save_nor_after_a_restart() {
+    let mut edge = Host::with_log(EDGE, LogKind::Local);
+    let id = connection(EDGE, 1);
+    let save = |revision| Request::Save {
+        client: CLIENT.into(),
+        connection: id,
+        update: SessionUpdate {
+            revision,
+            edits: Vec::new(),
+            progress: SessionProgress {
+                received: vec![PacketId::MIN],
+                ..SessionProgress::default()
+            },
+        },
+    };
+    edge.connect(connect(id, 100, None));
+    assert_eq!(edge.call(save(1)), Reply::Done);
+
+    edge.feed(Input::ForgetIncoming(CLIENT.into(), id));
+    assert_eq!(edge.call(save(2)), Reply::Fenced);
+    edge.restart(owner(EDGE));
+    assert!(!edge.session().unwrap().progress.has_incoming());
+}
+
 fn dismiss(host: &mut Host, connection: ConnectionId) {
     host.feed(Input::Dismiss {
         client: CLIENT.into(),
