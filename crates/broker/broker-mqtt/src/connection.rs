@@ -21,7 +21,7 @@ use model::{Instant, Slot, Timestamp, TopicName};
 use mqtt::coordinator::{Disconnection, Reply, Request};
 use mqtt::presence::{Reason, RefusedPacket};
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
-use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession};
+use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession, WillGuard};
 use tokio::time::{Sleep, sleep};
 
 use self::budget::ConnectionBudget;
@@ -97,7 +97,8 @@ impl MqttConnection {
         });
         let restorable_will =
             (is_restorable && !handle.is_local()).then(|| Box::new(stored.header.clone()));
-        let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), handle.id));
+        let guard = WillGuard::of(&stored.header);
+        let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), guard));
         let mut this = Self {
             connected_at: service.node.time(),
             is_resumed: stored.header.is_resumed,

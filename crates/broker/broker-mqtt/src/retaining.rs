@@ -9,8 +9,8 @@ use broker_partitions::topic::Topic;
 use model::limits::RECORD_HEADERS_MAX;
 use model::{Record, Timestamp, TopicName};
 use mqtt::{
-    ByteString, ConnectionId, Position, Refusal, RefusalReason, RetainedCopy, RetainedIndex,
-    mark_as_guarded, publisher_of,
+    ByteString, Position, Refusal, RefusalReason, RetainedCopy, RetainedIndex, WillGuard,
+    publisher_of,
 };
 use quota::{Budget, Quota};
 use sorted::SortedMap;
@@ -28,7 +28,7 @@ const LATE_HEADERS_BYTES: usize = 128;
 #[derive(Debug, Clone)]
 pub(crate) enum RetainedWill {
     /// Its name, and its connection, which is open.
-    Pending(ByteString, ConnectionId),
+    Pending(ByteString, WillGuard),
     /// It is being published. Its value gets this timestamp, unless that is `None`.
     Due(Option<Timestamp>),
 }
@@ -196,8 +196,8 @@ fn admit<'a>(
             let name = &message.name;
             let mut message = pending.clone();
             match &publisher.will {
-                Some(RetainedWill::Pending(own, id)) if own == name => {
-                    mark_as_guarded(&mut message.record, *id);
+                Some(RetainedWill::Pending(own, guard)) if own == name => {
+                    guard.mark(&mut message.record);
                 }
                 Some(RetainedWill::Due(date)) => message.record.timestamp = *date,
                 _ => {}

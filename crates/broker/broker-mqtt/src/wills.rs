@@ -10,10 +10,7 @@ use bytes::Bytes;
 use model::{Record, Timestamp, TopicName};
 use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
-use mqtt::{
-    ClientId, LatestRecord, Refusal, SessionHeader, has_other_guard, is_guarded_by, is_will,
-    publisher_of,
-};
+use mqtt::{ClientId, LatestRecord, Refusal, SessionHeader, WillGuard, is_will, publisher_of};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -115,7 +112,7 @@ impl Mqtt {
             return Ok(());
         };
         let value = self.record_at(latest.position).await?;
-        if !value.is_some_and(|it| is_guarded_by(&it, header.connection)) {
+        if !value.is_some_and(|it| WillGuard::of(header).has_marked(&it)) {
             return Ok(());
         }
 
@@ -163,7 +160,7 @@ impl Mqtt {
         self.append_will(due, header, date).await?;
         if let Some(from) = checked_at
             && let Err(why) = self
-                .repeat_replaced(&companion.name, &message.name, &from)
+                .repeat_replaced(due, WillGuard::of(header), &companion.name, &from)
                 .await
         {
             tracing::warn!(client = %due.client, %why, "an MQTT will may have replaced a newer retained message");
@@ -266,14 +263,8 @@ impl Mqtt {
             return Ok(false);
         };
 
-        let is_own = publisher_of(&record) == Some(due.client.as_bytes());
-        if has_other_guard(&record, due.connection) {
-            // With leaders the cluster knows the client's latest connection. The value may be a late one from an earlier connection.
-            if !(is_own && companion.needs_leaders()) {
-                return Ok(true);
-            }
-            let latest = self.cluster_header(&due.client).await?;
-            return Ok(latest.is_none_or(|it| it.connection != due.connection));
+        if WillGuard::of(header).is_succeeded_by(&record, &due.client) {
+            return Ok(true);
         }
 
         let was_stored_here = match companion.needs_leaders() {
@@ -292,6 +283,7 @@ impl Mqtt {
             // A gossip topic accepts messages for however long its coordinators are unavailable.
             None => None,
         };
+        let is_own = publisher_of(&record) == Some(due.client.as_bytes());
         let is_foreign = !is_will(&record) && !is_own;
         Ok(is_foreign && Some(latest.timestamp) > open_until)
     }
@@ -304,13 +296,16 @@ impl Mqtt {
         })
     }
 
-    /// Publishes a value again if it was stored between the check of a will, at `from`, and the will itself.
+    /// Publishes a value again if it was stored between the check of a will, at `from`, and the will itself. A late value of
+    /// the will's own device stays replaced.
     async fn repeat_replaced(
         &self,
+        due: &DueWill,
+        guard: WillGuard,
         companion: &TopicName,
-        name: &str,
         from: &Cursor,
     ) -> Result<(), Refusal> {
+        let name = &due.will.message.name;
         let mut value = None;
         let mut ends_with_will = false;
         let mut visit = |record: Record| {
@@ -324,7 +319,12 @@ impl Mqtt {
         };
         self.scan(companion, from, Isolation::Committed, &mut visit)
             .await?;
-        let Some(mut record) = value.filter(|_| ends_with_will) else {
+
+        let outlasts_will = |it: &Record| {
+            publisher_of(it) != Some(due.client.as_bytes())
+                || guard.is_succeeded_by(it, &due.client)
+        };
+        let Some(mut record) = value.filter(|it| ends_with_will && outlasts_will(it)) else {
             return Ok(());
         };
         record.timestamp = None;

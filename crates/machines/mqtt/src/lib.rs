@@ -16,6 +16,7 @@ mod codec;
 pub mod coordinator;
 mod entry;
 pub mod fanout;
+mod guard;
 pub mod limits;
 mod merge;
 mod message;
@@ -35,10 +36,10 @@ pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
 pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
+pub use self::guard::WillGuard;
 pub use self::merge::SessionCopies;
 pub use self::message::{
-    Message, MessageId, Properties, Qos, RetainedCopy, has_other_guard, is_guarded_by, is_will,
-    mark_as_guarded, mark_as_will, publisher_of,
+    Message, MessageId, Properties, Qos, RetainedCopy, is_will, mark_as_will, publisher_of,
 };
 pub use self::meter::MemoryMeter;
 pub use self::page::MergedPage;

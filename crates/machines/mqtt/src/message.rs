@@ -9,6 +9,7 @@
 //! | `mqtt-retain`, `mqtt-will` | `1` |
 //! | `mqtt-copy` | the partition, offset and timestamp of a retained message's copy in the companion, in decimal, joined by `.` |
 //! | `mqtt-will-of` | only in a companion: identifies the publisher's connection, if its retained will has the same name |
+//! | `mqtt-connected-at` | beside `mqtt-will-of`: the time of that connect, in the form of `mqtt-expires` |
 //! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
 //! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
 //! | `mqtt-payload-format` | `utf-8` |
@@ -17,7 +18,7 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -27,14 +28,11 @@ use model::{Header, Offset, PartitionIndex, Record, Timestamp};
 use wire::PUBLISHER_HEADER;
 use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
-use crate::ConnectionId;
-
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
 const RETAIN: &[u8] = b"mqtt-retain";
 const COPY: &[u8] = b"mqtt-copy";
 const WILL: &[u8] = b"mqtt-will";
-const WILL_OF: &[u8] = b"mqtt-will-of";
 const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
 const RESPONSE_TOPIC: &[u8] = b"mqtt-response-topic";
 const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
@@ -302,29 +300,6 @@ pub fn mark_as_will(record: &mut Record) {
 
 pub fn is_will(record: &Record) -> bool {
     record.headers.iter().any(|it| it.name == WILL)
-}
-
-/// Marks a retained value that the will of its own connection is going to replace.
-pub fn mark_as_guarded(record: &mut Record, connection: ConnectionId) {
-    record.headers.push(Header {
-        name: WILL_OF.into(),
-        value: Some(guard_of(connection).into()),
-    });
-}
-
-/// Returns true if a record is [guarded](mark_as_guarded), and not by this connection.
-pub fn has_other_guard(record: &Record, connection: ConnectionId) -> bool {
-    let header = record.headers.iter().find(|it| it.name == WILL_OF);
-    header.is_some_and(|it| it.value.as_deref() != Some(guard_of(connection).as_bytes()))
-}
-
-/// Returns true if a record is [guarded](mark_as_guarded) by this connection.
-pub fn is_guarded_by(record: &Record, connection: ConnectionId) -> bool {
-    record.headers.iter().any(|it| it.name == WILL_OF) && !has_other_guard(record, connection)
-}
-
-fn guard_of(connection: ConnectionId) -> String {
-    format!("{:x}", connection.seed())
 }
 
 /// Returns the client id of a record's publisher.

@@ -11,6 +11,7 @@ mod catch_up;
 mod coordinator;
 mod fixtures;
 mod formats;
+mod guards;
 mod held_ids;
 mod imports;
 mod log;

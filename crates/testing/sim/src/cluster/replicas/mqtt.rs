@@ -58,8 +58,7 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     if world.chance(60) {
         operators.push(tokio::spawn(world.clone().move_coordinators("__hark_mqtt")));
     }
-    let switches_modes = seed % 3 == 2;
-    if switches_modes {
+    if seed % 3 == 2 {
         operators.push(tokio::spawn(switch_modes(world.clone(), topic.name)));
     }
     world.storm(FAULT_PHASE).await?;
@@ -77,17 +76,13 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     for device in devices {
         let device = device.await;
         let device = device.unwrap_or_else(|error| panic!("a device has failed: {error}"));
-        // A value that is republished after a change of mode can overtake a will that is stored at the same moment.
-        if !switches_modes {
-            wait_for(world, M7, async || device.missing_will().await).await?;
-        }
+        wait_for(world, M7, async || device.missing_will().await).await?;
         for machine in members(world) {
             device.check_session(machine).await?;
         }
     }
 
-    // A node that has missed a change of mode republishes its messages.
-    if !switches_modes && let Some(machine) = members(world).pop() {
+    if let Some(machine) = members(world).pop() {
         wills::check_repeats(world, machine).await?;
     }
 

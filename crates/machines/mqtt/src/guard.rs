@@ -1,0 +1,73 @@
+//! Ties a retained value to the connection whose will is going to replace it.
+
+use alloc::format;
+use alloc::string::{String, ToString as _};
+
+use model::limits::RECORD_HEADERS_MAX;
+use model::{Header, Record, Timestamp};
+
+use crate::{ConnectionId, SessionHeader, publisher_of};
+
+const WILL_OF: &[u8] = b"mqtt-will-of";
+const CONNECTED_AT: &[u8] = b"mqtt-connected-at";
+
+/// A connection with a retained will. It marks the values that it publishes for the will's name.
+#[derive(Debug, Clone, Copy)]
+pub struct WillGuard {
+    connection: ConnectionId,
+    connected_at: Timestamp,
+}
+
+impl WillGuard {
+    pub const fn of(header: &SessionHeader) -> Self {
+        Self {
+            connection: header.connection,
+            connected_at: header.connected_at,
+        }
+    }
+
+    pub fn mark(self, record: &mut Record) {
+        record.headers.push(Header {
+            name: WILL_OF.into(),
+            value: Some(self.text().into()),
+        });
+
+        // The record's user takes another header.
+        if record.headers.len() + 2 <= RECORD_HEADERS_MAX {
+            record.headers.push(Header {
+                name: CONNECTED_AT.into(),
+                value: Some(self.connected_at.as_millis().to_string().into()),
+            });
+        }
+    }
+
+    pub fn has_marked(self, record: &Record) -> bool {
+        value_of(record, WILL_OF) == Some(self.text().as_bytes())
+    }
+
+    /// Returns true if another connection has marked a value, unless that is an earlier one of the same `client`. A stalled node
+    /// can store the value of such a connection at any time.
+    pub fn is_succeeded_by(self, record: &Record, client: &str) -> bool {
+        if value_of(record, WILL_OF).is_none() || self.has_marked(record) {
+            return false;
+        }
+        let is_own = publisher_of(record) == Some(client.as_bytes());
+        let is_earlier = connected_at(record).is_some_and(|it| it < self.connected_at);
+        !(is_own && is_earlier)
+    }
+
+    fn text(self) -> String {
+        format!("{:x}", self.connection.seed())
+    }
+}
+
+/// Returns `None` for a value that release 0.4.0 has marked.
+fn connected_at(record: &Record) -> Option<Timestamp> {
+    let text = str::from_utf8(value_of(record, CONNECTED_AT)?).ok()?;
+    Timestamp::from_millis(text.parse().ok()?)
+}
+
+fn value_of<'a>(record: &'a Record, name: &[u8]) -> Option<&'a [u8]> {
+    let header = record.headers.iter().find(|it| it.name == name);
+    header?.value.as_deref()
+}
