@@ -104,7 +104,9 @@ impl Gossip {
         } else {
             (end > first.unwrap_or_default()).then_some(end)
         };
-        let jumped = log.jump(&*self.node.store, end, lost_end, now)?.await;
+        // Readers skip the offsets before the partition's first, which a clock that is far behind would not reach.
+        let used = end.max(first.unwrap_or_default());
+        let jumped = log.jump(&*self.node.store, used, lost_end, now)?.await;
         let to = jumped
             .unwrap_or_else(|_| Err(PublishError::stopping()))?
             .offset;
