@@ -31,6 +31,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
 use crate::registry::Handle;
+use crate::topics::CatalogOrder;
 use crate::tracker::Tracker;
 
 /// The wall clock may be set during a longer sleep.
@@ -136,6 +137,7 @@ impl Coordinator {
             LOCAL_PARTITION => SessionTable::new(LogKind::Local, tombstone_bytes),
             _ => SessionTable::new(LogKind::Cluster, tombstone_bytes / COORDINATORS as usize),
         };
+        let table = table.with_links(Arc::new(CatalogOrder(Arc::clone(&node))));
         let replayed = log.replay(
             (
                 table.with_tenants(node.tenants.clone()),

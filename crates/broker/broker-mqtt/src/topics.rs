@@ -6,12 +6,14 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::NewTopic;
 use broker_api::error::{PermissionError, TopicError};
+use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use catalog::Catalog;
-use model::{Mode, TopicName};
-use mqtt::{DEFAULT_TOPIC, Refusal, Routes, companion_of};
+use model::{Mode, TopicId, TopicName};
+use mqtt::{DEFAULT_TOPIC, LinkOrder, Refusal, Routes, companion_of};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
+use wire::Cursor;
 
 use crate::rights::Rights;
 use crate::route::RETRY_INTERVAL;
@@ -28,6 +30,23 @@ const ALIGN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The routes, with the catalog that they are from.
 #[derive(Debug)]
 pub(crate) struct RouteCache(Mutex<(Arc<Catalog>, Arc<Routes>)>);
+
+/// The order of links in this node's catalog.
+#[derive(Debug)]
+pub(crate) struct CatalogOrder(pub(crate) Arc<Node>);
+
+impl LinkOrder for CatalogOrder {
+    fn generation_of(&self, link: TopicId) -> usize {
+        let catalog = self.0.catalog();
+        if catalog.topic_by_id(link).is_some() {
+            return catalog.ids_of(link).len();
+        }
+
+        // A reader of a topic that is gone starts at the first record. Any other unknown link is newer than this catalog.
+        let is_gone = catalog.is_deleted(link) || link == Cursor::awaiting().topic();
+        if is_gone { 0 } else { usize::MAX }
+    }
+}
 
 impl RouteCache {
     pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {

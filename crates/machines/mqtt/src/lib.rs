@@ -37,7 +37,7 @@ pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name}
 
 pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
 pub use self::guard::WillGuard;
-pub use self::merge::SessionCopies;
+pub use self::merge::{LinkOrder, SessionCopies};
 pub use self::message::{
     Message, MessageId, Properties, Qos, RetainedCopy, is_will, mark_as_will, publisher_of,
 };

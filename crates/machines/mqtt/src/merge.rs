@@ -6,8 +6,11 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::fmt::Debug;
 
-use model::Timestamp;
+use model::{Timestamp, TopicId};
+use wire::Cursor;
 
 use crate::fanout::earliest;
 use crate::{SessionHeader, StoredSession, Tombstone};
@@ -18,6 +21,22 @@ pub struct SessionCopies {
     tombstone: Option<Tombstone>,
     /// One for each lineage, the latest first.
     copies: Vec<StoredSession>,
+}
+
+/// The order of a topic's links. Each change of its mode or its partitions adds one.
+pub trait LinkOrder: Debug + Send + Sync {
+    /// Returns a number that is higher for a later link of the same topic.
+    fn generation_of(&self, link: TopicId) -> usize;
+}
+
+/// The order for topics that have never changed.
+#[derive(Debug)]
+pub(crate) struct SingleLink;
+
+impl LinkOrder for SingleLink {
+    fn generation_of(&self, _: TopicId) -> usize {
+        0
+    }
 }
 
 impl SessionCopies {
@@ -66,10 +85,10 @@ impl SessionCopies {
     }
 
     /// Returns the session that a client resumes at `time`: the latest copy, with the earlier ones that it failed to resume.
-    pub fn session(&self, time: Timestamp) -> Option<StoredSession> {
+    pub fn session(&self, time: Timestamp, links: &dyn LinkOrder) -> Option<StoredSession> {
         let mut parts = self.parts(time);
         let latest = parts.next()?.clone();
-        Some(parts.fold(latest, inherit))
+        Some(parts.fold(latest, |later, earlier| inherit(later, earlier, links)))
     }
 
     /// Returns the copies of which the [session](Self::session) consists, the latest first.
@@ -105,7 +124,11 @@ fn would_resume(later: &SessionHeader, earlier: &SessionHeader, time: Timestamp)
 }
 
 /// Joins the subscriptions, and continues at the earlier positions.
-fn inherit(mut later: StoredSession, earlier: &StoredSession) -> StoredSession {
+fn inherit(
+    mut later: StoredSession,
+    earlier: &StoredSession,
+    links: &dyn LinkOrder,
+) -> StoredSession {
     later.header.lineage = earlier.header.lineage;
     later.header.lacks_predecessor = false;
     later.header.is_resumed = true;
@@ -118,7 +141,7 @@ fn inherit(mut later: StoredSession, earlier: &StoredSession) -> StoredSession {
             // The session with the later connection may have subscribed first, if its client has returned to it.
             for (topic, start) in &mut joined.starts {
                 let own = current.start_in(topic).map(Arc::as_ref);
-                *start = Arc::new(earliest(start, own.into_iter()));
+                *start = Arc::new(earlier_of(start, own, links));
             }
         }
         later.subscriptions.insert(filter.clone(), subscription);
@@ -133,10 +156,23 @@ fn inherit(mut later: StoredSession, earlier: &StoredSession) -> StoredSession {
             earlier.progress.before_open(cursor)
         };
         // The earlier session may be ahead in a partition, such as the origin log of its own node.
-        let own = later.progress.cursors.iter().map(|it| &it.1);
-        let cursor = earliest(&cursor, own);
+        let own = later.progress.cursors.iter().find(|it| it.0 == *topic);
+        let cursor = earlier_of(&cursor, own.map(|it| &it.1), links);
         later.progress.set_cursor(topic, cursor);
     }
     later.progress.adopt_stranded(&earlier.progress);
     later
+}
+
+/// Returns the position from which a reader misses nothing that follows either cursor. They may be in different links.
+fn earlier_of(first: &Cursor, second: Option<&Cursor>, links: &dyn LinkOrder) -> Cursor {
+    let Some(second) = second else {
+        return first.clone();
+    };
+    let generation = |it: &Cursor| links.generation_of(it.topic());
+    match generation(first).cmp(&generation(second)) {
+        Ordering::Less => first.clone(),
+        Ordering::Equal => earliest(first, [second].into_iter()),
+        Ordering::Greater => second.clone(),
+    }
 }

@@ -148,7 +148,7 @@ impl Coordinator {
         offered: Option<&SessionHeader>,
     ) -> bool {
         let copies = self.table.copies_of(client).merged(copies);
-        let mut session = copies.session(self.time);
+        let mut session = copies.session(self.time, self.table.links());
         if let Some(session) = &mut session {
             self.update_connection(client, &mut session.header, offered);
         }

@@ -12,10 +12,11 @@ use sorted::{SortedMap, SortedSet};
 use super::StateRecord;
 use super::copies::total_size;
 use super::tenants::SessionHoldings;
+use crate::merge::SingleLink;
 use crate::tombstone::Tombstones;
 use crate::{
-    ClientId, ConnectionId, Filter, NodeRun, SessionCopies, SessionHeader, SessionUpdate,
-    StoredSession, Subscription, SubscriptionChange, Tombstone,
+    ClientId, ConnectionId, Filter, LinkOrder, NodeRun, SessionCopies, SessionHeader,
+    SessionUpdate, StoredSession, Subscription, SubscriptionChange, Tombstone,
 };
 
 /// The size of a session besides its variable parts, with its entries in the indexes.
@@ -48,6 +49,7 @@ pub struct SessionTable {
     shares: SortedMap<Filter, usize>,
     vacated: Vec<Filter>,
     bytes: usize,
+    links: Option<Arc<dyn LinkOrder>>,
     pub(super) holdings: SessionHoldings,
 }
 
@@ -64,6 +66,13 @@ impl SessionTable {
     #[must_use]
     pub fn with_tenants(mut self, tenants: Arc<dyn TenantRegistry>) -> Self {
         self.holdings.tenants = Some(tenants);
+        self
+    }
+
+    /// Lets merges compare positions from before and after a change of a topic.
+    #[must_use]
+    pub fn with_links(mut self, links: Arc<dyn LinkOrder>) -> Self {
+        self.links = Some(links);
         self
     }
 
@@ -155,6 +164,10 @@ impl SessionTable {
 
     pub(super) fn is_local(&self) -> bool {
         self.kind == LogKind::Local
+    }
+
+    pub(super) fn links(&self) -> &dyn LinkOrder {
+        self.links.as_deref().unwrap_or(&SingleLink)
     }
 
     pub(super) fn copies_of(&self, client: &str) -> SessionCopies {

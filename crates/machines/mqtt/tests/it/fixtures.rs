@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use model::{NodeId, Timestamp, TopicName};
+use model::{NodeId, Timestamp, TopicId, TopicName};
 use mqtt::coordinator::{
     CallId, ConnectRequest, Coordinator, Disconnection, Input, LogKind, Output, Reply, Request,
     SessionTable,
 };
 use mqtt::{
-    ConnectionId, Message, NodeRun, Qos, SessionExpiry, SessionUpdate, StoredSession, Subscription,
-    SubscriptionOptions, Will,
+    ConnectionId, LinkOrder, Message, NodeRun, Qos, SessionExpiry, SessionUpdate, StoredSession,
+    Subscription, SubscriptionOptions, Will,
 };
 use wire::Cursor;
+
+use crate::log::link_id;
 
 pub(crate) const CLIENT: &str = "pump";
 pub(crate) const TOMBSTONE_BYTES_MAX: usize = 4096;
@@ -24,13 +26,23 @@ pub(crate) struct Host {
     pub(crate) wills: Vec<ConnectionId>,
 }
 
+/// Orders the links of [`crate::log::link_id`] by their numbers.
+#[derive(Debug)]
+pub(crate) struct NumberedLinks;
+
+impl LinkOrder for NumberedLinks {
+    fn generation_of(&self, link: TopicId) -> usize {
+        (0..).find(|it| link_id(*it) == link).unwrap()
+    }
+}
+
 impl Host {
     pub(crate) fn new(node: u16) -> Self {
         Self::with_log(node, LogKind::Cluster)
     }
 
     pub(crate) fn with_log(node: u16, kind: LogKind) -> Self {
-        let table = SessionTable::new(kind, TOMBSTONE_BYTES_MAX);
+        let table = empty_table(kind);
         Self {
             machine: Coordinator::new(table, owner(node), time(0)),
             kind,
@@ -40,7 +52,7 @@ impl Host {
     }
 
     pub(crate) fn restart(&mut self, own: NodeRun) {
-        let mut table = SessionTable::new(self.kind, TOMBSTONE_BYTES_MAX);
+        let mut table = empty_table(self.kind);
         self.machine
             .table()
             .live_records()
@@ -102,6 +114,10 @@ impl Host {
     pub(crate) fn session(&self) -> Option<&StoredSession> {
         self.machine.table().get(CLIENT)
     }
+}
+
+fn empty_table(kind: LogKind) -> SessionTable {
+    SessionTable::new(kind, TOMBSTONE_BYTES_MAX).with_links(Arc::new(NumberedLinks))
 }
 
 /// Returns a request that resumes the session of [`CLIENT`].

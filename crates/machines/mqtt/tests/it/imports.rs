@@ -108,6 +108,33 @@ fn a_merge_keeps_an_open_message_from_before_a_change_of_mode() {
     assert_eq!(progress.packet_ids, PacketIdState::Inherited);
 }
 
+/// The session with the later connection may be the older one, if its client has returned to it.
+#[test]
+fn a_merge_continues_in_the_earlier_link_of_a_topic_that_has_changed() {
+    let copy = |node, second, link| {
+        let host = visited(connection(node, 1), second, false, "a", 5);
+        let mut copy = host.session().unwrap().clone();
+        let subscription = subscription("a", cursor(link, [3]));
+        copy.subscriptions = [(subscription.filter.clone(), subscription)].into();
+        copy.progress.cursors = vec![(topic(), cursor(link, [7]))];
+        copy.progress.outgoing.clear();
+        copy
+    };
+    for links @ [earlier, later] in [[0, 1], [1, 0]] {
+        let mut hub = Host::new(HUB);
+        import(&mut hub, &copy(EDGE, 10, earlier), false);
+        import(&mut hub, &copy(HUB, 20, later), false);
+
+        let merged = hub.session().unwrap();
+        let expected = copy(HUB, 20, 0);
+        assert_eq!(merged.subscriptions, expected.subscriptions, "{links:?}");
+        assert_eq!(
+            merged.progress.cursors, expected.progress.cursors,
+            "{links:?}"
+        );
+    }
+}
+
 /// The client has moved to the hub, or to a second edge node, before its first node could upload its session.
 #[test]
 fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {

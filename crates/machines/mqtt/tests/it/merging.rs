@@ -8,7 +8,7 @@ use mqtt::{
     Tombstone,
 };
 
-use crate::fixtures::{CLIENT, Host, connection, owner, subscription, time, topic};
+use crate::fixtures::{CLIENT, Host, NumberedLinks, connection, owner, subscription, time, topic};
 use crate::log::{cursor, link_id};
 
 const SEEDS: u64 = 1_000;
@@ -43,7 +43,7 @@ fn a_coordinator_ends_with_the_same_session_in_any_order_and_after_repeats_and_r
     for seed in 0..SEEDS {
         let mut rng = Rng::new(seed);
         let copies = history(&mut rng);
-        let expected = merge_all(copies.iter()).session(time(NOW));
+        let expected = merge_all(copies.iter()).session(time(NOW), &NumberedLinks);
         ends += usize::from(expected.is_none());
         unions += usize::from(expected.as_ref().is_some_and(|it| !copies.contains(it)));
 
@@ -71,7 +71,10 @@ fn a_session_has_no_subscription_from_before_its_end() {
     for seed in 0..SEEDS {
         let copies = history(&mut Rng::new(seed));
         let merged = merge_all(copies.iter());
-        let Some((session, tombstone)) = merged.session(time(NOW)).zip(merged.tombstone()) else {
+        let Some((session, tombstone)) = merged
+            .session(time(NOW), &NumberedLinks)
+            .zip(merged.tombstone())
+        else {
             continue;
         };
         let later = copies.iter().filter(|it| !tombstone.covers(&it.header));
