@@ -150,6 +150,14 @@ impl Mqtt {
                 Err(why) => outage = Some(why),
             }
         }
+
+        let is_only_local = copies.iter().all(|it| it.is_local) && outage.is_none();
+        if is_only_local
+            && copies.iter().any(|it| !it.session.header.is_online())
+            && !self.discard_ended(vec![client.clone()]).await.is_empty()
+        {
+            copies.clear();
+        }
         (copies, outage)
     }
 

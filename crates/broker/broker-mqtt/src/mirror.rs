@@ -67,9 +67,22 @@ impl Mqtt {
         }
     }
 
+    /// Offers local sessions to the cluster, and returns those that are gone afterwards, because it has ended them.
+    pub(crate) async fn discard_ended(&self, mut clients: Vec<ClientId>) -> Vec<ClientId> {
+        for client in &clients {
+            self.mirror.mark(client, None);
+        }
+        let _ = timeout(CLUSTER_TIMEOUT, Box::pin(self.upload_all(&clients))).await;
+        clients.retain(|it| self.local_header(it).is_none());
+        clients
+    }
+
     /// Returns false if an upload has failed.
     pub(crate) async fn upload_marked(&self) -> bool {
-        let clients = self.mirror.clients();
+        self.upload_all(&self.mirror.clients()).await
+    }
+
+    async fn upload_all(&self, clients: &[ClientId]) -> bool {
         let mut is_complete = true;
         for some in clients.chunks(CONCURRENT_UPLOADS_MAX) {
             let uploads = join_all(some.iter().map(|it| self.upload_if_marked(it)));

@@ -9,13 +9,13 @@ use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
 use mqtt::{
     ByteString, ClientId, Filter, MergedPage, RetainedPage, RetainedSummary, Routes, check_name,
 };
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::{REQUEST_TIMEOUT, check_length};
 use crate::rights::Rights;
-use crate::route::all_logs;
+use crate::route::{all_logs, partition_of};
 use crate::{Mqtt, MqttCaller};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
@@ -201,6 +201,7 @@ impl Mqtt {
         }
         let replies = join_all(calls).await;
         let mut latest = LatestCopies::new();
+        let mut in_cluster = SortedSet::new();
         let mut horizon = None;
         for (index, reply) in logs.into_iter().zip(replies) {
             match reply {
@@ -211,6 +212,9 @@ impl Mqtt {
                         .into_iter()
                         .chain(horizon)
                         .min();
+                    if index != LOCAL_PARTITION {
+                        in_cluster.extend(sessions.iter().map(|it| it.client.clone()));
+                    }
                     self.merge_sessions(&mut latest, sessions, index == LOCAL_PARTITION);
                 }
                 Ok(_) => {}
@@ -218,6 +222,20 @@ impl Mqtt {
             }
         }
         latest.retain(|client, _| horizon.as_ref().is_none_or(|it| client <= it));
+
+        // The cluster may have ended these during an outage that was too short for this node to notice.
+        let is_only_local = |client: &ClientId| {
+            let coordinator = Some(partition_of(client));
+            !in_cluster.contains(client) && unavailable.iter().all(|it| it.0 != coordinator)
+        };
+        let offline = latest
+            .values()
+            .map(|it| &it.0)
+            .filter(|it| it.offline_since.is_some());
+        let doubtful = Vec::from_iter(offline.map(|it| it.client.clone()).filter(is_only_local));
+        for ended in self.discard_ended(doubtful).await {
+            latest.remove(&ended);
+        }
         (latest, horizon)
     }
 
