@@ -46,6 +46,14 @@ impl Mqtt {
         while is_foreign && began.elapsed() < self.rejoin_timeout(is_local) {
             sleep(RETRY_INTERVAL).await;
         }
+        // Otherwise the device's last messages would follow its will.
+        while is_local
+            && self.has_late_messages(&due.will.message.name)
+            && began.elapsed() < CATCH_UP_TIMEOUT
+        {
+            sleep(RETRY_INTERVAL).await;
+        }
+
         loop {
             let attempt = attempts.acquire().await;
             // The cluster's verdict removes a will that it has published, or whose client has moved.
@@ -70,7 +78,7 @@ impl Mqtt {
             }) else {
                 return;
             };
-            let Err(why) = Box::pin(self.store_will(due, &header, false)).await else {
+            let Err(why) = Box::pin(self.store_will(due, &header, is_local)).await else {
                 return;
             };
             tracing::debug!(client = %due.client, %why, "could not publish an MQTT will; retrying");
@@ -87,6 +95,19 @@ impl Mqtt {
             false if !is_current || is_local => REJOIN_TIMEOUT,
             _ => Duration::ZERO,
         }
+    }
+
+    /// Returns true if this node may be about to republish messages to the topics of a name, because it has missed a change of mode.
+    fn has_late_messages(&self, name: &str) -> bool {
+        let routes = self.routes();
+        let topic = routes.topic_of(name);
+        let mut topics = self
+            .topics
+            .by_name(topic)
+            .into_iter()
+            .chain(self.companion(topic));
+        self.node.cluster.has_majority()
+            && topics.any(|it| self.publish.may_have_late_messages(&it))
     }
 
     /// Publishes the retained will of a connection that the cluster has given up, if a late publish of that connection has replaced
@@ -126,12 +147,13 @@ impl Mqtt {
         self.store_will(&due, header, true).await
     }
 
-    /// Stores a will, unless it would replace a newer retained value. One that `is_restored` has a date, and so an id of its own.
+    /// Stores a will, unless it would replace a newer retained value. One that `may_follow_cluster`, which may have
+    /// published it before, has a date, and so an id of its own.
     async fn store_will(
         &self,
         due: &DueWill,
         header: &SessionHeader,
-        is_restored: bool,
+        may_follow_cluster: bool,
     ) -> Result<(), Refusal> {
         let message = &due.will.message;
         let companion = self.companion(self.routes().topic_of(&message.name));
@@ -153,7 +175,7 @@ impl Mqtt {
             return Ok(());
         }
         // The will replaces the value that this node has, and not one that is still on its way from another.
-        let date = match latest.filter(|_| is_dated || is_restored) {
+        let date = match latest.filter(|_| is_dated || may_follow_cluster) {
             Some(latest) => Some(self.date_after(latest, due, header).await?),
             None => is_dated.then_some(header.connected_at),
         };
@@ -200,15 +222,22 @@ impl Mqtt {
         false
     }
 
-    /// Returns whether this node has stored the value of a retained will's name, since the client's connect.
+    /// Returns whether this node has stored the value of a retained will's name since the client's connect, or may yet republish it.
     async fn has_own_value(&self, client: &str) -> Option<bool> {
         let header = self.local_header(client)?;
         let will = header.will.as_ref().filter(|it| it.message.retain)?;
-        let companion = self.companion(self.routes().topic_of(&will.message.name));
-        let companion = companion.filter(|it| !it.needs_leaders())?;
+        if self.has_late_messages(&will.message.name) {
+            return Some(true);
+        }
+
+        let companion = self.companion(self.routes().topic_of(&will.message.name))?;
         let state = self.retained_index(&companion).await.ok()?;
         let latest = state.index.latest(&will.message.name)?;
         drop(state);
+        if companion.needs_leaders() {
+            let value = self.record_at(latest.position).await.ok()??;
+            return Some(WillGuard::of(&header).has_marked(&value));
+        }
         let is_own = self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0);
         Some(is_own && latest.timestamp >= header.connected_at)
     }

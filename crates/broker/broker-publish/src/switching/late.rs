@@ -9,8 +9,8 @@ use std::sync::Arc;
 use broker_api::error::PublishError;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::skipped::first_late_jump;
-use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::gossiped::origin_of;
+use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::log_extent::LogExtent;
 use links::prelude::*;
 use model::Offset;
@@ -18,6 +18,21 @@ use overlay::spread::Input;
 use sorted::SortedSet;
 
 use super::{TopicSwitcher, WaitingFor};
+use crate::PublishService;
+
+impl PublishService {
+    /// Returns true if this node may still have to republish messages to a topic. It cannot tell until its logs are closed.
+    pub fn may_have_late_messages(&self, topic: &Topic) -> bool {
+        let Some(own) = self.node.own_slot() else {
+            return false;
+        };
+        self.topics.predecessors_of(topic).iter().any(|link| {
+            let log = link.replica(own).filter(|_| !link.needs_leaders());
+            let end = self.topics.succession(link).and_then(|it| it.end_of(own));
+            log.is_some_and(|it| end.unwrap_or_default() < it.next_offset())
+        })
+    }
+}
 
 impl TopicSwitcher {
     /// Republishes a log's late messages where earlier releases expect that to happen before it is closed. A successor that
