@@ -280,10 +280,8 @@ impl MqttConnection {
             }
 
             let has_lost_will = matches!(reply, Ok(Reply::Fenced)) && !disconnection.discards_will;
-            if let Some(header) = self.restorable_will.take().filter(|_| has_lost_will)
-                && let Err(why) = Box::pin(service.restore_will(&handle.client, &header)).await
-            {
-                tracing::warn!(client = %handle.client, %why, "a late message may have replaced a retained MQTT will");
+            if let Some(header) = self.restorable_will.take().filter(|_| has_lost_will) {
+                service.restore_will(&handle.client, &header).await;
             }
         })
     }

@@ -288,10 +288,16 @@ impl Mqtt {
         id: ConnectionId,
         merged: Option<ConnectionId>,
     ) -> Result<(), Outage> {
+        // The eviction discards the will.
+        let header = self.local_header(client).filter(|it| it.connection == id);
         self.evict_own(id, Eviction::Superseded).await;
         if let Some(later) = merged {
             self.evict(later, Eviction::Outdated).await;
         }
+        if let Some(header) = header {
+            self.restore_will(client, &header).await;
+        }
+
         self.delete_locally(client, id).await?;
         self.doubt_state(client);
         Ok(())

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use model::{Record, Timestamp, TopicName};
 use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
-use mqtt::{ClientId, LatestRecord, Refusal, SessionHeader, WillGuard, is_will, publisher_of};
+use mqtt::{
+    ClientId, LatestRecord, Refusal, SessionHeader, Tombstone, WillGuard, is_will, publisher_of,
+};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -110,21 +112,23 @@ impl Mqtt {
             && topics.any(|it| self.publish.may_have_late_messages(&it))
     }
 
-    /// Publishes the retained will of a connection that the cluster has given up, if a late publish of that connection has replaced
-    /// the will since.
-    pub(crate) async fn restore_will(
+    /// Publishes the retained will of a connection that has lost its session, if its name still has a value from that connection.
+    /// A late publish may have replaced the will that the cluster has published, for this connection or for a later one.
+    pub(crate) async fn restore_will(&self, client: &ClientId, header: &SessionHeader) {
+        if let Err(why) = Box::pin(self.try_restore_will(client, header)).await {
+            tracing::warn!(%client, %why, "a late message may have replaced a retained MQTT will");
+        }
+    }
+
+    async fn try_restore_will(
         &self,
         client: &ClientId,
         header: &SessionHeader,
     ) -> Result<(), Refusal> {
-        let Some(will) = header.will.clone() else {
+        let will = header.will.clone();
+        let Some(will) = will.filter(|it| it.message.retain && it.delay_seconds == 0) else {
             return Ok(());
         };
-        let stored = self.cluster_header(client).await?;
-        if stored.is_some_and(|it| it.connection == header.connection && it.will.is_some()) {
-            return Ok(());
-        }
-
         let name = &will.message.name;
         let Some(companion) = self.companion(self.routes().topic_of(name)) else {
             return Ok(());
@@ -134,6 +138,15 @@ impl Mqtt {
         };
         let value = self.record_at(latest.position).await?;
         if !value.is_some_and(|it| WillGuard::of(header).has_marked(&it)) {
+            return Ok(());
+        }
+
+        // The device may be back, or another will may be about to follow. A session that an operator has deleted has no will.
+        let is_settled = |it: SessionHeader| match Tombstone::from_header(&it) {
+            Some(tombstone) => tombstone.before == Tombstone::of(header).before,
+            None => it.is_online() || it.will.is_some(),
+        };
+        if self.cluster_header(client).await?.is_some_and(is_settled) {
             return Ok(());
         }
 
