@@ -30,7 +30,7 @@ use crate::{Mqtt, SESSIONS};
 const CONCURRENT_UPLOADS_MAX: usize = 64;
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a client or a will waits for the cluster. A copy that arrives later is merged.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of subscriptions up to which a change of them waits for the cluster. Each upload has them all.
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
 use crate::coordinator::Coordinator;
+use crate::mirror::CLUSTER_TIMEOUT;
 use crate::retaining::RetainedWill;
 use crate::rights::OWNER;
 use crate::route::{RETRY_INTERVAL, partition_of};
@@ -56,15 +57,20 @@ impl Mqtt {
             sleep(RETRY_INTERVAL).await;
         }
 
+        let asked_at = Instant::now();
+        let verdict_timeout = if is_foreign {
+            CATCH_UP_TIMEOUT
+        } else {
+            CLUSTER_TIMEOUT
+        };
         loop {
             let attempt = attempts.acquire().await;
             // The cluster's verdict removes a will that it has published, or whose client has moved.
             while is_local
                 && !self.upload_soon(&due.client, Instant::now()).await
-                && is_foreign
                 && coordinator.is_will_copied(&due.client)
                 && self.node.cluster.has_majority()
-                && began.elapsed() < CATCH_UP_TIMEOUT
+                && asked_at.elapsed() < verdict_timeout
             {
                 sleep(RETRY_INTERVAL).await;
             }
