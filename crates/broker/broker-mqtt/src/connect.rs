@@ -17,6 +17,7 @@ use mqtt::{
 use quota::{Quota, TenantRegistry as _};
 use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
+use wire::Cursor;
 
 use crate::lookup::local_end;
 use crate::mirror::Download;
@@ -202,16 +203,27 @@ impl Mqtt {
     /// Limits the open publishes of a session to those that this node can resend. After a hand-over, the others arrive shortly.
     async fn adopt(&self, progress: &mut SessionProgress) {
         let began = Instant::now();
-        let cursors = progress.cursors.iter();
-        let read = cursors.filter_map(|(_, it)| self.topics.by_id(it.topic()));
-        for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
-            while progress.packet_ids == PacketIdState::Inherited
-                && progress.has_open_beyond(&local_end(&topic))
-                && began.elapsed() < OPEN_MESSAGES_TIMEOUT
-            {
+        for cursor in Vec::from_iter(progress.cursors.iter().map(|it| it.1.clone())) {
+            while let Some(end) = self.resendable_end(&cursor) {
+                let is_worth_waiting = progress.packet_ids == PacketIdState::Inherited
+                    || self.topics.by_id(cursor.topic()).is_none();
+                let has_time = began.elapsed() < OPEN_MESSAGES_TIMEOUT;
+                if !(is_worth_waiting && has_time && progress.has_open_beyond(&end)) {
+                    progress.rewind_to(&end);
+                    break;
+                }
                 sleep(RETRY_INTERVAL).await;
             }
-            progress.rewind_to(&local_end(&topic));
+        }
+    }
+
+    /// Returns the end of the records that this node can read in a cursor's link, if the link may have more.
+    fn resendable_end(&self, cursor: &Cursor) -> Option<Cursor> {
+        match self.topics.by_id(cursor.topic()) {
+            Some(topic) => (topic.mode() == Mode::Gossip).then(|| local_end(&topic)),
+            None if self.topics.has_no_topic(cursor) => None,
+            // The topic has changed, and this node has yet to learn of that.
+            None => Some(Cursor::new(cursor.topic(), [])),
         }
     }
 
