@@ -1,7 +1,7 @@
 //! The rule by which the copies of a session become one.
 //!
 //! [`SessionCopies`] is a state-based CRDT (Shapiro et al., 2011): merging is commutative, associative and idempotent. It keeps
-//! the latest tombstone, and the latest copy of each lineage that the tombstone does not cover. The session is a function of
+//! the latest tombstone, and the latest copy of each branch that the tombstone does not cover. The session is a function of
 //! that state, so it does not depend on the order in which the copies have arrived.
 
 use alloc::sync::Arc;
@@ -19,7 +19,7 @@ use crate::{SessionHeader, StoredSession, Tombstone};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SessionCopies {
     tombstone: Option<Tombstone>,
-    /// One for each lineage, the latest first.
+    /// One for each [branch](branch_of), the latest first.
     copies: Vec<StoredSession>,
 }
 
@@ -65,11 +65,11 @@ impl SessionCopies {
         self.tombstone = tombstones.reduce(Tombstone::merged);
 
         for copy in other.copies {
-            let lineage = copy.header.lineage;
+            let branch = branch_of(&copy);
             let place = (self.copies).partition_point(|it| version(it) > version(&copy));
             let mut later = self.copies.iter().take(place);
-            if later.all(|it| it.header.lineage != lineage) {
-                self.copies.retain(|it| it.header.lineage != lineage);
+            if later.all(|it| branch_of(it) != branch) {
+                self.copies.retain(|it| branch_of(it) != branch);
                 self.copies.insert(place, copy);
             }
         }
@@ -87,8 +87,17 @@ impl SessionCopies {
     /// Returns the session that a client resumes at `time`: the latest copy, with the earlier ones that it failed to resume.
     pub fn session(&self, time: Timestamp, links: &dyn LinkOrder) -> Option<StoredSession> {
         let mut parts = self.parts(time);
-        let latest = parts.next()?.clone();
-        Some(parts.fold(latest, |later, earlier| inherit(later, earlier, links)))
+        let latest = parts.next()?;
+        let mut session = parts.fold(latest.clone(), |later, earlier| {
+            inherit(later, earlier, links)
+        });
+
+        // A node recognizes by the lineage that the session of its connection was merged, so that must differ.
+        let is_merged = session.header.lacks_predecessor != latest.header.lacks_predecessor;
+        if is_merged && session.header.lineage == latest.header.lineage {
+            session.header.lineage = !latest.header.lineage;
+        }
+        Some(session)
     }
 
     /// Returns the copies of which the [session](Self::session) consists, the latest first.
@@ -102,6 +111,12 @@ impl SessionCopies {
             is_part
         })
     }
+}
+
+/// Identifies the copies that replace each other. A merged session has the lineage of its earliest part, but that part may be
+/// resumed without the others. It then still lacks its predecessor, unlike the merged session.
+const fn branch_of(copy: &StoredSession) -> (u64, bool) {
+    (copy.header.lineage, copy.header.lacks_predecessor)
 }
 
 /// Orders the copies of a session. A connection's own copy follows the result of merging it, which has no missing predecessor.

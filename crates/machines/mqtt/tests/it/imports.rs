@@ -135,6 +135,21 @@ fn a_merge_continues_in_the_earlier_link_of_a_topic_that_has_changed() {
     }
 }
 
+/// A merged session takes the lineage of its earliest part, whose node may keep that part and let the client resume it.
+#[test]
+fn a_part_that_is_resumed_alone_does_not_replace_the_merged_session() {
+    let mut isolated = visited(connection(EDGE, 1), 10, false, "isolated", 9);
+    let mut hub = visited(connection(HUB, 1), 20, false, "hub", 5);
+    import(&mut hub, isolated.session().unwrap(), false);
+    hub.connect(connect(connection(HUB, 2), 100, None));
+
+    isolated.advance_to(30);
+    isolated.connect(connect(connection(EDGE, 2), 100, None));
+    let reply = import(&mut hub, isolated.session().unwrap(), false);
+    assert_eq!(summary(&hub), (vec!["hub", "isolated"], 4));
+    assert!(matches!(reply, Reply::Session(_)), "{reply:?}");
+}
+
 /// The client has moved to the hub, or to a second edge node, before its first node could upload its session.
 #[test]
 fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {

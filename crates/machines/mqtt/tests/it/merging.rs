@@ -105,7 +105,8 @@ fn history(rng: &mut Rng) -> Vec<StoredSession> {
             connected_at: time((number + rng.below(2)) as i64),
             is_resumed: resumed.is_some(),
             lineage: resumed.as_ref().map_or_else(|| id.seed(), |it| it.lineage),
-            lacks_predecessor: resumed.map_or_else(|| rng.chance(80), |it| it.lacks_predecessor),
+            // A session that is resumed may have been merged.
+            lacks_predecessor: rng.chance(80) && resumed.is_none_or(|it| it.lacks_predecessor),
             revision: 0,
             offline_since: Some(time(10)),
             expiry: SessionExpiry(100),
