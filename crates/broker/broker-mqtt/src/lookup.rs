@@ -268,9 +268,19 @@ impl Mqtt {
         }
     }
 
-    /// Fails unless a record that a read did not return is gone. A new leader's high watermark may not have reached it yet.
+    /// Fails unless a record that a read did not return is gone. A new leader's high watermark may not have reached it yet,
+    /// and this node may lack the end of a predecessor in gossip mode.
     pub(crate) async fn check_gone(&self, at: Position) -> Result<(), Refusal> {
-        let topic = self.topics.by_id(at.link).filter(|it| it.needs_leaders());
+        let topic = self.topics.by_id(at.link);
+        if let Some(link) = topic.as_ref().filter(|it| !it.needs_leaders()) {
+            if self.read.is_still_to_arrive(link, at.partition, at.offset) {
+                return Err(unavailable(
+                    "a message of this session has not reached this node yet; connect to another",
+                ));
+            }
+            return Ok(());
+        }
+
         let Some(request) = topic.and_then(|_| self.request_for(&at, &at)) else {
             return Ok(());
         };

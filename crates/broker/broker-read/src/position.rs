@@ -52,6 +52,14 @@ impl ReadService {
         self.node.catalog().after(topic).collect()
     }
 
+    /// Returns true if a record belongs to a predecessor, and has not reached this node's replica yet.
+    pub fn is_still_to_arrive(&self, link: &Topic, index: PartitionIndex, offset: Offset) -> bool {
+        let Some((after, log)) = self.topics.succession(link).zip(link.replica(index)) else {
+            return false;
+        };
+        log.end() <= offset && after.end_of(index).is_none_or(|end| offset < end)
+    }
+
     /// Returns the id of the cursors that lie in the oldest part of a topic.
     pub fn oldest_link(&self, topic: TopicId) -> TopicId {
         let predecessors = self.node.catalog().before(topic);
