@@ -38,7 +38,7 @@ use crate::{Mqtt, MqttCaller, MqttTraffic};
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(300);
 /// The size up to which a connection keeps its retained will. No budget counts this copy.
-const RESTORABLE_WILL_BYTES_MAX: usize = 1024;
+pub(crate) const RESTORABLE_WILL_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub struct MqttConnection {
@@ -281,7 +281,7 @@ impl MqttConnection {
 
             let has_lost_will = matches!(reply, Ok(Reply::Fenced)) && !disconnection.discards_will;
             if let Some(header) = self.restorable_will.take().filter(|_| has_lost_will) {
-                service.restore_will(&handle.client, &header).await;
+                service.guard_will(&handle.client, *header).await;
             }
         })
     }

@@ -37,6 +37,7 @@ mod store;
 mod system;
 mod topics;
 mod tracker;
+mod will_checks;
 mod wills;
 
 use std::sync::atomic::AtomicU64;
@@ -129,6 +130,7 @@ pub struct Mqtt {
     system: SystemValues,
     /// Lets one connection create a topic while a fleet arrives.
     creating: tokio::sync::Mutex<()>,
+    will_checks: will_checks::WillChecks,
 }
 
 #[derive(Debug, Default)]
@@ -175,6 +177,7 @@ impl Mqtt {
             events: Arc::default(),
             system: SystemValues::new(node.now()),
             creating: tokio::sync::Mutex::default(),
+            will_checks: will_checks::WillChecks::new(),
             remote: read.remote.clone(),
             queues: QueueClient::new(groups.clone()),
             node,
@@ -195,6 +198,7 @@ impl Mqtt {
         tokio::join!(
             self.send_heartbeats(),
             self.upload_sessions(),
+            self.check_wills_again(),
             self.follow_catalog(),
             self.maintain_events(),
             self.refresh_retained_count(),

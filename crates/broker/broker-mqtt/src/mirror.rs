@@ -295,7 +295,7 @@ impl Mqtt {
             self.evict(later, Eviction::Outdated).await;
         }
         if let Some(header) = header {
-            self.restore_will(client, &header).await;
+            self.guard_will(client, header).await;
         }
 
         self.delete_locally(client, id).await?;

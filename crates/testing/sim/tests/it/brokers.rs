@@ -139,7 +139,13 @@ fn mqtt_sessions_survive_seeded_faults() {
     // The first seed has an edge node and changes of mode.
     let reports = run(
         Scenario::Mqtt,
-        seeds(2, [116].into_iter().chain(104..110).chain([133, 134, 136])),
+        seeds(
+            2,
+            [116]
+                .into_iter()
+                .chain(104..110)
+                .chain([133, 134, 136, 4148]),
+        ),
         3,
     );
     let messages = sum(&reports, |it| it.acknowledged);
