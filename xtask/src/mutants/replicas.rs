@@ -18,7 +18,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         for copy in list.all().iter() {
             let partition = Arc::clone(&copy.replica);
             let any = LeaderEpoch(u32::MAX);
-            self.node.try_on_disk(move |store| partition.truncate_diverged(store, partition.end(), any)).await?;
+            self.node.try_on_disk(move |store| partition.truncate_diverged(store, partition.leader_epoch(), partition.end(), any)).await?;
         }",
         caught_by: &["L1"],
         why: "KIP-101: the follower's high watermark lags behind the leader's",

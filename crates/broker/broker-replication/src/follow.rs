@@ -323,10 +323,10 @@ impl Replication {
                 }
                 Ok(copied)
             }
-            FollowerAction::Diverges { end, epoch } => {
+            FollowerAction::Diverges { end, epoch: last } => {
                 tracing::info!(partition = %replica.id, %end, "the leader's log is shorter: records that were never committed are dropped");
                 self.node
-                    .try_on_disk(move |store| replica.truncate_diverged(store, end, epoch))
+                    .try_on_disk(move |store| replica.truncate_diverged(store, epoch, end, last))
                     .await?;
                 Ok(None)
             }
@@ -339,6 +339,10 @@ impl Replication {
                 let metadata = self.node.metadata.clone();
                 self.node
                     .try_on_disk(move |store| {
+                        // This may run after the session has ended.
+                        if replica.leader_epoch() != epoch {
+                            return Ok(());
+                        }
                         replica.begin_at(store, at)?;
                         replica.learn_producers(from_leader, at);
                         replica.restore_ids(&metadata);

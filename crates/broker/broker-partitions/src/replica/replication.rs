@@ -150,24 +150,37 @@ impl Replica {
     pub fn truncate_diverged(
         &self,
         store: &dyn Store,
+        leader_epoch: LeaderEpoch,
         end: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), StoreError> {
         let unreadable = |error: ReadError| StoreError::Damaged(error.to_string());
         let history = StoredHistory::of(self, store).map_err(unreadable)?;
         let end = truncation_offset(&history, end, epoch).map_err(unreadable)?;
-        self.truncate_before(store, end)
+        self.truncate_before(store, leader_epoch, end)
     }
 
     /// Truncates the log at `end`. Fails if that would drop committed records.
-    pub fn truncate_before(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+    ///
+    /// Does nothing once `leader_epoch` has ended: the next leader may have those records, and may count on this copy of them.
+    pub fn truncate_before(
+        &self,
+        store: &dyn Store,
+        leader_epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<(), StoreError> {
+        let mut log = self.log.lock();
+        if log.leads || self.leader_epoch() != leader_epoch {
+            return Ok(());
+        }
+
         if end < self.end() {
             let message = format!(
                 "the leader lacks committed records from {end} on, and this replica keeps them"
             );
             return Err(StoreError::Invalid(message));
         }
-        self.end_at(store, end)
+        self.set_end(&mut log, store, end)
     }
 
     /// Discards all records, and restarts the log at `start`.

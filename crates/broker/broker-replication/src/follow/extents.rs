@@ -63,11 +63,12 @@ impl Replication {
         if state.is_none_or(|state| state.isr.contains(&self.node.id())) {
             return Err(format!("the end of {} is damaged", replica.id));
         }
+        let epoch = replica.leader_epoch();
         self.node
             .try_on_disk(move |store| {
                 let damage = store.damage_around(replica.id, at);
                 let damage = damage.map_err(|error| StoreError::Damaged(error.to_string()))?;
-                replica.truncate_before(store, damage.start)
+                replica.truncate_before(store, epoch, damage.start)
             })
             .await
     }
