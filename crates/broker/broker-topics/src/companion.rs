@@ -107,11 +107,16 @@ impl Topics {
             .require_version(VERSION_OF_PROVISIONAL_TOPICS)
             .await?;
         // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
-        let companion = self.find_companion(name).await?.map(|it| it.id);
-        for id in companion.into_iter().chain([topic]) {
-            self.agree(name, Command::DeleteTopic { id }, permit)
-                .await?;
+        // The controller may be changing the companion's mode, and the successor then outlasts the first command.
+        for _ in 0..2 {
+            if let Some(companion) = self.find_companion(name).await? {
+                let delete = Command::DeleteTopic { id: companion.id };
+                self.agree(name, delete, permit).await?;
+            }
         }
+        self.agree(name, Command::DeleteTopic { id: topic }, permit)
+            .await?;
+
         // A client's publish may have created another one meanwhile, or be about to.
         let (last, next) = companion_ids(&self.node.catalog(), topic);
         self.agree(name, Command::DiscardTopic { id: next }, Permit::Node)
