@@ -38,7 +38,9 @@ def a_copy_with_all_headers_is_a_new_message(hark: Hark) -> None:
     received = next(messages).headers
     assert received == headers | {"hark-id": "original"}, received
     hark.publish(topic, "copy", headers=received)
-    assert next(messages).headers == headers
+    copied = dict(next(messages).headers)
+    assert copied.pop("hark-id") != "original"
+    assert copied == headers, copied
 
 
 def rare_cursors_are_decoded() -> None:
