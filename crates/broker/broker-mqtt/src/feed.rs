@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_api::error::FetchError;
 use broker_api::{PollResponse, ReadMode, ReadOrder, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
-use model::TopicName;
+use model::{Mode, TopicId, TopicName};
 use mqtt::fanout::{CatchUpStrategy, Fanout, ReadChunk, SubscriberId};
 use mqtt::{ClientId, Filter, MemoryMeter};
 use parking_lot::Mutex;
@@ -325,7 +325,19 @@ impl Mqtt {
             // The topic may have gained an origin log while the read was waiting.
             has_several_origins: (self.topics.by_name(topic))
                 .is_some_and(|it| has_several_origins(&it)),
+            late_before: (self.has_left_gossip_mode(polled.cursor.topic()))
+                .then(|| self.node.time().before(LATE_AFTER)),
         }
+    }
+
+    fn has_left_gossip_mode(&self, link: TopicId) -> bool {
+        let catalog = self.node.catalog();
+        let is_gossip = |id| {
+            catalog
+                .topic_by_id(id)
+                .is_some_and(|it| it.mode == Mode::Gossip)
+        };
+        !is_gossip(link) && catalog.ids_of(link).into_iter().any(is_gossip)
     }
 }
 

@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
-use model::{Delivered, Offset, TopicId, TopicName};
+use model::{Delivered, Offset, Timestamp, TopicId, TopicName};
 use quota::Tenant;
 use sorted::SortedSet;
 use wire::Cursor;
@@ -45,6 +45,7 @@ pub struct Fanout {
     /// Orders takes and reads, to find the subscribers that have waited longest.
     sequence: u64,
     is_audited: bool,
+    late_before: Option<Timestamp>,
 }
 
 /// The result of one read.
@@ -56,8 +57,10 @@ pub struct ReadChunk<'a> {
     pub end: Cursor,
     /// The successors of the topic that the records are from.
     pub later: Vec<TopicId>,
-    /// True if several nodes write the topic without a leader. Only then are messages audited.
+    /// True if several nodes write the topic without a leader. Then all messages are audited.
     pub has_several_origins: bool,
+    /// Set in a topic that has left gossip mode. A message from before this time may be a republished one, and is audited too.
+    pub late_before: Option<Timestamp>,
 }
 
 /// The result of dispatching a chunk to the subscribers: the tasks to wake, and the follow-up work.
@@ -95,6 +98,7 @@ impl Fanout {
             arrivals: SortedSet::new(),
             sequence: 0,
             is_audited: false,
+            late_before: None,
         }
     }
 
@@ -199,8 +203,12 @@ impl Fanout {
         subscriber.last_take = self.sequence;
         let was_waiting = subscriber.is_waiting();
         let deliveries = subscriber.take(max, waker, &self.meter);
-        for delivery in deliveries.iter().filter(|_| self.is_audited) {
-            subscriber.values.note(&delivery.entry, &self.meter);
+        for Delivery { entry, .. } in &deliveries {
+            if self.is_audited {
+                subscriber.values.note(entry, &self.meter);
+            } else if let Some(time) = self.late_before {
+                subscriber.values.note_if_late(entry, time, &self.meter);
+            }
         }
         if is_arrival {
             self.lagging.remove(&id);

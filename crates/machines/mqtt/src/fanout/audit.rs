@@ -2,7 +2,8 @@
 //!
 //! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber gets for a name may have lost
 //! against an earlier arrival. An *audit* compares the retained messages that each subscriber has taken with the index, and sends
-//! the winner again. Dropping the loser instead would lose an acknowledged message.
+//! the winner again. Dropping the loser instead would lose an acknowledged message. The same happens to the messages that a node
+//! republishes after it has missed a change to leader mode.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,8 +14,11 @@ use bytestring::ByteString;
 use model::{PartitionIndex, Timestamp};
 use sorted::SortedMap;
 
-use super::{Fanout, SubscriberId};
-use crate::{Delivery, DeliveryOptions, MemoryMeter, Position, Qos, RetainedIndex, SharedMessage};
+use super::{Fanout, ReadChunk, SubscriberId};
+use crate::{
+    Delivery, DeliveryOptions, LatestRecord, MemoryMeter, Position, Qos, RetainedIndex,
+    SharedMessage,
+};
 
 /// The time between two audits. A message is audited in the second one after its delivery.
 pub const AUDIT_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,12 +34,33 @@ pub(super) struct TakenValues(SortedMap<ByteString, TakenValue>);
 
 #[derive(Debug)]
 struct TakenValue {
-    origin: PartitionIndex,
-    /// `None` for a will, whose copy may be dated long before it.
-    timestamp: Option<Timestamp>,
+    source: Source,
     payload_hash: i32,
     /// True once an audit has seen it.
     is_settled: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    OriginLog {
+        origin: PartitionIndex,
+        /// `None` for a will, whose copy may be dated long before it.
+        timestamp: Option<Timestamp>,
+    },
+    /// A partition with a leader. The time is that of the message's copy in the companion.
+    Late(Timestamp),
+}
+
+impl Source {
+    fn may_lose_against(self, latest: &LatestRecord) -> bool {
+        match self {
+            Self::OriginLog { origin, timestamp } => {
+                latest.position.partition != origin
+                    && Some(latest.timestamp.after(COPY_LEAD_MAX)) >= timestamp
+            }
+            Self::Late(timestamp) => latest.timestamp > timestamp,
+        }
+    }
 }
 
 /// A subscriber that may lack the retained value at a position of the companion.
@@ -47,12 +72,33 @@ pub struct Conflict {
 
 impl TakenValues {
     pub(super) fn note(&mut self, entry: &SharedMessage, meter: &MemoryMeter) {
+        let source = Source::OriginLog {
+            origin: entry.position.partition,
+            timestamp: (!entry.is_will).then_some(entry.timestamp),
+        };
+        self.replace(entry, source, meter);
+    }
+
+    pub(super) fn note_if_late(
+        &mut self,
+        entry: &SharedMessage,
+        late_before: Timestamp,
+        meter: &MemoryMeter,
+    ) {
+        if entry.timestamp < late_before {
+            let copied_at = entry.copy.map_or(entry.timestamp, |it| it.timestamp);
+            self.replace(entry, Source::Late(copied_at), meter);
+        } else {
+            self.remove(&entry.message.name, meter);
+        }
+    }
+
+    fn replace(&mut self, entry: &SharedMessage, source: Source, meter: &MemoryMeter) {
         let message = &entry.message;
         self.remove(&message.name, meter);
         if message.retain && meter.is_ample() {
             let value = TakenValue {
-                origin: entry.position.partition,
-                timestamp: (!entry.is_will).then_some(entry.timestamp),
+                source,
                 payload_hash: wire::murmur2(&message.payload),
                 is_settled: false,
             };
@@ -72,6 +118,14 @@ impl TakenValues {
 }
 
 impl Fanout {
+    /// Decides which deliveries are audited from now on.
+    pub(super) const fn choose_audit(&mut self, chunk: &ReadChunk<'_>) {
+        if !chunk.records.is_empty() {
+            self.is_audited = chunk.has_several_origins;
+            self.late_before = chunk.late_before;
+        }
+    }
+
     pub fn needs_audit(&self) -> bool {
         let mut all = self.subscribers.iter().flatten();
         all.any(|it| !it.values.0.is_empty())
@@ -92,10 +146,9 @@ impl Fanout {
                 if !core::mem::replace(&mut taken.is_settled, true) {
                     return true;
                 }
-                let rival = index.latest(name).filter(|it| {
-                    it.position.partition != taken.origin
-                        && Some(it.timestamp.after(COPY_LEAD_MAX)) >= taken.timestamp
-                });
+                let rival = index
+                    .latest(name)
+                    .filter(|it| taken.source.may_lose_against(it));
                 let Some(rival) = rival else {
                     self.meter.remove(cost(name));
                     return false;

@@ -24,9 +24,7 @@ impl Fanout {
         chunk: &ReadChunk<'_>,
         members: Option<&[SubscriberId]>,
     ) -> DispatchOutcome {
-        if !chunk.records.is_empty() {
-            self.is_audited = chunk.has_several_origins;
-        }
+        self.choose_audit(chunk);
         let (is_live, own_tree) = (members.is_none(), OnceCell::new());
         // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
         let mut waste_left = members.map_or(usize::MAX, |it| {

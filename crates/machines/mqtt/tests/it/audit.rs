@@ -2,7 +2,7 @@
 
 use std::task::Waker;
 
-use model::Rng;
+use model::{Rng, Timestamp};
 use mqtt::fanout::{Fanout, ReadChunk, SubscriberId};
 use mqtt::{MemoryMeter, Message, RetainedIndex, RetainedSource, SharedMessage};
 use sorted::SortedMap;
@@ -20,6 +20,8 @@ struct Node {
     fanout: Fanout,
     subscriber: SubscriberId,
     received: Vec<Message>,
+    /// Set once the topic has left gossip mode.
+    late_before: Option<Timestamp>,
 }
 
 impl Node {
@@ -38,6 +40,7 @@ impl Node {
             fanout,
             subscriber,
             received: Vec::new(),
+            late_before: None,
         }
     }
 
@@ -63,7 +66,8 @@ impl Node {
         }
         let read = self.log.read(&from, 1, &mut Rng::new(1));
         self.fanout.on_live(ReadChunk {
-            has_several_origins: true,
+            has_several_origins: self.late_before.is_none(),
+            late_before: self.late_before,
             ..self.log.chunk(&read)
         });
         self.take();
@@ -135,5 +139,20 @@ fn the_last_delivery_of_each_name_is_its_newest_value() {
         let mut last = SortedMap::new();
         last.extend(node.finish());
         assert_eq!(last, newest, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_republished_message_that_has_lost_is_followed_by_the_winner() {
+    // The second before which messages are late, the second of the last message, and the deliveries.
+    let rows: [(_, _, &[_]); 3] = [(50, 1, &[9, 1, 9]), (50, 20, &[9, 20]), (0, 1, &[9, 1])];
+    for (late_before, last, expected) in rows {
+        let mut node = Node::new();
+        node.late_before = Some(time(late_before));
+        node.arrive("a", 0, 9, true);
+        node.arrive("a", 0, last, false);
+
+        let seconds = Vec::from_iter(node.finish().into_iter().map(|it| it.1));
+        assert_eq!(seconds, expected);
     }
 }

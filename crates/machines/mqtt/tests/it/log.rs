@@ -90,6 +90,7 @@ impl Log {
             end: read.end.clone(),
             later: later.map(link_id).collect(),
             has_several_origins: false,
+            late_before: None,
         }
     }
 }
