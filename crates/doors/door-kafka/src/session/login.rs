@@ -5,12 +5,13 @@
 
 use std::future::pending;
 use std::iter::empty;
+use std::pin::pin;
 use std::sync::Arc;
 
 use broker::{AccessDenied, AccessError, LoginError};
 use bytes::Bytes;
 use door::{Door, IncomingClient};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use login::{LoginProof, ScramExchange, ScramMechanism, ScramStart};
@@ -131,10 +132,10 @@ impl Session {
         let (session, door) = (Arc::clone(self), self.door());
         Box::pin(async move {
             let check = || session.check_login();
-            tokio::select! {
-                biased;
-                outcome = request => check().map_err(Close::LoginEnded).and(outcome),
-                denied = door.client().until_denied(check) => Err(Close::LoginEnded(denied)),
+            // `tokio::select!` may yield before it polls the request, and a later request would then take its turn to append.
+            match select(request, pin!(door.client().until_denied(check))).await {
+                Either::Left((outcome, _)) => check().map_err(Close::LoginEnded).and(outcome),
+                Either::Right((denied, _)) => Err(Close::LoginEnded(denied)),
             }
         })
     }
