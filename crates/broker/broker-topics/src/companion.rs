@@ -62,7 +62,7 @@ impl Topics {
         Ok(())
     }
 
-    /// Makes a new topic a companion if it has the name of one, whoever creates it.
+    /// Enables compaction and sets the companion defaults if a new topic has a companion's name.
     pub(super) fn fit_companion(&self, new: &mut NewTopic) -> Result<(), TopicError> {
         if self.is_companion(&new.name) {
             new.kind = TopicKind::of(true, new.kind == TopicKind::Signed)?;

@@ -1,6 +1,6 @@
-//! What no command may do to a catalog. Debug builds check it after every command, so every test and simulation does.
+//! The catalog's invariants. Debug builds assert them after every command, in all tests and simulations.
 //!
-//! A release does not: all nodes apply the same commands, so a failed assertion would stop the whole cluster, at every restart.
+//! Release builds do not: all nodes apply the same commands, so a failed assertion would stop the whole cluster, at every restart.
 
 use links::prelude::*;
 use model::{PartitionId, PartitionIndex, TopicId};

@@ -72,7 +72,8 @@ impl PublishService {
         publish: &Publish,
     ) -> Result<Vec<Option<AppendOutcome>>, PublishError> {
         let mut found = vec![None; publish.records.len()];
-        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let catalog = self.node.catalog();
+        let now = self.node.time();
         for id in catalog.before(topic.id).into_iter().rev() {
             let since = catalog.succession(id).map(|it| it.since);
             let is_recent = since.is_some_and(|since| now < since.after(LOOKUP_PERIOD));
