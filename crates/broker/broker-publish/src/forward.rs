@@ -69,7 +69,8 @@ impl PublishService {
         forwarded: ForwardedBatch<'_>,
         options: AppendOptions,
     ) -> AppendOutcome {
-        let (batch, as_sent) = (Batch::clone(&forwarded.original), forwarded.batch.clone());
+        let batch = Batch::clone(&forwarded.original);
+        let as_sent = forwarded.batch.clone();
         let has_forwarding_id = forwarded.sent.is_some();
         let error = match forwarded.outcome().await {
             Ok(receipt) => return Ok(receipt),
@@ -87,15 +88,27 @@ impl PublishService {
                 self.take_over(topic, partition, batch, options).await
             }
             PublishError::OutcomeUnknown(_) if can_retry && self.node.leads(id) => {
-                match self.take_over(topic, partition, as_sent, options).await {
+                let mut retried = self
+                    .take_over(topic, partition, as_sent.clone(), options)
+                    .await;
+
+                // An earlier batch with this node's producer id is missing here. This one keeps its id, because a replica
+                // that has its first attempt may still be elected.
+                if has_forwarding_id
+                    && let Err(PublishError::OutOfOrder { .. }) = retried
+                    && let Some((replica, producer)) =
+                        partition.led().zip(as_sent.header().producer)
+                {
+                    replica.skip_to(producer);
+                    retried = self.take_over(topic, partition, as_sent, options).await;
+                }
+
+                match retried {
                     Ok(receipt) => Ok(Receipt {
                         // If this node added the producer id, the publisher sent the batch only once.
                         duplicate: receipt.duplicate && !has_forwarding_id,
                         ..receipt
                     }),
-                    Err(PublishError::OutOfOrder { .. }) if has_forwarding_id => {
-                        self.take_over(topic, partition, batch, options).await
-                    }
                     // The first attempt may have succeeded, so the outcome stays unknown.
                     Err(_) => Err(error),
                 }

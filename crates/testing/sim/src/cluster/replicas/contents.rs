@@ -121,17 +121,17 @@ impl Contents {
 
 impl ReplicaContents {
     fn add(&mut self, batch: StoredBatch) -> Result<(), Violation> {
-        if let Some(before) = self.places.insert(batch.number, batch.base) {
-            ensure(before == batch.base, L3, || {
-                format!(
-                    "batch {} stands at {before} and at {}",
-                    batch.number, batch.base
-                )
-            })?;
-        }
         self.batches.insert(batch.base, batch);
         self.end = batch.end;
-        Ok(())
+
+        let before = self.places.insert(batch.number, batch.base);
+        let before = before.unwrap_or(batch.base);
+        ensure(before == batch.base, L3, || {
+            format!(
+                "batch {} stands at {before} and at {}",
+                batch.number, batch.base
+            )
+        })
     }
 }
 
