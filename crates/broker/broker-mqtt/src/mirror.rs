@@ -22,15 +22,18 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(crate) use self::download::Download;
 pub(crate) use self::marks::Mirror;
+use crate::Mqtt;
 use crate::coordinator::Coordinator;
 use crate::registry::{Eviction, Handle};
 use crate::route::{RETRY_INTERVAL, deletion, partition_of};
-use crate::{Mqtt, SESSIONS};
 
 const CONCURRENT_UPLOADS_MAX: usize = 64;
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a client or a will waits for the cluster. A copy that arrives later is merged.
+/// The time for which a client or a will waits for an upload. A copy that arrives later is merged.
 pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which a connect waits for the cluster's copy. It covers a failover, because the client would otherwise hear that
+/// its session is gone.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of subscriptions up to which a change of them waits for the cluster. Each upload has them all.
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
@@ -143,12 +146,14 @@ impl Mqtt {
         }
     }
 
-    /// Returns `None` unless the client's coordinator in the cluster replies soon.
-    pub(crate) async fn ask_cluster(&self, client: &str, request: Request) -> Option<Reply> {
-        let may_respond =
-            self.node.cluster.has_majority() && SESSIONS.exists_in(&self.node.catalog());
-        let reply = may_respond.then(|| self.call_once(partition_of(client), request))?;
-        timeout(CLUSTER_TIMEOUT, reply).await.ok()?.ok()
+    /// Asks the cluster for its copy of a session. Waits for a failover of the coordinator, but not on an isolated node.
+    pub(crate) async fn export_from_cluster(&self, client: &ClientId) -> Option<Reply> {
+        let index = partition_of(client);
+        if !self.node.cluster.has_majority() || !self.has_log(index) {
+            return None;
+        }
+        let reply = self.call(index, Request::Export(client.clone()));
+        timeout(EXPORT_TIMEOUT, reply).await.ok()?.ok()
     }
 
     pub(crate) fn local_header(&self, client: &str) -> Option<SessionHeader> {

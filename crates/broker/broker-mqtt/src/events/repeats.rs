@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use model::Timestamp;
 use mqtt::ClientId;
-use mqtt::coordinator::{Reply, Request, WriteId};
+use mqtt::coordinator::{Reply, WriteId};
 use mqtt::presence::{Event, Reason};
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -152,8 +152,7 @@ impl Mqtt {
         if !self.has_log(index) {
             return Some(None);
         }
-        let reply = self.ask_cluster(client, Request::Export(client.clone()));
-        let Reply::Session(session) = reply.await? else {
+        let Reply::Session(session) = self.export_from_cluster(client).await? else {
             return Some(None);
         };
         let header = session.header;

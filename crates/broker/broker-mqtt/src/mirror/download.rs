@@ -6,7 +6,7 @@
 use std::sync::atomic::AtomicBool;
 
 use model::NodeId;
-use mqtt::coordinator::{Reply, Request};
+use mqtt::coordinator::Reply;
 use mqtt::{
     ClientId, PacketIdState, Refusal, SessionHeader, SessionProgress, StoredSession, Tombstone,
 };
@@ -31,7 +31,7 @@ impl Mqtt {
         is_clean: bool,
         is_abandoned: &AtomicBool,
     ) -> Result<Download, Refusal> {
-        let export = || self.ask_cluster(client, Request::Export(client.clone()));
+        let export = || self.export_from_cluster(client);
         let Some(Reply::Session(mut copy)) = export().await else {
             return Ok(Download::default());
         };

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use broker_api::error::Outage;
 use broker_remote::version::VERSION_OF_SESSION_GATHERING;
 use model::NodeId;
-use mqtt::coordinator::{Input, Reply, Request};
+use mqtt::coordinator::{Input, Reply};
 use mqtt::{ClientId, Refusal, SessionHeader, StoredSession};
 use tasks::join_all;
 
@@ -88,10 +88,7 @@ impl Mqtt {
                 copy.connected_at < last.connected_at
             }
         };
-        match self
-            .ask_cluster(client, Request::Export(client.clone()))
-            .await
-        {
+        match self.export_from_cluster(client).await {
             Some(Reply::Session(copy)) => is_known(&copy.header),
             reply => reply == Some(Reply::Missing),
         }
