@@ -1,5 +1,6 @@
 //! The encoding of the API's types.
 
+use broker_partitions::metadata::RememberedId;
 use std::time::Duration;
 
 use broker_api::environment::Liveness;
@@ -21,6 +22,7 @@ use wire::{Batch, coded};
 use super::{Reader, RpcFormat, Writer};
 
 coded! { RpcFormat:
+    struct RememberedId { message, offset, timestamp }
     enum Acks {
         0 => None,
         1 => Leader,

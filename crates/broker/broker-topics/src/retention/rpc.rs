@@ -12,7 +12,7 @@ use broker_remote::{
     CALL_TIMEOUT, EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
     unexpected,
 };
-use model::{NodeId, Offset, PartitionId, Timestamp};
+use model::{NodeId, Offset, PartitionId};
 
 use super::Retention;
 
@@ -33,19 +33,10 @@ pub enum Response {
     /// For each log, pairs of an offset and the minimum age of all records before it.
     Ages(Vec<Vec<(Offset, Duration)>>),
     /// In the order of their offsets. Empty only if the range has none.
-    Ids(Vec<IdEntry>),
-}
-
-/// A [`RememberedId`] on the wire.
-#[derive(Debug)]
-pub struct IdEntry {
-    message: [u8; 16],
-    offset: Offset,
-    timestamp: Timestamp,
+    Ids(Vec<RememberedId>),
 }
 
 wire::coded! { RpcFormat:
-    struct IdEntry { message, offset, timestamp }
     enum Request {
         31 => Ages { logs },
         164 => Ids { log, from, to },
@@ -53,26 +44,6 @@ wire::coded! { RpcFormat:
     enum Response {
         31 => Ages(ages),
         164 => Ids(ids),
-    }
-}
-
-impl From<RememberedId> for IdEntry {
-    fn from(id: RememberedId) -> Self {
-        Self {
-            message: id.message,
-            offset: id.offset,
-            timestamp: id.timestamp,
-        }
-    }
-}
-
-impl From<IdEntry> for RememberedId {
-    fn from(entry: IdEntry) -> Self {
-        Self {
-            message: entry.message,
-            offset: entry.offset,
-            timestamp: entry.timestamp,
-        }
     }
 }
 
@@ -103,7 +74,7 @@ impl RpcHandler for Retention {
                     let ids = replica
                         .into_iter()
                         .flat_map(|it| it.page_of_ids(&(from..to)));
-                    Response::Ids(ids.map(IdEntry::from).collect())
+                    Response::Ids(ids.collect())
                 }
             })
         })
@@ -134,7 +105,7 @@ pub(crate) async fn ids(
         to: offsets.end,
     };
     match remote.request(node, 0, request, CALL_TIMEOUT).await {
-        Ok(Response::Ids(ids)) => Ok(ids.into_iter().map(RememberedId::from).collect()),
+        Ok(Response::Ids(ids)) => Ok(ids),
         other => Err(unexpected(node, other)),
     }
 }
