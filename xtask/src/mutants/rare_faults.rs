@@ -53,4 +53,28 @@ pub(super) const MUTANTS: &[Mutant] = &[
         caught_by: &["L1", "L2"],
         why: "once a bug in Hark: the next leader had committed another record at that offset",
     },
+    Mutant {
+        name: "truncated-for-an-earlier-leader",
+        file: "broker/broker-partitions/src/replica/replication.rs",
+        find: "if log.leads || self.leader_epoch() != leader_epoch {",
+        replace: "if log.leads {",
+        caught_by: &["L1", "L2"],
+        why: "once a bug in Hark: the next leader had counted on the truncated records",
+    },
+    Mutant {
+        name: "resent-batch-loses-its-producer-id",
+        file: "broker/broker-publish/src/forward.rs",
+        find: "retried = self.take_over(topic, partition, as_sent, options).await;",
+        replace: "retried = self.take_over(topic, partition, batch, options).await;",
+        caught_by: &["L3"],
+        why: "once a bug in Hark: a replica with the first attempt was elected later",
+    },
+    Mutant {
+        name: "follower-learns-uncommitted-batches",
+        file: "broker/broker-partitions/src/replica/replication.rs",
+        find: "let end = committed.max(log.next);",
+        replace: "let end = Offset::MAX;",
+        caught_by: &["L1", "L2"],
+        why: "once a bug in Hark: a retry got the offset that an earlier leader had given it",
+    },
 ];

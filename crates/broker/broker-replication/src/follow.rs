@@ -297,8 +297,9 @@ impl Replication {
                 if let Some(up_to) = batches.last().map(Batch::next_offset)
                     && replica.lacks_producers(up_to, catches_up)
                 {
-                    let table = self.fetch_producers(leader, copy, replica.end()).await?;
-                    replica.learn_producers(table, up_to);
+                    let offsets = replica.end()..part.committed;
+                    let table = self.fetch_producers(leader, copy, offsets).await?;
+                    replica.learn_producers(epoch, table, part.committed);
                 }
                 if batches.iter().any(|it| it.header().producer.is_some()) {
                     // Advance the high watermark first, because a restart replays producer state from there.
@@ -333,7 +334,8 @@ impl Replication {
             FollowerAction::Restart { at } => {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
-                let from_leader = self.fetch_producers(leader, copy, at).await?;
+                let committed = part.committed.max(at);
+                let from_leader = self.fetch_producers(leader, copy, at..committed).await?;
                 self.topics.fetch_deleted_ids(leader, &replica, at).await?;
 
                 let metadata = self.node.metadata.clone();
@@ -344,7 +346,7 @@ impl Replication {
                             return Ok(());
                         }
                         replica.begin_at(store, at)?;
-                        replica.learn_producers(from_leader, at);
+                        replica.learn_producers(epoch, from_leader, committed);
                         replica.restore_ids(&metadata);
                         Ok::<_, StoreError>(())
                     })

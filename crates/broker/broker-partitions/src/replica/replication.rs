@@ -258,14 +258,28 @@ impl Replica {
         log.producers.table().is_lacking(up_to, catches_up)
     }
 
-    /// Installs the leader's producer table. With `None`, keeps the local table and treats it as complete up to
-    /// `up_to`.
-    pub fn learn_producers(&self, from_leader: Option<ProducerTable>, up_to: Offset) {
-        let mut log = self.log.lock();
-        if !log.leads {
-            log.producers
-                .replace(|own| from_leader.unwrap_or_else(|| own.complete_before(up_to)));
+    /// Installs the producer table of the leader of `epoch`, who has committed the offsets before `committed`. With `None`, keeps the
+    /// local table and treats it as complete.
+    ///
+    /// Leaves out the uncommitted batches that this log lacks. The next leader may give their offsets to other batches, and a retry
+    /// would then be acknowledged without being stored.
+    pub fn learn_producers(
+        &self,
+        epoch: LeaderEpoch,
+        from_leader: Option<ProducerTable>,
+        committed: Offset,
+    ) {
+        let mut log = self.lock_log();
+        if log.leads || self.leader_epoch() != epoch {
+            return;
         }
+
+        let end = committed.max(log.next);
+        log.producers.replace(|own| {
+            let mut table = from_leader.unwrap_or(own);
+            table.roll_back(end);
+            table.complete_before(committed)
+        });
     }
 
     pub fn producers_for_follower(&self) -> (Vec<u8>, Offset) {

@@ -1,6 +1,8 @@
 //! Fetches the leader's state of producers and message ids, which a follower cannot rebuild from a log with deleted or
 //! compacted records.
 
+use std::ops::Range;
+
 use broker_partitions::metadata::SavedProducers;
 use broker_partitions::replica::producers::ProducerTable;
 use broker_remote::version::VERSION_OF_QUEUES;
@@ -12,18 +14,18 @@ use crate::Replication;
 use crate::rpc::{Request, Response};
 
 impl Replication {
-    /// Fetches the leader's table, and saves it as the snapshot for offset `at`. Returns `None` if the leader refuses
-    /// the request.
+    /// Fetches the leader's table, and saves its committed part as the snapshot. `missing` reaches from the local high watermark to
+    /// the leader's. Returns `None` if the leader refuses the request.
     pub(super) async fn fetch_producers(
         &self,
         leader: NodeId,
         copy: &FollowerReplica,
-        at: Offset,
+        missing: Range<Offset>,
     ) -> Result<Option<ProducerTable>, String> {
         let (topic, partition) = (copy.replica.id.topic, copy.partition());
         let request = Request::Producers { topic, partition };
-        let (table, up_to) = match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
-            Ok(Response::Producers { table, up_to }) => (table, up_to),
+        let table = match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
+            Ok(Response::Producers { table, .. }) => table,
             Err(error) if error.is_refusal() => return Ok(None),
             other => return Err(unexpected(leader, other).to_string()),
         };
@@ -32,15 +34,15 @@ impl Replication {
         if !read.is_empty() {
             let saved = SavedProducers {
                 partition: copy.replica.id,
-                up_to: at,
-                table: table.to_vec(),
+                up_to: missing.start,
+                table: read.encode(missing.end.max(missing.start)),
             };
             let metadata = &self.node.metadata;
             let saved = metadata.run(move |db| db.save_producers(&[saved])).await;
             saved.map_err(|error| format!("{error:?}"))?;
             self.topics.has_producers(&copy.replica);
         }
-        Ok(Some(read.complete_before(up_to)))
+        Ok(Some(read))
     }
 
     /// Prepares a follower for batches with message ids. One that `catches_up` asks where the leader's window starts.
