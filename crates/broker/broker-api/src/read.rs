@@ -37,6 +37,8 @@ pub struct ReadRequest {
     pub mode: ReadMode,
     pub isolation: Isolation,
     pub duplicates: DuplicatePolicy,
+    /// True if a read that has finished a predecessor ends there, instead of continuing in the successor.
+    pub stays_in_link: bool,
 }
 
 /// The rule for a batch that lies in several origin logs of a gossip topic, because it was retried on another node.
@@ -227,6 +229,7 @@ impl ReadRequest {
             order: ReadOrder::Partition,
             copy: None,
             is_repeated: false,
+            stays_in_link: false,
             prefers_runs: false,
             mode: ReadMode::default(),
             isolation: Isolation::Committed,

@@ -198,7 +198,7 @@ impl Backups {
                 .filter(|it| partitions.contains(&it.index))
             {
                 let end = held.held_from().unwrap_or(held.extent.end);
-                let end = end.min(self.topics.read_limit(topic, held.index));
+                let end = end.min(self.topics.span(topic, held.index).limit());
                 let log = logs.get_mut(held.index.0 as usize);
                 if let Some(log) = log.filter(|it| it.end < end) {
                     (log.start, log.end) = (held.extent.start.min(end), end);
@@ -268,7 +268,7 @@ impl Backups {
                 if log.holders.is_empty() {
                     log.start = extent.start;
                 }
-                let limit = self.topics.read_limit(topic, index);
+                let limit = self.topics.span(topic, index).limit();
                 log.end = log.end.max(extent.end).min(limit);
                 log.start = log.start.min(extent.start).min(log.end);
                 log.holders.push(node);
@@ -276,7 +276,7 @@ impl Backups {
         }
         let is_closed = |node: &NodeId| {
             let slot = catalog.node(*node).map(|it| PartitionIndex(it.slot.0));
-            slot.is_some_and(|slot| self.topics.final_offset(topic, slot).is_some())
+            slot.is_some_and(|slot| self.topics.span(topic, slot).is_final())
         };
         unreachable.retain(|node| !is_closed(node));
         unreachable
@@ -325,7 +325,7 @@ impl Backups {
             .ok_or_else(|| crate::unknown_topic(read.log))?;
         let held = topic.replica(index).filter(|_| !read.holders.is_empty());
         let replica = held.map_or_else(|| led_locally(&topic, index), Ok)?;
-        let limit = self.topics.read_limit(&topic, index);
+        let limit = self.topics.span(&topic, index).limit();
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
             let (start, end) = (replica.start(), replica.visible_end(isolation).min(limit));

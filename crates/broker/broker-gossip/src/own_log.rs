@@ -86,15 +86,16 @@ impl Gossip {
         let OwnLogComparison { end, jump } = self.recover_own_log(topic, log).await;
         log.write_in_epoch(self.node.registration.continuity.epoch());
         let catalog = self.node.catalog();
-        let first = catalog.first_offset(log.id);
-        let is_unplaced = first.is_none() && end == Offset::ZERO;
+        let span = catalog.span(log.id);
+        let first = span.raise(Offset::ZERO);
+        let is_unplaced = span.is_pending() && end == Offset::ZERO;
         let jump = jump.or_else(|| is_unplaced.then_some(JumpCause::OpenPredecessor));
         let is_reused =
             end == Offset::ZERO && catalog.may_reuse_slot(self.node.id(), topic.created);
         let jump = jump.or_else(|| is_reused.then_some(JumpCause::ReusedSlot));
         // No client sees the offsets of an internal topic, so it takes no risk at all.
         if jump.is_none() && !topic.name.is_internal() {
-            return self.start_at(log, first.unwrap_or_default()).await;
+            return self.start_at(log, first).await;
         }
         // The offsets derive from this time, and must be higher than those of the topic's predecessor.
         let now = self.node.time().max(topic.agreed().created);
@@ -102,10 +103,10 @@ impl Gossip {
         let lost_end = if self.has_lost_only_replica(topic) {
             Some(Offset::MAX)
         } else {
-            (end > first.unwrap_or_default()).then_some(end)
+            (end > first).then_some(end)
         };
         // Readers skip the offsets before the partition's first, which a clock that is far behind would not reach.
-        let used = end.max(first.unwrap_or_default());
+        let used = end.max(first);
         let jumped = log.jump(&*self.node.store, used, lost_end, now)?.await;
         let to = jumped
             .unwrap_or_else(|_| Err(PublishError::stopping()))?

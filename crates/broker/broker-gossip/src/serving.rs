@@ -209,20 +209,17 @@ impl Gossip {
 
     /// Returns the first offset that a replica lacks. Those before a log's first one belong to the topic's predecessors.
     fn next_offset_of(&self, log: &Replica) -> Offset {
-        let first = self.node.catalog().first_offset(log.id);
-        log.synced_end().max(first.unwrap_or_default())
+        self.node.catalog().span(log.id).raise(log.synced_end())
     }
 
     /// Returns the offset from which received records are dropped, because their origin republishes them to the topic's
     /// successor. The origin itself recovers them until its log is closed.
     fn accept_limit(&self, log: PartitionId) -> Offset {
-        let Some(topic) = self.topics.any_by_id(log.topic) else {
-            return Offset::MAX;
-        };
-        let is_open = self.topics.final_offset(&topic, log.index).is_none();
-        match is_open && self.node.own_slot() == Some(log.index) {
-            true => Offset::MAX,
-            false => self.topics.read_limit(&topic, log.index),
+        let span = self.node.catalog().span(log);
+        if !span.is_final() && self.node.own_slot() == Some(log.index) {
+            Offset::MAX
+        } else {
+            span.limit()
         }
     }
 

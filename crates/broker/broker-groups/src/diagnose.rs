@@ -65,10 +65,8 @@ impl Groups {
 
     fn has_records_since_change(&self, position: &GroupCommit) -> bool {
         let current = self.topics.by_name(&position.topic);
-        let partition = current
-            .as_ref()
-            .and_then(|it| it.partition(position.partition));
-        partition.is_some_and(|it| position.end > Some(it.first_offset()))
+        let first = current.and_then(|it| self.topics.span(&it, position.partition).first());
+        first.is_some() && position.end > first
     }
 
     /// Returns the stalled partitions by group, longest stall first.

@@ -141,12 +141,13 @@ impl Groups {
         stored: Option<Offset>,
         from: Offset,
     ) -> Result<bool, FetchError> {
-        let stored = stored.unwrap_or_default();
         // A cursor omits a partition that is read from its start.
-        let first = topic.first_offset(id.index);
-        if stored.max(first) >= from.max(first) {
-            return Ok(stored.max(first) == from.max(first));
+        let span = self.topics.span(topic, id.index);
+        let stored = span.raise(stored.unwrap_or_default());
+        if stored >= span.raise(from) {
+            return Ok(stored == span.raise(from));
         }
+
         // Markers, aborted, deleted and superseded records may lie between them.
         let mut next = stored;
         for _ in 0..SUPERSEDED_CHECKS_MAX {
@@ -159,15 +160,18 @@ impl Groups {
                 is_repeated: true,
                 duplicates: DuplicatePolicy::Primary,
                 mode: ReadMode::Passive,
+                stays_in_link: true,
                 ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
             };
-            let polled = self.read.poll(request).await;
-            let polled = polled.or_else(|error| self.read.leave_link(topic.id, error))?;
+            let polled = self.read.poll(request).await?;
             next = match polled.records.first() {
                 _ if polled.cursor.topic() != topic.id => return Ok(true),
                 Some(it) if it.offset >= from => it.offset,
                 Some(it) if self.is_superseded(topic, it).await? => it.offset.saturating_add(1),
                 Some(_) => return Ok(false),
+                None if span.is_finished_at(polled.cursor.position(id.index).unwrap_or(next)) => {
+                    return Ok(true);
+                }
                 None => (polled.cursor.position(id.index).filter(|it| *it >= from))
                     .ok_or(FetchError::LeaderUnavailable(Outage::LeaderTimeout))?,
             };

@@ -28,8 +28,6 @@ pub struct Partition {
     is_led: AtomicBool,
     /// The highest end offset of this origin log that another node has reported.
     end_elsewhere: AtomicU64,
-    /// The lowest offset that the partition can assign. Lower ones belong to the topic's predecessors.
-    first: OnceLock<Offset>,
     /// The end offset, once the topic is superseded and the partition is closed.
     final_end: OnceLock<Offset>,
 }
@@ -45,7 +43,6 @@ impl Partition {
             replica: RwLock::new(None),
             is_led: AtomicBool::new(false),
             end_elsewhere: AtomicU64::new(0),
-            first: OnceLock::new(),
             final_end: OnceLock::new(),
         }
     }
@@ -83,15 +80,6 @@ impl Partition {
 
     pub fn replica(&self) -> Option<Arc<Replica>> {
         self.replica.read().clone()
-    }
-
-    /// Returns the lowest offset that the partition can assign, or 0 while that is unknown.
-    pub fn first_offset(&self) -> Offset {
-        self.first.get().copied().unwrap_or_default()
-    }
-
-    pub fn set_first_offset(&self, first: Offset) {
-        self.first.get_or_init(|| first);
     }
 
     /// Records the final end offset. An in-sync replica has every record before it, so it need not hear that from a leader.

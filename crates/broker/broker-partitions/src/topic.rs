@@ -17,7 +17,7 @@ use broker_api::{
     EffectiveSettings, PartitionOutage, TimestampRules, TopicDescription, TopicSettings,
 };
 use catalog::ReplicationSettings;
-use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use model::{Instant, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
 use wire::RoundRobinPartitioner;
 
@@ -136,12 +136,6 @@ impl Topic {
 
     pub fn complete_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
         self.partition(index)?.complete_replica()
-    }
-
-    /// Returns the lowest offset that a partition can assign, or 0 while that is unknown.
-    pub fn first_offset(&self, index: PartitionIndex) -> Offset {
-        self.partition(index)
-            .map_or(Offset::ZERO, Partition::first_offset)
     }
 
     pub fn in_sync_replica(&self, index: PartitionIndex) -> Option<Arc<Replica>> {

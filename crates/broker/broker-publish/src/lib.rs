@@ -295,11 +295,8 @@ impl PublishService {
         let begins = || {
             let is_mine = partition.agreed().leader == Some(self.node.id());
             let is_opening = || {
-                let catalog = self.node.catalog();
-                self.topics.applied.revision() < catalog.revision()
-                    || catalog
-                        .first_offset(topic.partition_id(partition.index))
-                        .is_none()
+                self.topics.applied.revision() < self.node.catalog().revision()
+                    || self.topics.span(topic, partition.index).is_pending()
             };
             is_mine
                 && partition

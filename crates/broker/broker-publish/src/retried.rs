@@ -58,9 +58,10 @@ impl PublishService {
         };
         let is_in_other_log = |at: &Offset| {
             let others = topic.gossip.duplicates.other_copies((log.index, *at));
-            others
-                .iter()
-                .any(|it| after.end_of(it.log) > Some(it.offset))
+            others.iter().any(|it| {
+                let span = self.topics.span(topic, it.log);
+                span.is_final() && it.offset < span.limit()
+            })
         };
         let offsets = last.values().flatten().map(|(_, at)| *at);
         let mut retried = SortedSet::from_iter(offsets.filter(is_in_other_log));

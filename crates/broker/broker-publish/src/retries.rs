@@ -120,10 +120,7 @@ impl PublishService {
         is_required: bool,
     ) -> Lookup {
         let Some(link) = link.as_gossip() else {
-            let end = succession.end_of(index);
-            return self
-                .ask_leader(link, (index, end), batch, is_required)
-                .await;
+            return self.ask_leader(link, index, batch, is_required).await;
         };
 
         if let Some(known) = self.find_in_logs(&link, &batch).await? {
@@ -136,11 +133,11 @@ impl PublishService {
         }
     }
 
-    /// Asks a partition of a leader-mode predecessor, whose final offset is `end` if that is known.
+    /// Asks a partition of a leader-mode predecessor.
     async fn ask_leader(
         &self,
         link: &Topic,
-        (index, end): (PartitionIndex, Option<Offset>),
+        index: PartitionIndex,
         batch: Batch,
         is_required: bool,
     ) -> Lookup {
@@ -148,7 +145,7 @@ impl PublishService {
             return Ok(None);
         };
         if let Some(replica) = partition.in_sync_replica() {
-            let is_complete = end.is_some_and(|end| replica.end() >= end);
+            let is_complete = self.topics.span(link, index).is_finished_at(replica.end());
             let known = match Fingerprint::of(&batch) {
                 Some(message) => replica.receipt_of_message(message)?,
                 None => replica.receipt_of(&batch),
@@ -178,7 +175,7 @@ impl PublishService {
         let catalog = self.node.cluster.catalog();
         for index in (0..succession.partitions).map(PartitionIndex) {
             let local_end = link.replica(index).map_or(Offset::ZERO, |log| log.end());
-            if succession.end_of(index).is_some_and(|end| local_end >= end) {
+            if self.topics.span(link, index).is_finished_at(local_end) {
                 continue;
             }
             let origin = origin_of(&catalog, index);

@@ -132,7 +132,7 @@ impl TopicSwitcher {
             return Err(WaitingFor::ThisNode);
         }
         self.move_late_before_close(topic, &log).await?;
-        let limit = self.topics.read_limit(topic, index);
+        let limit = self.topics.span(topic, index).limit();
         let elsewhere = recovery.map(|it| it.end).filter(|end| *end <= limit);
         let end = end_before_late(log.end(), &log.origin.skipped.ranges(), limit);
         Ok(FinalOffset {
@@ -147,19 +147,17 @@ impl TopicSwitcher {
         if ends.is_empty() {
             return WaitingFor::Nothing;
         }
-        // Other nodes have no replica of an origin log without records, so their readers would never reach its first offset.
-        for it in ends.iter_mut().filter(|_| !topic.needs_leaders()) {
-            let log = topic.partition_id(it.partition);
-            if self.node.catalog().first_offset(log) == Some(it.end) {
-                it.end = Offset::ZERO;
-            }
+        let catalog = self.node.catalog();
+        for it in &mut ends {
+            it.end = catalog.end_to_store(topic.partition_id(it.partition), it.end);
         }
+
         let one_by_one = |end: &FinalOffset| Command::ClosePartition {
             partition: topic.partition_id(end.partition),
             leader_epoch: end.leader_epoch,
             end: end.end,
         };
-        let is_continued = self.node.catalog().is_continued(topic.id);
+        let is_continued = catalog.is_continued(topic.id);
         let unproven = ends.iter().filter(|it| is_continued && !it.is_proven);
         let unproven = Vec::from_iter(unproven.map(|it| it.partition.to_string()));
         let together = |ends: &[FinalOffset]| Command::ClosePartitions {

@@ -155,7 +155,7 @@ impl ReadService {
                 continue;
             };
             match bounds.start(earlier) {
-                Ok(first) if last.end.is_some_and(|end| first >= end) => {}
+                Ok(first) if last.span.end().is_some_and(|end| first >= end) => {}
                 Ok(_) => (reader.position, has_moved) = (start, true),
                 Err(error) => reader.part.error = Some(error),
             }
@@ -257,7 +257,7 @@ fn open_link(
     let topic = Arc::clone(&group.first()?.log()?.topic);
     let slots = group.iter().filter_map(|reader| {
         let log = reader.log()?;
-        let slot = Slot::new(reader.requested.max_bytes, log.stop());
+        let slot = Slot::new(reader.requested.max_bytes, log.span.limit());
         Some(((log.index, reader.position), slot))
     });
     Some(LinkRead::new(

@@ -88,16 +88,17 @@ impl ReadService {
 
     /// Returns true if a leader reports an open transaction in one of these partitions of a predecessor.
     async fn holds_readers(&self, link: &Topic, partitions: Option<&[PartitionIndex]>) -> bool {
-        let closed = self.topics.succession(link).filter(|it| it.is_complete());
+        let is_final = self.topics.is_final(link);
         let logs = self
             .exact_extents(
                 link,
                 link.indexes().map(|index| (index, Offset::ZERO)).collect(),
             )
             .await;
-        let is_decided = |index| match (logs.get(&index), &closed) {
-            (Some(Ok(log)), Some(closed)) => {
-                log.held_from().is_none() && Some(log.extent.end) >= closed.end_of(index)
+        let is_decided = |index| match logs.get(&index) {
+            Some(Ok(log)) if is_final => {
+                let span = self.topics.span(link, index);
+                log.held_from().is_none() && span.is_finished_at(log.extent.end)
             }
             _ => false,
         };

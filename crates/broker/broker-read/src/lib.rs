@@ -250,7 +250,8 @@ impl ReadService {
             };
             match read.await {
                 Ok(read) => {
-                    let may_move_on = named.is_some() && read.scan.output.is_empty();
+                    let may_move_on =
+                        named.is_some() && read.scan.output.is_empty() && !request.stays_in_link;
                     let next = self
                         .topics
                         .next_after(&read.scan.topic, &read.scan.positions);
@@ -406,7 +407,7 @@ impl ReadService {
             store: None,
             next: Vec::new(),
         };
-        let scanned = scan.run(&mut reader, &|| self.node.time());
+        let scanned = scan.run(&mut reader, &self.node);
         self.ahead.start(&self.node, reader.next);
         scanned
     }
@@ -429,7 +430,8 @@ impl ReadService {
                 let bytes = read.scan.max_bytes.bytes().min(self.members.bytes());
                 read.scan.max_bytes = ReadAllowance::new(bytes);
             }
-            let (now, ahead) = (self.node.time(), Arc::clone(&self.ahead));
+            let node = Arc::clone(&self.node);
+            let ahead = Arc::clone(&self.ahead);
             let scan = self.node.on_disk(move |store| {
                 let _turn = turn;
                 let mut reader = AheadReader {
@@ -437,7 +439,7 @@ impl ReadService {
                     store: Some(store),
                     next: Vec::new(),
                 };
-                (read.scan.run(&mut reader, &|| now), reader.next, read)
+                (read.scan.run(&mut reader, &node), reader.next, read)
             });
             let (scanned, next);
             (scanned, next, read) = scan.await?;

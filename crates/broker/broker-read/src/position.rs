@@ -7,7 +7,7 @@ mod seek;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{GroupReset, PollResponse, ReadMode, ReadStart, is_unresolved};
+use broker_api::{GroupReset, ReadMode, ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use links::prelude::*;
@@ -35,18 +35,6 @@ impl ReadService {
         Some(Cursor::new(self.topics.by_id(next)?.id, []))
     }
 
-    /// Handles the error of a poll that names partitions of one link. If it has finished them, and the successor has fewer,
-    /// returns an empty response that continues there.
-    pub fn leave_link(&self, link: TopicId, error: FetchError) -> Result<PollResponse, FetchError> {
-        match (&error, self.advance(link, &[])) {
-            (FetchError::Partition { .. }, Some(cursor)) => Ok(PollResponse {
-                cursor,
-                ..PollResponse::before_topic()
-            }),
-            _ => Err(error),
-        }
-    }
-
     /// Returns the ids of the cursors that lie ahead of all cursors with this id.
     pub fn ids_ahead_of(&self, topic: TopicId) -> Vec<TopicId> {
         self.node.catalog().after(topic).collect()
@@ -54,10 +42,8 @@ impl ReadService {
 
     /// Returns true if a record belongs to a predecessor, and has not reached this node's replica yet.
     pub fn is_still_to_arrive(&self, link: &Topic, index: PartitionIndex, offset: Offset) -> bool {
-        let Some((after, log)) = self.topics.succession(link).zip(link.replica(index)) else {
-            return false;
-        };
-        log.end() <= offset && after.end_of(index).is_none_or(|end| offset < end)
+        let is_behind = link.replica(index).is_some_and(|log| log.end() <= offset);
+        link.is_closed() && is_behind && !self.topics.span(link, index).is_finished_at(offset)
     }
 
     /// Returns the id of the cursors that lie in the oldest part of a topic.

@@ -55,9 +55,10 @@ impl ReadService {
         let ends = self.high_watermarks(link, &partitions).await?;
         let mut cursor = Cursor::new(link.id, from.iter().copied());
         loop {
-            let unread = ends.iter();
-            let unread =
-                unread.filter(|(index, end)| cursor.position(*index).unwrap_or_default() < *end);
+            let unread = ends.iter().filter(|(index, end)| {
+                let position = cursor.position(*index).unwrap_or_default();
+                position < *end && !self.topics.span(link, *index).is_finished_at(position)
+            });
             let unread: Vec<PartitionIndex> = unread.map(|(index, _)| *index).collect();
             if unread.is_empty() {
                 return Ok(());
@@ -71,14 +72,16 @@ impl ReadService {
                 duplicates: DuplicatePolicy::All,
                 mode: ReadMode::Passive,
                 isolation: Isolation::Uncommitted,
+                stays_in_link: true,
                 ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)
             };
-            let polled = self.poll(request).await;
-            let polled = polled.or_else(|error| self.leave_link(link.id, error))?;
+            let polled = self.poll(request).await?;
             polled.records.iter().for_each(|it| note(&it.record));
+            // The topic was deleted, and its name is in use again.
             if polled.cursor.topic() != link.id {
                 return Ok(());
             }
+
             let before = cursor.clone();
             let reached = polled.cursor.positions().iter();
             for (index, offset) in reached.filter(|(_, at)| !broker_api::is_unresolved(*at)) {

@@ -13,12 +13,13 @@ use broker_api::{
     DuplicatePolicy, FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_START,
     is_unresolved,
 };
+use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::waiters::Waiter;
-use model::{Offset, PartitionIndex, Timestamp};
+use model::{Offset, PartitionIndex};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
@@ -98,6 +99,7 @@ pub struct ScanRange<'a> {
     positions: &'a [(PartitionIndex, Offset)],
     /// The bytes that the pass has skipped, in all partitions.
     skipped: usize,
+    node: &'a Node,
 }
 
 enum Stop {
@@ -146,7 +148,7 @@ impl<O: ScanOutput> Scan<O> {
     pub(super) fn run(
         &mut self,
         reader: &mut AheadReader<'_>,
-        now: &dyn Fn() -> Timestamp,
+        node: &Node,
     ) -> Result<ScanOutcome, FetchError> {
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
@@ -167,7 +169,7 @@ impl<O: ScanOutput> Scan<O> {
             } else {
                 break;
             };
-            match self.read_partition(slot, position, reader) {
+            match self.read_partition(slot, position, reader, node) {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
                 Err(Stop::Damaged(at)) => damaged.push((position.0, at)),
@@ -181,7 +183,7 @@ impl<O: ScanOutput> Scan<O> {
             O::abort(self, before);
             return Ok(ScanOutcome::Damaged(damaged));
         }
-        O::complete(self, now);
+        O::complete(self, &|| node.time());
         self.ended_in_skipped &= self.output.held().is_none();
         self.fetched.clear();
         Ok(ScanOutcome::All)
@@ -289,6 +291,7 @@ impl<O: ScanOutput> Scan<O> {
         slot: usize,
         (partition, next): (PartitionIndex, Offset),
         reader: &mut AheadReader<'_>,
+        node: &Node,
     ) -> Result<(), Stop> {
         // This node has become the leader since the read resolved its positions.
         if time_of_past_end(next).is_some() {
@@ -305,8 +308,7 @@ impl<O: ScanOutput> Scan<O> {
         let mut span = ScanRange {
             slot,
             partition,
-            // A position before the partition's first offset means that nothing of it was read.
-            next: resolved(next, start, end).max(start.min(self.topic.first_offset(partition))),
+            next: resolved(next, start, end),
             end,
             isolation: self.isolation,
             replica: local.as_deref(),
@@ -316,7 +318,10 @@ impl<O: ScanOutput> Scan<O> {
             received: &self.received,
             positions: &self.positions,
             skipped: self.skipped,
+            node,
         };
+        span.skip_predecessors(start);
+
         // A remote leader reports an error if the position is beyond its log.
         let may_lag = local.as_ref().map_or_else(
             || fetched.is_some_and(|it| it.batches.is_ok()),
@@ -365,11 +370,16 @@ impl ScanRange<'_> {
             return None;
         }
         let end = EpochStart::read(batch)?.lost_end?;
-        // Earlier offsets belong to the topic's predecessors.
-        self.next = self
-            .next
-            .max(self.topic.first_offset(self.partition).min(end));
+        self.skip_predecessors(end);
         (self.next < end).then_some(end)
+    }
+
+    /// Moves towards `until` over the offsets of the topic's predecessors. A position among them means that nothing was read here.
+    fn skip_predecessors(&mut self, until: Offset) {
+        if self.next < until {
+            let log = self.topic.partition_id(self.partition);
+            self.next = self.node.catalog().span(log).raise(self.next).min(until);
+        }
     }
 
     /// Returns the gap that moves another node past a batch, if the batch is aborted.

@@ -67,31 +67,27 @@ impl ReadService {
         Box::pin(async move {
             let topic = self.topic_to_read(&request.topic, request.mode).await?;
             let mut polled = PollResponse::before_topic();
+            request.stays_in_link = true;
             for link in self.topics.chain(&topic).links() {
                 let partitions = self.partitions_to_read(&topic, link);
                 let Some(position) = cursor.in_link(link.id) else {
                     continue;
                 };
-                let at = |index: &PartitionIndex| {
-                    (*index, position.position(*index).unwrap_or_default())
-                };
-                let positions = Vec::from_iter(partitions.iter().map(at));
-                let is_finished = self.topics.next_after(link, &positions).is_some();
-                if is_finished || partitions.is_empty() {
+                if partitions.is_empty() || self.has_finished_link(link, &partitions, position) {
                     continue;
                 }
                 request.positions = ReadPositions::Start {
                     start: ReadStart::Cursor(position.clone()),
                     partitions: link.is_closed().then(|| partitions.clone()),
                 };
-                let read = self.poll(request.clone()).await;
-                polled = read.or_else(|error| self.leave_link(link.id, error))?;
-                if polled.cursor.topic() != link.id {
-                    // The poll has reached the end without a record, and has continued in the successor.
-                    self.move_to_end(link, &partitions, position);
-                    polled = PollResponse::before_topic();
-                } else if polled.cursor != *position || topic.needs_leaders() {
-                    position.clone_from(&polled.cursor);
+                polled = self.poll(request.clone()).await?;
+
+                let has_moved = polled.cursor != *position;
+                position.clone_from(&polled.cursor);
+                // In leader mode the order of the links holds, so a successor waits until this one is finished.
+                let must_wait =
+                    topic.needs_leaders() && !self.has_finished_link(link, &partitions, position);
+                if has_moved || must_wait {
                     break;
                 }
             }
@@ -109,12 +105,14 @@ impl ReadService {
         link.indexes().filter(|it| !away.contains(it)).collect()
     }
 
-    fn move_to_end(&self, link: &Topic, partitions: &[PartitionIndex], position: &mut Cursor) {
-        let Some(succession) = self.topics.succession(link) else {
-            return;
-        };
-        for index in partitions {
-            position.set(*index, succession.end_of(*index).unwrap_or_default());
-        }
+    fn has_finished_link(
+        &self,
+        link: &Topic,
+        partitions: &[PartitionIndex],
+        cursor: &Cursor,
+    ) -> bool {
+        let at = |index: &PartitionIndex| (*index, cursor.position(*index).unwrap_or_default());
+        let positions = Vec::from_iter(partitions.iter().map(at));
+        self.topics.next_after(link, &positions).is_some()
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, Outage};
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
-use catalog::{Catalog, SuccessorLink};
+use catalog::{Catalog, LogSpan, SuccessorLink};
 use links::{CatalogLinks as _, ChainLinks, TopicLinks as _};
 use model::{Mode, Offset, PartitionId, PartitionIndex, TopicId};
 
@@ -32,12 +32,19 @@ pub struct Chain {
 pub struct ChainLog {
     pub topic: Arc<Topic>,
     pub index: PartitionIndex,
-    /// The lowest offset that the link can assign.
+    /// Open or closed.
+    pub span: LogSpan,
+    /// The start of the span.
     pub first: Offset,
-    /// The final end offset, once the partition is closed. At least `first`.
-    pub end: Option<Offset>,
-    /// An offset that the link does not reach.
-    limit: Offset,
+}
+
+/// One partition of one link, which may not have started.
+#[derive(Debug, Clone, Copy)]
+struct LinkLog<'a> {
+    /// The link's place in its chain.
+    place: usize,
+    link: &'a Arc<Topic>,
+    span: LogSpan,
 }
 
 impl Topics {
@@ -84,8 +91,8 @@ impl Chain {
 
     /// Returns the ids of one partition's logs, oldest first. Empty if there is no such partition.
     pub fn log_ids_of(&self, index: PartitionIndex) -> Vec<PartitionId> {
-        self.links_with(index)
-            .map(|(_, link)| link.partition_id(index))
+        self.logs_in(index)
+            .map(|log| log.link.partition_id(index))
             .collect()
     }
 
@@ -98,8 +105,12 @@ impl Chain {
     pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let indexes = (0..self.partitions()).map(PartitionIndex);
         indexes.filter(|_| self.links.len() > 1).map(|index| {
-            let first = self.first_offsets(index).pop().flatten();
-            (index, first.unwrap_or_default())
+            // A partition that the current link lacks is finished at the end of its last log.
+            let last = self.logs_in(index).next_back().map(|log| match log.span {
+                LogSpan::Open { first, .. } if log.link.id == self.current.id => first,
+                span => span.end().unwrap_or_default(),
+            });
+            (index, last.unwrap_or_default())
         })
     }
 
@@ -116,10 +127,9 @@ impl Chain {
     /// Returns the link in which a reader at `offset` continues: the first that has the partition and does not end at or
     /// before the offset. Returns the current topic if there is none, even if that lacks the partition.
     pub fn link_at(&self, partition: PartitionIndex, offset: Offset) -> &Arc<Topic> {
-        let continues =
-            |link: &&Arc<Topic>| self.end_of(link, partition).is_none_or(|end| offset < end);
-        let mut links = self.links_with(partition).map(|(_, link)| link);
-        links.find(continues).unwrap_or(&self.current)
+        let continues = |log: &LinkLog<'_>| log.span.end().is_none_or(|end| offset < end);
+        let found = self.logs_in(partition).find(continues);
+        found.map_or(&self.current, |log| log.link)
     }
 
     /// Returns a partition's logs, oldest first. There is at least one. Omits those that have not started.
@@ -127,25 +137,26 @@ impl Chain {
         if !self.is_whole {
             return Err(FetchError::Unavailable(Outage::TopicNotOpen));
         }
-        let later = self.links.iter().skip(1);
-        let limits = later.map(|link| link.agreed().jump_offset());
-        let limits = limits.chain([Offset::MAX]);
-        let mut logs = Vec::new();
-        for ((link, first), limit) in self.links.iter().zip(self.first_offsets(index)).zip(limits) {
-            // An origin log that is written before its start is known has jumped.
-            let is_written = || link.known_end(index) > Some(Offset::ZERO);
-            let first = first.or_else(|| is_written().then(|| link.agreed().jump_offset()));
-            if let Some(first) = first.filter(|_| index.0 < self.partitions_in(link)) {
-                let end = self.end_of(link, index);
-                logs.push(ChainLog {
+
+        let started = self
+            .logs_in(index)
+            .filter_map(|LinkLog { link, span, .. }| {
+                let span = match span {
+                    // An origin log that is written before its start is known has jumped.
+                    LogSpan::Pending { limit } if link.known_end(index) > Some(Offset::ZERO) => {
+                        let first = link.agreed().jump_offset();
+                        LogSpan::Open { first, limit }
+                    }
+                    span => span,
+                };
+                Some(ChainLog {
                     topic: Arc::clone(link),
                     index,
-                    first,
-                    end: end.map(|end| end.max(first)),
-                    limit,
-                });
-            }
-        }
+                    span,
+                    first: span.first()?,
+                })
+            });
+        let logs = Vec::from_iter(started);
         if logs.is_empty() {
             return Err(FetchError::Partition {
                 topic: self.current.name.to_string(),
@@ -155,23 +166,13 @@ impl Chain {
         Ok(logs)
     }
 
-    /// Returns the offset at which a partition starts in each link, where that is known.
-    fn first_offsets(&self, index: PartitionIndex) -> Vec<Option<Offset>> {
-        let ids = Vec::from_iter(self.links.iter().map(|link| link.id));
-        self.catalog.first_offsets(&ids, index)
-    }
-
-    /// Returns the links that have a partition, oldest first, each with its position in the chain.
-    fn links_with(
-        &self,
-        index: PartitionIndex,
-    ) -> impl DoubleEndedIterator<Item = (usize, &Arc<Topic>)> {
-        let links = self.links.iter().enumerate();
-        links.filter(move |(_, link)| index.0 < self.partitions_in(link))
-    }
-
-    fn end_of(&self, link: &Topic, index: PartitionIndex) -> Option<Offset> {
-        self.succession(link)?.end_of(index)
+    /// Returns a partition's logs in the links that have it, oldest first.
+    fn logs_in(&self, index: PartitionIndex) -> impl DoubleEndedIterator<Item = LinkLog<'_>> {
+        let ids = self.links.iter().map(|link| link.id);
+        let spans = self.catalog.spans_in(ids, index);
+        let logs = self.links.iter().zip(spans).enumerate();
+        let logs = logs.map(|(place, (link, span))| LinkLog { place, link, span });
+        Vec::from_iter(logs.filter(|log| index.0 < self.partitions_in(log.link))).into_iter()
     }
 }
 
@@ -198,16 +199,5 @@ impl ChainLinks for Chain {
 impl ChainLog {
     pub fn id(&self) -> PartitionId {
         self.topic.partition_id(self.index)
-    }
-
-    /// Returns the offset at which readers leave the log. An origin log may hold late messages above it, which move to
-    /// the successor.
-    pub fn stop(&self) -> Offset {
-        self.end.unwrap_or(self.limit)
-    }
-
-    /// Returns true if the log has, or may still get, a record at or after `offset`.
-    pub fn reaches(&self, offset: Offset) -> bool {
-        offset.max(self.first) < self.stop()
     }
 }

@@ -188,8 +188,7 @@ impl Topics {
 
     /// Returns the offset at which a new, empty replica of a partition in leader mode starts.
     fn start_of_new(&self, topic: &Topic, index: PartitionIndex, now: Timestamp) -> Offset {
-        let first = self.node.catalog().first_offset(topic.partition_id(index));
-        let first = first.unwrap_or_default();
+        let first = self.span(topic, index).raise(Offset::ZERO);
         if !self.leads_after_loss(topic, index) {
             return first;
         }

@@ -232,7 +232,7 @@ fn close_predecessor(catalog: &Catalog, saved: &SavedTopic, links: &[TopicId]) -
     let jump_offset = catalog.topic_by_id(succession.next)?.jump_offset();
     let (link, later) = saved.links.get(position..)?.split_first()?;
     let logs = (0..).map(PartitionIndex).zip(&link.logs);
-    let open = logs.filter(|(index, _)| succession.end_of(*index).is_none());
+    let open = logs.filter(|(index, _)| succession.stored_end(*index).is_none());
     let ends = open.filter_map(|(index, log)| {
         let next = later.iter().find_map(|it| it.logs.get(index.0 as usize));
         Some(FinalOffset {

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
-use broker_api::{REQUESTED_MIN_ISR, TopicDescription, is_unresolved};
+use broker_api::{REQUESTED_MIN_ISR, TopicDescription};
 use broker_partitions::node::until_catalog_change;
-use broker_partitions::topic::{GossipTopic, Topic};
-use catalog::{Catalog, Command, ReplicationChanges, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
+use broker_partitions::topic::Topic;
+use catalog::{
+    Catalog, Command, LogSpan, ReplicationChanges, SuccessorLink, VERSION_OF_DENSE_OFFSETS,
+};
 use links::{CatalogLinks as _, TopicLinks};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
-use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
+use model::{Mode, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep};
 
 use super::Topics;
@@ -116,13 +118,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns a partition's final end offset, once it is closed.
-    pub fn final_offset(&self, topic: &Topic, index: PartitionIndex) -> Option<Offset> {
-        let closed = self.succession(topic)?;
-        match index.0 < closed.partitions {
-            true => closed.end_of(index),
-            false => Some(Offset::ZERO),
-        }
+    pub fn span(&self, topic: &Topic, index: PartitionIndex) -> LogSpan {
+        self.node.catalog().span(topic.partition_id(index))
     }
 
     /// Returns true once all partitions have their final offsets.
@@ -130,30 +127,9 @@ impl Topics {
         self.succession(topic).is_some_and(|it| it.is_complete())
     }
 
-    /// Returns the offset from which a superseded gossip topic's logs hold records written after the change of mode.
-    pub fn late_limit(&self, topic: &GossipTopic) -> Option<Offset> {
-        let after = self.succession(topic)?;
-        Some(OriginEpoch::after(Offset::ZERO, after.since).first_offset())
-    }
-
-    /// Returns the offset at which readers leave a log. Later records of an origin log move to the successor.
-    pub fn read_limit(&self, topic: &Arc<Topic>, index: PartitionIndex) -> Offset {
-        let limit = topic.as_gossip().and_then(|topic| {
-            let end = self.succession(&topic)?.end_of(index);
-            end.or_else(|| self.late_limit(&topic))
-        });
-        limit.unwrap_or(Offset::MAX)
-    }
-
-    /// Tells a topic's partitions where they start and, once they are closed, where they end.
+    /// Gives the closed partitions of a topic in leader mode their final offsets.
     pub fn apply_offsets(&self, topic: &Topic) {
         let catalog = self.node.catalog();
-        if !catalog.before(topic.id).is_empty() {
-            for partition in topic.partitions.iter() {
-                let first = catalog.first_offset(topic.partition_id(partition.index));
-                first.inspect(|first| partition.set_first_offset(*first));
-            }
-        }
         // A restore closes its predecessors before it fills them.
         let is_final = topic.needs_leaders() && catalog.restoring(topic.id).is_none();
         if let Some(succession) = catalog.succession(topic.id).filter(|_| is_final) {
@@ -224,11 +200,8 @@ impl TopicLinks for Topics {
 
     fn next_after(&self, topic: &Topic, positions: &[(PartitionIndex, Offset)]) -> Option<TopicId> {
         let after = self.succession(topic).filter(|after| after.is_complete())?;
-        let is_at_end = |(index, at): &(PartitionIndex, Offset)| match after.end_of(*index) {
-            None | Some(Offset::ZERO) => true,
-            Some(end) => !is_unresolved(*at) && *at >= end,
-        };
-        positions.iter().all(is_at_end).then_some(after.next)
+        let is_finished = |(index, at): &(_, _)| self.span(topic, *index).is_finished_at(*at);
+        positions.iter().all(is_finished).then_some(after.next)
     }
 }
 

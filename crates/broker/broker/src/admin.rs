@@ -108,8 +108,8 @@ impl Admin {
         let topic = self.read.topic_to_read(name, ReadMode::Subscribing).await?;
         let predecessors = self.topics.predecessors_of(&topic).into_iter().rev();
         let predecessors = predecessors.filter_map(|predecessor| {
-            let end = self.topics.succession(&predecessor)?.end_of(index)?;
-            (end > Offset::ZERO).then_some((predecessor, end))
+            let span = self.topics.span(&predecessor, index);
+            Some((predecessor, span.end().filter(|_| !span.is_empty())?))
         });
         let mut earlier: Vec<_> = predecessors.collect();
         let last = earlier.iter().position(|(_, end)| before <= *end);

@@ -144,9 +144,8 @@ impl Services {
         } else {
             let predecessors = self.topics.predecessors_of(&target);
             let restored = predecessors.iter().find(|it| it.created == topic.created);
-            let restored = restored.and_then(|it| self.topics.succession(it));
             for StoredRange { log, offsets, .. } in &mut ranges {
-                let saved_end = restored.as_ref().and_then(|it| it.end_of(log.index));
+                let saved_end = restored.and_then(|it| self.topics.span(it, log.index).end());
                 offsets.start = offsets.start.max(saved_end.unwrap_or_default());
             }
         }

@@ -424,7 +424,7 @@ fn missing_replicas(
         let id = topic.partition_id(partition.index);
         partition.replica().is_none()
             && (inventory.copies.contains(&id) || partition.agreed().is_held_by(me))
-            && catalog.first_offset(id).is_some()
+            && !catalog.span(id).is_pending()
     });
     missing.map(|partition| partition.index).collect()
 }

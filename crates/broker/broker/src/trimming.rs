@@ -127,9 +127,8 @@ impl Trimmer {
         let cuts = logs.filter_map(|it| cut(it, &before));
         // Records above a final offset are late, and have yet to move to the successor.
         let within_link = |(replica, before): Cut| {
-            let succession = catalog.succession(replica.id.topic);
-            let end = succession.and_then(|it| it.end_of(replica.id.index));
-            (replica, end.map_or(before, |end| end.min(before)))
+            let limit = catalog.span(replica.id).limit();
+            (replica, before.min(limit))
         };
         cuts.map(within_link).collect()
     }

@@ -3,7 +3,7 @@
 //! Release builds do not: all nodes apply the same commands, so a failed assertion would stop the whole cluster, at every restart.
 
 use links::prelude::*;
-use model::{PartitionId, PartitionIndex, TopicId};
+use model::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::{Catalog, Topic};
 
@@ -26,26 +26,35 @@ impl Catalog {
 
             if let Some(earlier) = before.topic_by_id(id) {
                 assert_epochs_follow(topic, earlier);
-                self.assert_starts_stay(before, earlier);
+                self.assert_spans_follow(before, earlier);
                 self.assert_ends_stay(before, id);
             }
         }
     }
 
-    fn assert_starts_stay(&self, before: &Self, topic: &Topic) {
+    fn assert_spans_follow(&self, before: &Self, topic: &Topic) {
         if !before.preceded.contains_key(&topic.id) {
             return;
         }
 
         // A gossip topic has a log for each slot, and no partitions.
         let logs = (topic.partitions.len() as u32).max(before.next_slot);
+        let links = self.ids_of(topic.id);
         for index in (0..logs).map(PartitionIndex) {
             let log = PartitionId {
                 topic: topic.id,
                 index,
             };
-            if let Some(start) = before.first_offset(log) {
-                assert_eq!(self.first_offset(log), Some(start), "a known start changed");
+            if let Some(first) = before.span(log).first()
+                && !before.awaits_start(log)
+            {
+                assert_eq!(self.span(log).first(), Some(first), "a known start changed");
+            }
+
+            let mut used = Offset::ZERO;
+            for span in self.spans_in(links.iter().copied(), index) {
+                assert!(span.first().is_none_or(|it| it >= used), "spans overlap");
+                used = span.end().unwrap_or(used);
             }
         }
     }
@@ -62,7 +71,7 @@ impl Catalog {
             "a successor changed"
         );
         for (index, end) in &earlier.ends {
-            let now = link.and_then(|it| it.end_of(*index));
+            let now = link.and_then(|it| it.stored_end(*index));
             assert_eq!(now, Some(*end), "a final offset changed");
         }
     }

@@ -35,6 +35,7 @@ mod recovery;
 mod refusal;
 mod restore;
 mod rules;
+mod span;
 mod succession;
 mod topic;
 mod totals;
@@ -87,6 +88,7 @@ pub use quotas::{QuotaUpdate, VERSION_OF_QUOTAS};
 pub use refusal::{ExceededLimit, Refusal};
 pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
 pub use rules::MQTT_ACLS_MAX;
+pub use span::LogSpan;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };

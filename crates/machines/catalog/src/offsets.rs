@@ -1,18 +1,21 @@
-//! The offset at which each partition of a successor topic starts.
+//! Derives the [span](LogSpan) of each log from the final offsets that the catalog stores.
 //!
 //! A partition continues at the final offset of the last predecessor that had it, or starts at 0 if none had. Where that
 //! end cannot be proven, its offsets *jump* to a value that depends only on the time of the change. Successors from
 //! before [`VERSION_OF_DENSE_OFFSETS`] jump in every partition.
 
-use alloc::vec::Vec;
-
 use links::prelude::*;
-use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, TopicId};
+use model::{
+    LeaderEpoch, Mode, Offset, OriginEpoch, PartitionId, PartitionIndex, Timestamp, TopicId,
+};
 
-use crate::{Catalog, Topic};
+use crate::{Catalog, LogSpan, Topic};
 
 /// The cluster version from which a successor continues the offsets of its predecessors.
 pub const VERSION_OF_DENSE_OFFSETS: u8 = 17;
+
+/// The end that commands and snapshots store for an origin log without records, wherever it would have started.
+const UNWRITTEN_END: Offset = Offset::ZERO;
 
 /// The final state of one partition of a superseded topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +34,7 @@ pub const FINAL_OFFSETS_MAX: usize = 2_000;
 impl Topic {
     /// Returns the offset at which a partition of this successor starts after a jump. No predecessor reaches it.
     pub fn jump_offset(&self) -> Offset {
-        OriginEpoch::after(Offset::ZERO, self.created).first_offset()
+        jump_offset_at(self.created)
     }
 }
 
@@ -48,38 +51,104 @@ impl Catalog {
             .is_some_and(|it| !it.is_empty())
     }
 
-    /// Returns the lowest offset that a partition can assign, or `None` while that depends on a predecessor which is still
-    /// open. A known start never changes.
-    pub fn first_offset(&self, partition: PartitionId) -> Option<Offset> {
-        self.first_offsets(&self.ids_of(partition.topic), partition.index)
-            .pop()?
+    pub fn span(&self, log: PartitionId) -> LogSpan {
+        let before = self.before(log.topic);
+        let links = before.iter().copied().chain([log.topic]);
+        let last = self.spans_in(links, log.index).last();
+        last.unwrap_or(LogSpan::Absent)
     }
 
-    /// Returns [`Self::first_offset`] in each link of a chain, oldest first.
-    pub fn first_offsets(&self, links: &[TopicId], index: PartitionIndex) -> Vec<Option<Offset>> {
-        let (mut firsts, mut next) = (Vec::with_capacity(links.len()), Some(Offset::ZERO));
+    /// Returns the spans of a partition in consecutive links of a chain, which begin with its oldest one.
+    pub fn spans_in(
+        &self,
+        links: impl Iterator<Item = TopicId>,
+        index: PartitionIndex,
+    ) -> impl Iterator<Item = LogSpan> {
+        self.starts_in(links, index)
+            .map(move |(topic, first)| self.span_from(PartitionId { topic, index }, first))
+    }
+
+    /// Returns the form of a log's end in a command. Readers of release 0.4.0 pass an empty origin log only if that is 0.
+    pub fn end_to_store(&self, log: PartitionId, end: Offset) -> Offset {
+        let topic = self.topic_by_id(log.topic);
+        let is_origin_log = topic.is_some_and(|it| it.mode == Mode::Gossip);
+        if is_origin_log && self.span(log).first() == Some(end) {
+            UNWRITTEN_END
+        } else {
+            end
+        }
+    }
+
+    /// Returns true if a log's start depends on a predecessor that is still open, even if the log itself is closed.
+    pub(crate) fn awaits_start(&self, log: PartitionId) -> bool {
+        let links = self.ids_of(log.topic).into_iter();
+        let last = self.starts_in(links, log.index).last();
+        last.is_none_or(|(_, first)| first.is_none())
+    }
+
+    /// Returns each link with the offset at which its predecessors have left a partition, unless one of them is still open.
+    fn starts_in(
+        &self,
+        links: impl Iterator<Item = TopicId>,
+        index: PartitionIndex,
+    ) -> impl Iterator<Item = (TopicId, Option<Offset>)> {
+        let mut next = Some(Offset::ZERO);
         let mut predecessor = None;
-        for link in links {
-            let succession = self.succession(*link);
+        links.map(move |link| {
+            let succession = self.succession(link);
             let has_partition = succession.is_none_or(|it| index.0 < it.partitions);
-            let jumps = |id| {
-                self.jumps
-                    .get(id)
-                    .map_or(has_partition, |it| it.contains(&index))
+            let jumps_after = |id| {
+                let jumps = self.jumps.get(&id);
+                jumps.map_or(has_partition, |it| it.contains(&index))
             };
-            if predecessor.is_some_and(jumps) {
-                next = self.topic_by_id(*link).map(|it| it.jump_offset());
+            if predecessor.replace(link).is_some_and(jumps_after) {
+                next = self.topic_by_id(link).map(|it| it.jump_offset());
             }
-            firsts.push(next);
+
+            let first = next;
             if let Some(succession) = succession.filter(|_| has_partition) {
-                next = match succession.end_of(index) {
-                    // An origin log that was never written ends at 0, wherever it would have started.
-                    Some(Offset::ZERO) => next,
-                    end => end.map(|end| end.max(next.unwrap_or_default())),
+                next = match succession.stored_end(index) {
+                    Some(UNWRITTEN_END) => first,
+                    end => end.map(|end| end.max(first.unwrap_or_default())),
                 };
             }
-            predecessor = Some(link);
-        }
-        firsts
+            (link, first)
+        })
     }
+
+    fn span_from(&self, log: PartitionId, first: Option<Offset>) -> LogSpan {
+        let topic = self.topic_by_id(log.topic);
+        let open_until = |limit| match first {
+            Some(first) => LogSpan::Open { first, limit },
+            None => LogSpan::Pending { limit },
+        };
+
+        let Some(succession) = self.succession(log.topic) else {
+            let lacks_partition = topic
+                .is_some_and(|it| it.mode == Mode::Leader && it.partition(log.index).is_none());
+            if lacks_partition {
+                return LogSpan::Absent;
+            }
+            return open_until(Offset::MAX);
+        };
+        if log.index.0 >= succession.partitions {
+            return LogSpan::Absent;
+        }
+
+        let open = open_until(jump_offset_at(succession.since));
+        match (succession.stored_end(log.index), first) {
+            (None, _) => open,
+            (Some(end), Some(_)) => open.closed_at(end),
+            (Some(UNWRITTEN_END), None) => LogSpan::Absent,
+            // An origin log that is written before its start is known has jumped.
+            (Some(end), None) => LogSpan::Closed {
+                first: topic.map_or(end, |it| it.jump_offset().min(end)),
+                end,
+            },
+        }
+    }
+}
+
+fn jump_offset_at(change: Timestamp) -> Offset {
+    OriginEpoch::after(Offset::ZERO, change).first_offset()
 }

@@ -30,8 +30,9 @@ pub struct SuccessorLink {
 }
 
 impl SuccessorLink {
-    /// Returns the final end offset of a partition, or `None` until it is closed.
-    pub fn end_of(&self, partition: PartitionIndex) -> Option<Offset> {
+    /// Returns the end that a partition has reported, or `None` until it is closed. It may be 0 for an empty log, so only the catalog
+    /// interprets it, as a `LogSpan`.
+    pub fn stored_end(&self, partition: PartitionIndex) -> Option<Offset> {
         let at = self
             .ends
             .binary_search_by_key(&partition, |(index, _)| *index);
@@ -40,7 +41,7 @@ impl SuccessorLink {
 
     pub fn open_partitions(&self) -> impl Iterator<Item = PartitionIndex> {
         let all = (0..self.partitions).map(PartitionIndex);
-        all.filter(|index| self.end_of(*index).is_none())
+        all.filter(|index| self.stored_end(*index).is_none())
     }
 
     pub fn is_complete(&self) -> bool {

@@ -309,10 +309,11 @@ impl World {
 
     fn check_starts(&mut self) -> Result<(), Violation> {
         for (at, link) in self.links.iter_mut().enumerate() {
-            let start = self.catalog.first_offset(PartitionId {
+            let span = self.catalog.span(PartitionId {
                 topic: link.id,
                 index: PARTITION,
             });
+            let start = span.first();
             let known = std::mem::replace(&mut link.start, start);
             ensure(known.is_none() || known == start, "O2", || {
                 format!("the start of link {at} moves from {known:?} to {start:?}")

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_partitions::topic::GossipTopic;
-use model::{NodeId, Offset, PartitionIndex};
+use model::NodeId;
 use overlay::spread::{Input, OriginEnds};
 use sorted::SortedSet;
 use tokio::time::{Instant, sleep};
@@ -162,7 +162,9 @@ impl Gossip {
         };
         let has_heard_of_more = |topic: &GossipTopic| {
             let mut logs = topic.known_ends();
-            logs.any(|(log, end)| topic.synced_end(log) < end.min(self.copy_limit(topic, log)))
+            logs.any(|(log, end)| {
+                topic.synced_end(log) < end.min(self.topics.span(topic, log).limit())
+            })
         };
         topics.retain(|topic| {
             let is_due = is_full || has_new_holder(topic) || has_heard_of_more(topic);
@@ -214,16 +216,10 @@ impl Gossip {
             ends.extend(topic.known_ends());
         }
         for (log, end) in &mut ends {
-            *end = self.copy_limit(topic, *log).min(*end);
+            *end = self.topics.span(topic, *log).limit().min(*end);
         }
         ends.retain(|(log, end)| topic.synced_end(*log) < *end);
         ends
-    }
-
-    /// Returns the offset from which the records of a log move to the topic's successor, instead of being replicated.
-    fn copy_limit(&self, topic: &GossipTopic, log: PartitionIndex) -> Offset {
-        let end = self.topics.final_offset(topic, log);
-        end.unwrap_or_else(|| self.topics.read_limit(topic, log))
     }
 
     /// Returns the reason why the comparison may have missed records of a topic, if there is one.

@@ -42,7 +42,7 @@ impl Gossip {
         let own = self.own_replica(topic);
         let own = own.filter(|it| is_drained && it.is_written() && it.start() < it.synced_end());
         let logs = self.logs_of_others(topic).chain(own);
-        logs.filter(|it| it.synced_end() <= self.topics.read_limit(topic, it.id.index))
+        logs.filter(|it| it.synced_end() <= self.topics.span(topic, it.id.index).limit())
             .collect()
     }
 

@@ -34,8 +34,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A queue that needs full reads this often is draining a backlog.
 const DRAINING_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause of a reader that may not enter a successor, because crowded partitions of the predecessor are unread.
-const CROWDED_INTERVAL: Duration = Duration::from_secs(1);
 /// Records are cached only while the node's budget for queues has this much room.
 const CACHE_HEADROOM_BYTES: usize = 4 << 20;
 
@@ -145,13 +143,11 @@ impl QueueHost {
                 polled = on_behalf_of(tenant.clone(), poll) => polled,
                 () = wake, if read.catch_up.is_none() => continue,
             };
-            let mut pause = RETRY_INTERVAL;
             if let Ok((polled, batches)) = &mut polled
                 && read.partitions.is_some()
                 && !complete_cursor(polled, &read.cursor)
             {
                 batches.clear();
-                pause = CROWDED_INTERVAL;
             }
             let must_pause = polled.is_err()
                 || read.catch_up.is_none()
@@ -171,7 +167,7 @@ impl QueueHost {
                 self.on_read(state, read, found);
             });
             match must_pause {
-                true => drop(timeout(pause, self.signals.reader.wake.notified()).await),
+                true => drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await),
                 // Each shared subscription passes over the messages of all others. A user's readers take turns at that, so that
                 // other tasks do not queue behind all of them.
                 false if has_passed_over => {
@@ -407,8 +403,8 @@ impl QueueHost {
     }
 }
 
-/// Adds the positions that a read of some partitions has left out. If the read has entered a successor, although the other
-/// partitions are unread, discards it and returns false.
+/// Adds the positions that a read of some partitions has left out. If the topic was created again meanwhile, discards the
+/// read and returns false.
 fn complete_cursor(polled: &mut PollResponse, before: &Cursor) -> bool {
     let after = std::mem::replace(&mut polled.cursor, before.clone());
     if after.topic() != before.topic() {

@@ -77,13 +77,12 @@ impl QueueHost {
             duplicates,
             // With order by key, a mix of partitions has more keys to work on.
             prefers_runs: is_draining && !key_order,
+            // The other partitions may be unread.
+            stays_in_link: is_partial,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
         let read = &self.services.read;
-        match read.poll_with_batches(request, batch_records_max).await {
-            Err(error) if is_partial => Ok((read.leave_link(cursor.topic(), error)?, Vec::new())),
-            polled => polled,
-        }
+        read.poll_with_batches(request, batch_records_max).await
     }
 
     /// Reads one log without waiting. Also returns the offset up to which the read has come.
@@ -104,11 +103,13 @@ impl QueueHost {
             duplicates,
         };
         let (polled, _) = self.poll(name, &cursor, read).await?;
-        if polled.cursor.topic() != id.topic {
-            // The read has left a finished predecessor, so no record of the partition is left.
+
+        let next = polled.cursor.position(id.index).unwrap_or(from);
+        let span = self.services.node.catalog().span(id);
+        let is_finished = polled.records.is_empty() && span.is_finished_at(next);
+        if is_finished || polled.cursor.topic() != id.topic {
             return Ok((PollResponse::before_topic(), Offset::MAX));
         }
-        let next = polled.cursor.position(id.index).unwrap_or(from);
         Ok((polled, next))
     }
 

@@ -52,7 +52,7 @@ impl PublishService {
         message: Fingerprint,
     ) -> Lookup {
         let is_late = |log: &Replica| {
-            log.offset_of_message(message) >= Some(self.topics.read_limit(topic, log.id.index))
+            log.offset_of_message(message) >= Some(self.topics.span(topic, log.id.index).limit())
         };
         let logs = topic.replicas().filter(|log| !is_late(log));
         self.find_id_in(logs.collect(), message).await

@@ -178,7 +178,7 @@ impl PublishService {
             };
 
             // A late message of another node may be dropped in favour of this one.
-            records.retain(|it| it.offset < self.topics.read_limit(&link, it.partition));
+            records.retain(|it| it.offset < self.topics.span(&link, it.partition).limit());
             for stored in records {
                 repeated.extend(remove_original(&mut wanted, &stored.record));
             }

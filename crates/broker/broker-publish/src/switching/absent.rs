@@ -60,7 +60,7 @@ impl TopicSwitcher {
             {
                 continue;
             }
-            let limit = self.topics.read_limit(topic, index);
+            let limit = self.topics.span(topic, index).limit();
             let replicas = logs.iter().filter(|log| log.index == index);
             let end = replicas.map(|log| end_before_late(log.extent.end, &log.skipped, limit));
             let end = end.max().unwrap_or_default();
@@ -92,7 +92,7 @@ impl TopicSwitcher {
                     topic: id,
                     index: *index,
                 };
-                catalog.partition(partition).is_some() && catalog.first_offset(partition).is_none()
+                catalog.partition(partition).is_some() && catalog.span(partition).is_pending()
             };
             let partitions = Vec::from_iter(open.iter().copied().filter(is_waiting));
             if partitions.is_empty() {

@@ -28,8 +28,13 @@ impl PublishService {
         };
         self.topics.predecessors_of(topic).iter().any(|link| {
             let log = link.replica(own).filter(|_| !link.needs_leaders());
-            let end = self.topics.succession(link).and_then(|it| it.end_of(own));
-            log.is_some_and(|it| end.unwrap_or_default() < it.next_offset())
+            let span = self.topics.span(link, own);
+            let kept = if span.is_final() {
+                span.limit()
+            } else {
+                Offset::ZERO
+            };
+            log.is_some_and(|it| kept < it.next_offset())
         })
     }
 }
@@ -42,7 +47,7 @@ impl TopicSwitcher {
         topic: &GossipTopic,
         log: &Arc<Replica>,
     ) -> Result<(), WaitingFor> {
-        let limit = self.topics.read_limit(topic, log.id.index);
+        let limit = self.topics.span(topic, log.id.index).limit();
         let jump = first_late_jump(&log.origin.skipped.ranges(), limit);
         let Some(jump) = jump.filter(|_| !self.node.catalog().is_continued(topic.id)) else {
             return Ok(());
@@ -55,14 +60,13 @@ impl TopicSwitcher {
     pub(super) async fn settle_late_messages(&self) -> WaitingFor {
         let mut awaited = WaitingFor::Nothing;
         for topic in self.topics.gossip_topics() {
-            let Some(after) = self.topics.succession(&topic) else {
+            if !topic.is_closed() {
                 continue;
-            };
+            }
             for log in Vec::from_iter(topic.replicas()) {
-                if let Some(end) = after
-                    .end_of(log.id.index)
-                    .filter(|end| *end < log.next_offset())
-                    && let Err(node) = self.settle(&topic, &log, end).await
+                let span = self.topics.span(&topic, log.id.index);
+                let has_late_records = span.is_final() && span.limit() < log.next_offset();
+                if has_late_records && let Err(node) = self.settle(&topic, &log, span.limit()).await
                 {
                     awaited = awaited.max(node);
                 }

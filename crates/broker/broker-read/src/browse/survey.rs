@@ -45,7 +45,7 @@ impl ReadService {
         for index in selected(request, topic) {
             if let Some(replica) = topic.complete_replica(index) {
                 let (start, end) = (replica.start(), replica.stable_end());
-                let end = end.min(self.topics.read_limit(topic, index));
+                let end = end.min(self.topics.span(topic, index).limit());
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
                 holes.order_by(|a, b| a.start.cmp(&b.start));

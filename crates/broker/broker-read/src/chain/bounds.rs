@@ -50,7 +50,10 @@ impl Bounds {
             // Only a transaction keeps a leader's log from reaching its final end.
             if log.topic.needs_leaders()
                 && let Some(Ok(known)) = self.logs.get(&log.id())
-                && log.end.is_some_and(|end| known.end.max(log.first) < end)
+                && log
+                    .span
+                    .end()
+                    .is_some_and(|end| known.end.max(log.first) < end)
             {
                 return Ok(Some(known.end));
             }
@@ -69,7 +72,7 @@ impl Bounds {
 
     /// Returns the end of a partition, given its last log.
     pub(super) fn end(&self, last: &ChainLog) -> Result<Offset, FetchError> {
-        last.end.map_or_else(|| Ok(self.of(last)?.end), Ok)
+        last.span.end().map_or_else(|| Ok(self.of(last)?.end), Ok)
     }
 
     /// Returns the first retained offset of a partition.
@@ -77,7 +80,7 @@ impl Bounds {
         let mut start = Offset::ZERO;
         for log in logs {
             start = self.of(log)?.start;
-            if log.end.is_none_or(|end| start < end) {
+            if log.span.end().is_none_or(|end| start < end) {
                 break;
             }
         }
@@ -95,7 +98,7 @@ impl Bounds {
             let copied = || Some(log.topic.replica(log.index)?.start());
             let known = known.map(|it| it.start).or_else(copied);
             start = known.unwrap_or_default().max(log.first);
-            if log.end.is_none_or(|end| start < end) {
+            if log.span.end().is_none_or(|end| start < end) {
                 break;
             }
         }
@@ -165,7 +168,7 @@ impl ReadService {
             }
             let end = log.topic.replica(log.index).map(|it| it.end());
             let end = end.unwrap_or_default().max(log.first);
-            let is_complete = position.max(log.end.unwrap_or_default()) <= end;
+            let is_complete = position.max(log.span.end().unwrap_or_default()) <= end;
             if !is_complete || self.node.own_slot() != Some(log.index) {
                 links.insert(log.topic.id, Arc::clone(&log.topic));
             }
@@ -186,8 +189,7 @@ fn local_offsets(log: &ChainLog, isolation: Isolation) -> Option<Range<Offset>> 
         return Some(replica.start()..replica.visible_end(isolation));
     }
     let known = log.topic.known_end(log.index).unwrap_or_default();
-    let end = log.end.unwrap_or_else(|| known.min(log.stop()));
-    let end = end.max(log.first);
+    let end = log.span.end().unwrap_or_else(|| log.span.clamp(known));
     let Some(replica) = log.topic.replica(log.index) else {
         return Some(log.first..end);
     };

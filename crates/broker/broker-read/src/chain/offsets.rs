@@ -51,7 +51,7 @@ impl ReadService {
             // A final end is in the catalog.
             let is_needed = |log: &&ChainLog| {
                 *query != OffsetQuery::Latest
-                    || log.end.is_none()
+                    || !log.span.is_final()
                     || may_end_early && log.topic.needs_leaders()
             };
             logs.iter().filter(is_needed)

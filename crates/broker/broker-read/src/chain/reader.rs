@@ -66,11 +66,14 @@ impl PartitionReader {
     }
 
     fn find_log(&mut self) -> Result<Option<usize>, FetchError> {
-        let found = self.logs.iter().position(|it| it.reaches(self.position));
+        let found = self
+            .logs
+            .iter()
+            .position(|it| it.span.continues_at(self.position));
         let Some(log) = found.map_or_else(|| self.logs.last(), |at| self.logs.get(at)) else {
             return Ok(None);
         };
-        if found.is_none() && log.end.is_none() && !is_unresolved(self.position) {
+        if found.is_none() && !log.span.is_final() && !is_unresolved(self.position) {
             // The position lies in a successor whose start this node does not know yet.
             return Err(FetchError::Unavailable(Outage::CatalogBehind));
         }
@@ -98,7 +101,7 @@ impl PartitionReader {
                 tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
                 resume_at
             }
-            None if !log.reaches(self.part.next) => self.part.next,
+            None if !log.span.continues_at(self.part.next) => self.part.next,
             _ => return false,
         };
         self.position = next;
@@ -121,7 +124,7 @@ impl PartitionReader {
     pub(super) fn last_open_log(&self) -> Option<&ChainLog> {
         let has_bounds = matches!(self.part.error, None | Some(FetchError::OutOfRange { .. }));
         let last = self.logs.last();
-        last.filter(|log| has_bounds && log.end.is_none())
+        last.filter(|log| has_bounds && !log.span.is_final())
     }
 
     pub(super) fn into_part(self, bounds: &Bounds) -> Result<ChainReadResult, FetchError> {
@@ -141,7 +144,7 @@ impl PartitionReader {
         // A transaction that is open in a predecessor holds back the later links too.
         let held_from = self
             .log()
-            .filter(|it| it.end.is_some())
+            .filter(|it| it.span.is_final())
             .and_then(watermarks_of);
         let held_from = held_from
             .filter(|it| it.stable < it.high)
@@ -184,7 +187,7 @@ impl PartitionReader {
 /// Returns the offset that no valid position exceeds, unless only a read from the log's leader can tell. Of an open
 /// origin log, only its writer knows the end.
 fn final_end(log: &ChainLog) -> Option<Offset> {
-    log.end.or_else(|| {
+    log.span.end().or_else(|| {
         let own = log.topic.as_gossip()?.own_log()?;
         (own.id.index == log.index).then(|| own.end().max(log.first))
     })

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker_api::{Isolation, PollResponse, is_unresolved};
 use broker_partitions::topic::Topic;
+use catalog::Catalog;
 use model::{Offset, PartitionIndex};
 use tokio::time::{Instant, sleep};
 use wire::cursor::{Cursor, Snapshot};
@@ -38,8 +39,12 @@ impl ReadService {
         };
 
         let lacks = || {
-            let of_end = end.as_ref().map(|it| short_logs(&link, it));
-            (short_logs(&link, &from), of_end.unwrap_or_default())
+            let catalog = self.node.catalog();
+            let of_end = end.as_ref().map(|it| short_logs(&catalog, &link, it));
+            (
+                short_logs(&catalog, &link, &from),
+                of_end.unwrap_or_default(),
+            )
         };
         let mut lacking = lacks();
         let mut progressed_at = Instant::now();
@@ -66,14 +71,14 @@ impl ReadService {
 }
 
 /// Returns the origin logs that end before a cursor on this node, with their ends.
-fn short_logs(link: &Topic, cursor: &Cursor) -> Vec<(PartitionIndex, Offset)> {
+fn short_logs(catalog: &Catalog, link: &Topic, cursor: &Cursor) -> Vec<(PartitionIndex, Offset)> {
     if cursor.topic() != link.id {
         return Vec::new();
     }
     let short = cursor.positions().iter().filter_map(|&(index, position)| {
         let replica = link.replica(index);
         let end = replica.map_or(Offset::ZERO, |it| it.visible_end(Isolation::Committed));
-        let end = end.max(link.first_offset(index));
+        let end = catalog.span(link.partition_id(index)).raise(end);
         (end < position && !is_unresolved(position)).then_some((index, end))
     });
     short.collect()

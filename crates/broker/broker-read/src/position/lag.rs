@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
+use catalog::LogSpan;
 use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -35,9 +36,13 @@ impl ReadService {
     /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
     pub fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
         let current = self.topics.by_name(&commit.topic)?;
-        let end = commit.offset.saturating_add(1);
         let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
-        let found = predecessors.find(|topic| self.reaches(topic, commit.partition, end));
+        let found = predecessors.find(|topic| {
+            !self
+                .topics
+                .span(topic, commit.partition)
+                .is_finished_at(commit.offset)
+        });
         Some(found.unwrap_or(current))
     }
 
@@ -117,9 +122,11 @@ impl ReadService {
             .extract_if(.., |it| it.topic == *name && !links.is_empty())
         {
             let index = commit.partition;
-            let place = links
-                .iter()
-                .position(|it| self.reaches(&it.topic, index, commit.offset));
+            let has_commit = |link: &&TopicExtents| match self.topics.span(&link.topic, index) {
+                LogSpan::Absent => !link.topic.is_closed(),
+                span => span.end().is_none_or(|end| commit.offset <= end),
+            };
+            let place = links.iter().position(has_commit);
             first = place.into_iter().chain(first).min();
             positions.entry(index).or_insert(commit);
         }
@@ -139,7 +146,10 @@ impl ReadService {
             for (index, log) in &link.partitions {
                 let (start, is_empty) = match log {
                     Ok(log) => (log.extent.start, log.extent.start == log.extent.end),
-                    Err(_) => (link.topic.first_offset(*index), false),
+                    Err(_) => (
+                        self.topics.span(&link.topic, *index).raise(Offset::ZERO),
+                        false,
+                    ),
                 };
                 if !is_empty || !uncommitted.contains_key(index) {
                     uncommitted.insert(*index, start);
@@ -158,18 +168,16 @@ impl ReadService {
         let (index, from) = (position.partition, position.offset);
         let (mut end, mut lag) = (None, 0);
         for link in links {
-            let final_end = self
-                .topics
-                .succession(&link.topic)
-                .and_then(|it| it.end_of(index));
-            end = end.max(final_end.filter(|it| *it > Offset::ZERO));
+            let span = self.topics.span(&link.topic, index);
+            if span.is_empty() {
+                continue;
+            }
+
+            end = end.max(span.end());
             match link.partitions.get(&index) {
-                _ if final_end.is_some_and(|end| end <= from) => {}
+                _ if span.is_finished_at(from) => {}
                 Some(Ok(log)) => {
-                    let until = log
-                        .extent
-                        .end
-                        .min(self.topics.read_limit(&link.topic, index));
+                    let until = log.extent.end.min(span.limit());
                     let is_next = |held| lag + log.records(from..held) == 0;
                     position.is_held |= log.held_from().is_some_and(is_next);
                     (end, lag) = (end.max(Some(until)), lag + log.records(from..until));
@@ -183,10 +191,8 @@ impl ReadService {
         }
         // A position after a jump of the offsets does not show that anything was written.
         let may_have_read = |link: &Topic| {
-            let first = || self.node.catalog().first_offset(link.partition_id(index));
-            !link.needs_leaders()
-                && self.reaches(link, index, from)
-                && first().unwrap_or_default() < from
+            let span = self.topics.span(link, index);
+            !link.needs_leaders() && span.raise(Offset::ZERO) < from && from <= span.limit()
         };
         let is_led = links
             .iter()
@@ -197,13 +203,6 @@ impl ReadService {
         position.end = end.or_else(|| is_led.then_some(from));
         position.lag = position.end.map(|_| lag);
         Some(position)
-    }
-
-    /// Returns true if a partition of this link has, or may still get, the offsets before `end`.
-    fn reaches(&self, link: &Topic, partition: PartitionIndex, end: Offset) -> bool {
-        self.topics.succession(link).is_none_or(|after| {
-            partition.0 < after.partitions && after.end_of(partition).is_none_or(|it| end <= it)
-        })
     }
 }
 

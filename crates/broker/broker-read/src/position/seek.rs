@@ -49,7 +49,7 @@ impl ReadService {
             let ends = SortedMap::from_iter(ends);
             all.extend(starts.into_iter().filter_map(|(index, start)| {
                 let log = logs.remove(&link.partition_id(index))?;
-                let end = (*ends.get(&index)?).min(log.stop()).max(start);
+                let end = (*ends.get(&index)?).min(log.span.limit()).max(start);
                 Some(BoundedLog { log, start, end })
             }));
         }
@@ -71,11 +71,11 @@ impl ChainBounds<'_> {
         let position =
             |it: &BoundedLog| match moved.contains(&it.log.index) || target(it) <= it.log.first {
                 true => target(it).clamp(it.start, it.end),
-                false => target(it).min(it.log.stop()),
+                false => it.log.span.clamp(target(it)),
             };
         let first = logs
             .iter()
-            .position(|it| position(it) < it.end || it.log.end.is_none());
+            .position(|it| position(it) < it.end || !it.log.span.is_final());
         let link = first
             .and_then(|at| logs.get(at))
             .map_or(chain.current().id, |it| it.log.topic.id);

@@ -7,7 +7,7 @@ use links::prelude::*;
 use model::{Offset, PartitionId, PartitionIndex};
 use sorted::SortedMap;
 
-use super::Chain;
+use super::{Chain, LinkLog};
 
 /// A group's commits, seen through one chain.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Chain {
         let last_read = Offset::new(offset.get().saturating_sub(1))?;
         let link = Some(self.link_at(index, last_read));
         let link = link.filter(|link| index.0 < self.partitions_in(link));
-        let link = link.or_else(|| Some(self.links_with(index).next_back()?.1))?;
+        let link = link.or_else(|| Some(self.logs_in(index).next_back()?.link))?;
         Some(link.partition_id(index))
     }
 
@@ -56,17 +56,18 @@ impl Chain {
 impl ChainCommits<'_> {
     /// Returns the oldest log with a commit that the group has not finished, and the offset at which it continues.
     pub fn position(&self, index: PartitionIndex) -> Option<(PartitionId, Offset)> {
-        let (mut found, mut previous_end) = (None, Offset::ZERO);
-        for (_, link) in self.chain.links_with(index) {
-            let (id, end) = (link.partition_id(index), self.chain.end_of(link, index));
+        let mut found = None;
+        let mut previous_end = Offset::ZERO;
+        for LinkLog { link, span, .. } in self.chain.logs_in(index) {
+            let id = link.partition_id(index);
             if let Some(&commit) = self.commits.get(&id) {
                 // Other members commit 0 for "nothing read", which would send this one back to the first link.
-                found = Some((id, commit.max(previous_end).max(link.first_offset(index))));
-                if end.is_none_or(|end| commit < end) {
+                found = Some((id, span.raise(commit).max(previous_end)));
+                if !span.is_finished_at(commit) {
                     break;
                 }
             }
-            previous_end = previous_end.max(end.unwrap_or_default());
+            previous_end = span.end().unwrap_or(previous_end);
         }
         found
     }
@@ -76,17 +77,16 @@ impl ChainCommits<'_> {
         (0..self.chain.partitions())
             .map(PartitionIndex)
             .filter_map(|index| {
-                let (position, link) = self.chain.links_with(index).next_back()?;
-                let end = self.chain.end_of(link, index)?;
-                (position < self.first_link?).then_some((index, end))
+                let last = self.chain.logs_in(index).next_back()?;
+                (last.place < self.first_link?).then_some((index, last.span.end()?))
             })
     }
 
     /// Returns the start of a partition that was added after the group's oldest commit. Without it, a client that starts at
     /// the end by default would skip the partition's first records.
     pub fn start_of_added(&self, index: PartitionIndex) -> Option<Offset> {
-        let (position, link) = self.chain.links_with(index).next()?;
-        (self.first_link? < position).then(|| link.first_offset(index))
+        let oldest = self.chain.logs_in(index).next()?;
+        (self.first_link? < oldest.place).then(|| oldest.span.raise(Offset::ZERO))
     }
 
     /// Returns the changes that make the other logs agree with new commits in the logs `committed`: later ones are unread,
@@ -95,26 +95,36 @@ impl ChainCommits<'_> {
         &self,
         committed: &SortedMap<PartitionIndex, PartitionId>,
     ) -> Vec<(PartitionId, Option<Offset>)> {
-        let (mut changes, first_link) = (Vec::new(), self.first_link.unwrap_or(0));
+        let mut changes = Vec::new();
         if self.chain.links.len() == 1 || committed.is_empty() {
             return changes;
         }
+
+        let first_link = self.first_link.unwrap_or(0);
         for index in (0..self.chain.partitions()).map(PartitionIndex) {
-            let (new, mut is_before_commit) = (committed.get(&index), false);
-            let links = self.chain.links_with(index).rev();
-            for (_, link) in links.filter(|(position, _)| *position >= first_link) {
-                let id = link.partition_id(index);
-                let known = self.commits.get(&id).copied();
-                if is_before_commit {
-                    // In other partitions, an unfinished commit before a later one is the result of a reset.
-                    let is_due = |end: &Offset| known.is_none_or(|at| new.is_some() && at < *end);
-                    let end = self.chain.end_of(link, index).filter(is_due);
-                    changes.extend(end.map(|end| (id, Some(end))));
-                } else if new.map_or_else(|| known.is_some(), |new| *new == id) {
-                    is_before_commit = true;
-                } else if known.is_some() {
-                    changes.push((id, None));
+            let new = committed.get(&index);
+            let logs = self.chain.logs_in(index).rev();
+            let mut logs = logs
+                .filter(|log| log.place >= first_link)
+                .map(|log| (log.link.partition_id(index), log.span));
+
+            // The position lies in the log of the new commit, or else in the latest one with a commit.
+            for (id, _) in logs.by_ref() {
+                let has_commit = self.commits.contains_key(&id);
+                if new.map_or(has_commit, |new| *new == id) {
+                    break;
                 }
+                changes.extend(has_commit.then_some((id, None)));
+            }
+
+            for (id, span) in logs {
+                // Without a new commit, an unfinished log before the position is the result of a reset, and stays so.
+                let is_due = match self.commits.get(&id) {
+                    Some(commit) => new.is_some() && !span.is_finished_at(*commit),
+                    None => true,
+                };
+                let end = span.end().filter(|_| is_due);
+                changes.extend(end.map(|end| (id, Some(end))));
             }
         }
         changes

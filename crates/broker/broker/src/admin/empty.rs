@@ -122,8 +122,11 @@ impl Admin {
             raise(&mut ends, logs.iter().map(|it| (it.index, it.extent.end)));
         }
         // Late messages above the final offset move to the successor, where the same offsets name other records.
-        if let Some(succession) = chain.succession(link) {
-            let last = |(index, _): (PartitionIndex, _)| Some((index, succession.end_of(index)?));
+        if chain.succession(link).is_some() {
+            let last = |(index, _): (PartitionIndex, _)| {
+                let span = self.topics.span(link, index);
+                span.is_final().then(|| (index, span.limit()))
+            };
             return ends.into_iter().filter_map(last).collect();
         }
         ends

@@ -56,7 +56,7 @@ impl Admin {
         let mut ends = Vec::new();
         for link in chain.links() {
             if index.0 < chain.partitions_in(link) {
-                ends.push((link, self.end_in(chain, link, index).await?));
+                ends.push((link, self.end_in(link, index).await?));
             }
         }
         let Some(end) = ends.iter().map(|(_, end)| *end).max() else {
@@ -78,7 +78,8 @@ impl Admin {
         }
         for (link, end) in ends {
             // A node deletes only its own replica of an origin log.
-            if end == Offset::ZERO || !link.needs_leaders() && link.replica(index).is_none() {
+            let is_elsewhere = !link.needs_leaders() && link.replica(index).is_none();
+            if is_elsewhere || end == Offset::ZERO || self.topics.span(link, index).is_empty() {
                 continue;
             }
             let local_end = link.replica(index).filter(|_| !link.needs_leaders());
@@ -91,13 +92,8 @@ impl Admin {
         Ok(end)
     }
 
-    async fn end_in(
-        &self,
-        chain: &Chain,
-        link: &Arc<Topic>,
-        index: PartitionIndex,
-    ) -> Result<Offset, FetchError> {
-        if let Some(end) = chain.succession(link).and_then(|it| it.end_of(index)) {
+    async fn end_in(&self, link: &Arc<Topic>, index: PartitionIndex) -> Result<Offset, FetchError> {
+        if let Some(end) = self.topics.span(link, index).end() {
             return Ok(end);
         }
         let found = self.read.high_watermarks(link, &[index]).await?;

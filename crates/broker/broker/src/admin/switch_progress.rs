@@ -115,7 +115,7 @@ fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
     let remaining = |position: &GroupCommit| {
         let logs = chain.logs(position.partition).ok()?;
         let earlier = logs.iter().filter(|log| log.topic.is_closed());
-        let unread = earlier.map(|log| log.stop().since(position.offset.max(log.first)));
+        let unread = earlier.map(|log| log.span.limit().since(log.span.raise(position.offset)));
         match unread.sum() {
             0 => Some(0),
             // The offsets include those of jumps and of deleted records.

@@ -121,7 +121,7 @@ impl Services {
 /// Returns true if a record was written after a link. A read whose topic was absent for a moment starts again at the first link.
 fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
     let index = record.partition;
-    let next = catalog.after(link).next();
-    let first = next.and_then(|topic| catalog.first_offset(PartitionId { topic, index }));
+    let mut later = catalog.after(link);
+    let first = later.find_map(|topic| catalog.span(PartitionId { topic, index }).first());
     first.is_some_and(|first| record.offset >= first)
 }

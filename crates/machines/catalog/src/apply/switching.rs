@@ -122,7 +122,7 @@ impl Catalog {
             is_proven: true,
         };
         self.close_partitions(topic, &[end])?;
-        let closed = self.succession(topic).and_then(|it| it.end_of(index));
+        let closed = self.succession(topic).and_then(|it| it.stored_end(index));
         closed.map(|_| CommandOutcome::Done).ok_or(Refusal::Stale)
     }
 
@@ -164,7 +164,7 @@ impl Catalog {
     ) -> Result<CommandOutcome, Refusal> {
         let predecessor = *self.preceded.get(&topic).ok_or(Refusal::UnknownTopic)?;
         let mut waiting = partitions.to_vec();
-        waiting.retain(|&index| self.first_offset(PartitionId { topic, index }).is_none());
+        waiting.retain(|&index| self.awaits_start(PartitionId { topic, index }));
         if !waiting.is_empty() {
             self.add_jumps(predecessor, waiting);
             self.touch_links_from(predecessor);

@@ -82,7 +82,7 @@ fn a_predecessor_is_complete_once_all_partitions_are_closed() {
     applied(&mut catalog, &close(1, 0, 0, 4));
     // Only the first reported end offset counts.
     applied_as_noop(&mut catalog, &close(1, 0, 0, 5));
-    let ends = [0, 1, 2].map(|index| after(&catalog).end_of(PartitionIndex(index)));
+    let ends = [0, 1, 2].map(|index| after(&catalog).stored_end(PartitionIndex(index)));
     assert_eq!(
         ends.map(|end| end.map(Offset::get)),
         [Some(4), Some(9), None]
@@ -152,7 +152,8 @@ fn successions_are_encoded_in_format_4() {
 fn starts(catalog: &Catalog, topic: u8) -> [Option<u64>; 3] {
     [0, 1, 2].map(|index| {
         catalog
-            .first_offset(partition(topic, index))
+            .span(partition(topic, index))
+            .first()
             .map(Offset::get)
     })
 }

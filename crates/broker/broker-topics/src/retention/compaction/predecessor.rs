@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use broker_partitions::topic::Topic;
-use links::prelude::*;
 use model::Offset;
 use seglog::Health;
 
@@ -26,12 +25,12 @@ impl SuccessorKeys {
 impl Retention {
     /// Returns true if this node has records of a closed predecessor, and can rewrite all that it will ever have.
     pub async fn can_compact_predecessor(&self, link: &Topic) -> bool {
-        let Some(after) = self.topics.succession(link).filter(|it| it.is_complete()) else {
+        if !self.topics.is_final(link) {
             return false;
-        };
+        }
         let mut has_records = false;
         for log in link.replicas() {
-            let end = after.end_of(log.id.index).unwrap_or_default();
+            let end = self.topics.span(link, log.id.index).limit();
             if log.start() < end {
                 // A restart rebuilds the recent message ids from their records.
                 let parts = self.finished_parts(&log, log.oldest_id().unwrap_or(Offset::MAX));
