@@ -1,12 +1,13 @@
 //! MQTT topic names and topic filters (MQTT 5, section 4.7). An MQTT topic name is the key of a record, and is called a
 //! *name* here to tell it from the name of a Hark topic.
 
+use alloc::format;
 use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::fmt;
 use core::str::{FromStr, Split};
 
-use model::{Record, Timestamp};
+use model::{Record, Timestamp, TopicName};
 use thiserror::Error;
 
 const LEVELS_MAX: usize = 128;
@@ -24,6 +25,11 @@ pub const EXPIRES_HEADER: &[u8] = b"mqtt-expires";
 pub const ONE_LEVEL: &str = "+";
 /// Matches its parent and any number of levels. Only valid as the last level.
 pub const ALL_LEVELS: &str = "#";
+
+/// Returns the name of the compacted topic that holds the retained messages of `topic`.
+pub fn companion_of(topic: &TopicName) -> Option<TopicName> {
+    format!("{topic}{RETAINED_SUFFIX}").parse().ok()
+}
 
 /// A valid topic filter. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,7 +3,7 @@
 //! In the other order, a subscription that begins between the two writes would get neither. So a message that its topic refuses
 //! is already retained, and its name gets the previous value back.
 
-use broker_api::error::PublishError;
+use broker_api::error::{PublishError, TopicError};
 use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
 use model::limits::RECORD_HEADERS_MAX;
@@ -17,7 +17,7 @@ use sorted::SortedMap;
 
 use crate::retained::Freshness;
 use crate::store::{Outcome, Pending, Publisher, Receipts, is_ok, refuse};
-use crate::{Mqtt, lacking, unavailable};
+use crate::{Mqtt, lacking, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
@@ -49,12 +49,8 @@ impl Mqtt {
         mut messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
-        let companion = self.companion(&topic.name).ok_or_else(|| {
-            let name = &topic.name;
-            unavailable(format_args!(
-                "topic '{name}.retained' cannot be created now"
-            ))
-        })?;
+        let companion = self.companion(&topic.name);
+        let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
             // Its check has just updated the index.
             Some(RetainedWill::Due(_)) => Freshness::Known,
@@ -85,6 +81,18 @@ impl Mqtt {
             tracing::warn!(topic = %companion.name, %why, "an MQTT message stays retained although its topic has refused it");
         }
         stored
+    }
+
+    fn missing_companion(&self, topic: &Topic) -> Refusal {
+        let name = &topic.name;
+        // Unlike an outage, this refusal lets the messages take the route that their names have now.
+        if self.node.catalog().is_deleted(topic.id) {
+            let error = TopicError::Unknown(name.into());
+            return refusal(error.code(), error);
+        }
+        unavailable(format_args!(
+            "topic '{name}.retained' cannot be created now"
+        ))
     }
 
     /// Deletes the values that the default topic has retained for these names before `topic` claimed them.

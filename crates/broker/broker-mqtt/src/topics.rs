@@ -10,10 +10,11 @@ use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use catalog::Catalog;
 use model::{Mode, TopicId, TopicName};
-use mqtt::{DEFAULT_TOPIC, LinkOrder, Refusal, Routes, companion_of};
+use mqtt::{DEFAULT_TOPIC, LinkOrder, Refusal, Routes};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
+use wire::mqtt::companion_of;
 
 use crate::rights::Rights;
 use crate::route::RETRY_INTERVAL;

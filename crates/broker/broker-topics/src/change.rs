@@ -173,21 +173,29 @@ impl Topics {
                 places.map(|places| overridden(places, assignment))
             }
         };
-        let command = match needs_definition {
-            true => definition(
-                id,
-                new,
-                places.ok_or(TopicError::NoPlace)?,
-                created,
-                properties,
-            ),
-            false => creation(id, new, (partitions, places), created, None),
+
+        let needs_companion = self.needs_companion(&new, permit);
+        let mut command = if needs_definition {
+            let places = places.ok_or(TopicError::NoPlace)?;
+            definition(id, new, places, created, properties)
+        } else {
+            creation(id, new, (partitions, places), created, None)
         };
+        if needs_companion && self.can_change_companion().await? {
+            command = command.with_companion();
+        }
         self.agree(&name, command, permit).await?;
+        self.finish_creation(name, id).await
+    }
+
+    /// Describes a topic that the catalog has created. Deletes it again if this node cannot open it.
+    async fn finish_creation(
+        &self,
+        name: TopicName,
+        id: TopicId,
+    ) -> Result<TopicDescription, TopicError> {
         if let Some(error) = self.applied.failure(id) {
-            // Roll back, so that a failed creation leaves no topic.
-            let delete = Command::DeleteTopic { id };
-            let taken_back = self.agree(&name, delete, Permit::Node).await;
+            let taken_back = self.delete_by_id(&name, id, Permit::Node).await;
             tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
             return Err(error);
         }
@@ -211,6 +219,15 @@ impl Topics {
             Ok(topic) => topic.id,
             Err(error) => (self.being_restored(name).filter(|_| chain.is_none())).ok_or(error)?,
         };
+        self.delete_by_id(name, id, permit).await
+    }
+
+    async fn delete_by_id(
+        &self,
+        name: &TopicName,
+        id: TopicId,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
         if self.serves_mqtt(name) {
             return self.delete_with_companion(name, id, permit).await;
         }

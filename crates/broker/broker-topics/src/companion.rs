@@ -1,25 +1,20 @@
 //! Creates, repairs and deletes the companion of a topic, which holds its retained MQTT messages.
 //!
-//! A companion's id derives from its topic's, and the catalog never reuses an id. A deletion uses up the next one, so the catalog
-//! refuses the companion of a node that has not learned of the deletion yet.
+//! One command changes both. While a node of release 0.4.0 is in the cluster, the controller lets the companion follow its topic.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::{InvalidSetting, TopicError};
-use broker_api::{ConfiguredTopic, NewTopic, Properties, TopicKind, TopicSettings, UNLIMITED};
+use broker_api::error::{InvalidSetting, Outage, TopicError};
+use broker_api::{ConfiguredTopic, NewTopic, Properties, TopicKind, TopicSettings};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
-use catalog::{Catalog, Command, RETENTION_POLICY};
-use model::limits::BATCH_BYTES_MAX;
-use model::{TopicId, TopicName, mix};
-use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
+use catalog::internal::MQTT_SESSIONS_ID;
+use catalog::{COMPANION_SETTINGS, Command, RETENTION_POLICY, VERSION_OF_COMPANIONS};
+use model::{TopicId, TopicName};
+use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX, companion_of};
 
 use super::Topics;
-
-/// Small, because compaction leaves the newest segment alone.
-const SEGMENT_BYTES: u64 = 8 << 20;
 
 impl Topics {
     pub async fn find_companion(&self, name: &TopicName) -> Result<Option<Arc<Topic>>, TopicError> {
@@ -36,7 +31,7 @@ impl Topics {
         if catalog.is_deleted(topic.id) {
             return Err(TopicError::Unknown((&topic.name).into()));
         }
-        let (_, id) = companion_ids(&catalog, topic.id);
+        let id = catalog.next_companion_id(topic.id);
         let created = self.create_with(id, new, Properties::new(), &[], Permit::Node);
         created.await.map(drop)
     }
@@ -90,11 +85,27 @@ impl Topics {
     }
 
     fn companion_by_name(&self, topic: &TopicName) -> Option<Arc<Topic>> {
-        self.by_name(&format!("{topic}{RETAINED_SUFFIX}").parse().ok()?)
+        self.by_name(&companion_of(topic)?)
     }
 
     pub(super) fn serves_mqtt(&self, name: &TopicName) -> bool {
         name.as_str() == DEFAULT_TOPIC || self.node.catalog().mqtt_claim_by_name(name).is_some()
+    }
+
+    /// Returns true if a new topic gets its companion at once. Until MQTT is in use, a client may create that with settings of its own.
+    pub(super) fn needs_companion(&self, new: &NewTopic, permit: Permit<'_>) -> bool {
+        let has_sessions = self.node.catalog().topic_by_id(MQTT_SESSIONS_ID).is_some();
+        let is_in_use = has_sessions || matches!(permit, Permit::Node);
+        is_in_use && (new.mqtt_filter.is_some() || self.serves_mqtt(&new.name))
+    }
+
+    /// Returns true if one command can change a topic and its companion. Raises the cluster's version for that.
+    pub(super) async fn can_change_companion(&self) -> Result<bool, TopicError> {
+        match self.remote.require_version(VERSION_OF_COMPANIONS).await {
+            Ok(()) => Ok(true),
+            Err(TopicError::Unavailable(Outage::OlderRelease(_))) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     pub(super) async fn delete_with_companion(
@@ -103,56 +114,40 @@ impl Topics {
         topic: TopicId,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
+        let delete = |id| Command::DeleteTopic { id };
+        if self.can_change_companion().await? {
+            let both = delete(topic).with_companion();
+            return self.agree(name, both, permit).await.map(drop);
+        }
+
+        // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
         self.remote
             .require_version(VERSION_OF_PROVISIONAL_TOPICS)
             .await?;
-        // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
-        // The controller may be changing the companion's mode, and the successor then outlasts the first command.
-        for _ in 0..2 {
-            if let Some(companion) = self.find_companion(name).await? {
-                let delete = Command::DeleteTopic { id: companion.id };
-                self.agree(name, delete, permit).await?;
-            }
+        if let Some(companion) = self.find_companion(name).await? {
+            self.agree(name, delete(companion.id), permit).await?;
         }
-        self.agree(name, Command::DeleteTopic { id: topic }, permit)
-            .await?;
+        self.agree(name, delete(topic), permit).await?;
 
-        // A client's publish may have created another one meanwhile, or be about to.
-        let (last, next) = companion_ids(&self.node.catalog(), topic);
-        self.agree(name, Command::DiscardTopic { id: next }, Permit::Node)
+        // A client's publish may be about to create another one, or have done so.
+        let id = self.node.catalog().next_companion_id(topic);
+        self.agree(name, Command::DiscardTopic { id }, Permit::Node)
             .await?;
-        for id in last.into_iter().chain([next]) {
-            if !self.node.catalog().is_deleted(id) {
-                self.agree(name, Command::DeleteTopic { id }, Permit::Node)
-                    .await?;
-            }
+        let orphan = self.companion_by_name(name);
+        if let Some(orphan) = orphan.filter(|_| self.by_name(name).is_none()) {
+            self.agree(name, delete(orphan.id), Permit::Node).await?;
         }
         Ok(())
     }
 }
 
-/// The node's defaults do not apply: a retained message never ages out, and is as large as its topic allows.
+/// The node's defaults do not apply to a companion.
 fn fill_in_defaults(settings: &mut TopicSettings) {
-    let forever = Duration::from_millis(UNLIMITED);
-    settings.retention.get_or_insert(forever);
-    settings.retention_bytes.get_or_insert(UNLIMITED);
-    settings.segment_bytes.get_or_insert(SEGMENT_BYTES);
-    settings.max_message_bytes.get_or_insert(BATCH_BYTES_MAX);
-}
-
-/// Returns the id of a topic's latest companion, and that of its next one.
-fn companion_ids(catalog: &Catalog, topic: TopicId) -> (Option<TopicId>, TopicId) {
-    // An edge node may still have a companion that the cluster has lost in a rollback.
-    let salt = catalog.rolled_back_at().unwrap_or_default().as_millis();
-    let after = |id: TopicId| {
-        let bits = u128::from_be_bytes(*id.as_bytes());
-        let high = mix((bits >> u64::BITS) as u64 ^ salt.unsigned_abs());
-        let low = mix(bits as u64 ^ high).wrapping_add(1);
-        TopicId::from_bytes(((u128::from(high) << u64::BITS) | u128::from(low)).to_be_bytes())
+    let defaults = COMPANION_SETTINGS;
+    *settings = TopicSettings {
+        retention: settings.retention.or(defaults.retention),
+        retention_bytes: settings.retention_bytes.or(defaults.retention_bytes),
+        segment_bytes: settings.segment_bytes.or(defaults.segment_bytes),
+        max_message_bytes: settings.max_message_bytes.or(defaults.max_message_bytes),
     };
-    let mut ids = (None, after(topic));
-    while catalog.is_id_used(ids.1) {
-        ids = (Some(ids.1), after(ids.1));
-    }
-    ids
 }

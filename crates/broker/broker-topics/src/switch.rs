@@ -63,16 +63,26 @@ impl Topics {
                 places.ok_or(TopicError::NoPlace)?
             }
         };
-        let command = Command::SwitchMode {
+
+        let mut command = Command::SwitchMode {
             id: topic.id,
             next,
             mode,
             places,
             at: later_than_all(topic.agreed().created, self.node.time()),
         };
+        let has_companion = !is_same && self.find_companion(name).await?.is_some();
+        if has_companion && self.can_change_companion().await? {
+            command = command.with_companion();
+        }
         self.agree(name, command, permit).await?;
+
         let next = self.topic(name)?;
         self.inherit_in_sync_min(&next).await?;
+        if has_companion && let Some(companion) = self.find_companion(name).await? {
+            self.inherit_in_sync_min(&companion).await?;
+        }
+
         // Respond only once the predecessor is closed (or the wait times out), so that publishes go to the successor.
         self.until_open(&next).await;
         // The successor's replicas open when this node applies the final offsets.
@@ -221,9 +231,7 @@ fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
         .filter(|_| is_current)
 }
 
-/// Returns the creation time of a successor. Its offsets after a jump derive from that second, and must exceed those of an
-/// origin log that jumps now.
+/// Returns the creation time of a successor whose offsets after a jump also exceed those of an origin log that jumps now.
 pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
-    let second = Duration::from_secs(1);
-    now.after(second).max(before.after(2 * second))
+    catalog::successor_time(before, now.after(Duration::from_secs(1)))
 }

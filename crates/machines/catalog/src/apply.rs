@@ -20,7 +20,7 @@ use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command atomically. The revision grows by one if anything changed, or by one for each command of a batch.
+    /// Applies one command atomically. The revision grows by one if anything changed, or by one for each change of a compound command.
     ///
     /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
     /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
@@ -125,6 +125,7 @@ impl Catalog {
             Command::JumpOffsets { topic, partitions } => self.jump_offsets(*topic, partitions),
             Command::RaiseVersion { version } => Ok(self.raise_version(*version)),
             Command::DeleteTopic { id } => self.delete(*id),
+            Command::WithCompanion(command) => self.apply_with_companion(command),
             Command::DiscardTopic { id } => Ok(self.discard(*id)),
             Command::ConfigureTopic { id, changes } => self.configure(*id, changes),
             Command::ConfigureReplication { id, changes } => {

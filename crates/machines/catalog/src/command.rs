@@ -73,6 +73,8 @@ pub enum Command {
         /// An id rather than a name, so that a retry cannot delete a newer topic of the same name.
         id: TopicId,
     },
+    /// Creates, switches or deletes a topic together with the topic for its retained MQTT messages.
+    WithCompanion(crate::TopicCommand),
     /// Marks the id of a [`crate::ProvisionalTopic`] as deleted, unless a topic was already created with that id.
     DiscardTopic {
         id: TopicId,

@@ -15,6 +15,7 @@ mod apply;
 mod batch;
 mod codec;
 mod command;
+mod companion;
 mod deletions;
 mod edge;
 mod encryption;
@@ -62,6 +63,7 @@ pub use codec::{decode_result, encode_result};
 pub use command::{
     Command, CommandOutcome, PartitionChange, Registration, TopicDefinition, TopicUpdate,
 };
+pub use companion::{COMPANION_SETTINGS, TopicCommand, VERSION_OF_COMPANIONS, successor_time};
 pub use deletions::{
     CONSUMED, DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy,
     emptied_text, has_consumed_policy,

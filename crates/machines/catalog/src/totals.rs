@@ -149,6 +149,8 @@ impl Catalog {
             Command::SwitchMode {
                 id, mode, places, ..
             } if self.succession(*id).is_none() => TopicTotals::of_link(*mode).placed(places),
+            // The companion belongs to the node, and not to a user.
+            Command::WithCompanion(command) => self.growth_of(&command.0),
             Command::AddPartitions { id, first, places } => match self.topic_by_id(*id) {
                 Some(topic) if topic.partitions.len() <= *first as usize => none.placed(places),
                 _ => none,

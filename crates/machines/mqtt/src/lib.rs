@@ -48,7 +48,7 @@ pub use self::relocation::RestoredTopicIds;
 pub use self::retained::{
     LatestRecord, RetainedIndex, RetainedPage, RetainedSource, RetainedSummary, RetainedView,
 };
-pub use self::routes::{Routes, companion_of};
+pub use self::routes::Routes;
 pub use self::stored::{
     ConnectionId, InFlightPublish, NodeRun, PacketIdState, PublishIntent, PublishStage,
     RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,

@@ -1,10 +1,8 @@
 //! Maps MQTT names to topics. A topic may claim the names of one filter, and all others belong to the default topic.
 
-use alloc::format;
 use alloc::vec::Vec;
 
 use model::TopicName;
-use wire::mqtt::RETAINED_SUFFIX;
 
 use crate::Filter;
 
@@ -13,11 +11,6 @@ pub struct Routes {
     pub default: TopicName,
     /// No two filters overlap.
     pub claims: Vec<(TopicName, Filter)>,
-}
-
-/// Returns the compacted topic that holds the retained messages of `topic`.
-pub fn companion_of(topic: &TopicName) -> Option<TopicName> {
-    format!("{topic}{RETAINED_SUFFIX}").parse().ok()
 }
 
 impl Routes {

@@ -1,10 +1,11 @@
 //! The topic for retained MQTT messages has the mode of its topic, and ends with it, whatever clients publish meanwhile.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{MqttPublish, MqttQos, NewTopic, Publish, TopicSettings, UNLIMITED};
 use futures_util::FutureExt as _;
-use model::{Mode, PartitionId, PartitionIndex, TopicId};
+use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
 use test_broker::eventually;
 use tokio::time::sleep;
 
@@ -31,11 +32,48 @@ fn companion(hub: &Hub) -> Option<TopicId> {
     hub.catalog().topic(&topic("mqtt.retained")).map(|it| it.id)
 }
 
+/// Starts two nodes with the topic "mqtt". A third one is down, and runs a release that lacks the command for both topics.
+async fn during_an_upgrade() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
+    let (hub, nodes) = Hub::of(2).await;
+    hub.register_older(NodeId(2));
+    hub.set_down(NodeId(2), true);
+    let name = nodes[0].create(new_topic("mqtt", 1)).await.name;
+    until_applied(&nodes).await;
+    (hub, nodes, name)
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_catalog_has_a_topic_and_its_companion_in_different_states() {
+    let (hub, nodes) = Hub::of(2).await;
+    let mut changes = hub.member(nodes[0].id).changes();
+    let watching = async {
+        while changes.changed().await.is_ok() {
+            let catalog = Arc::clone(&changes.borrow());
+            let mode_of = |name| catalog.topic(&topic(name)).map(|it| it.mode);
+            assert_eq!(mode_of("mqtt"), mode_of("mqtt.retained"));
+        }
+    };
+    let changing = async {
+        let name = topic("mqtt");
+        for mode in [Mode::Gossip, Mode::Leader] {
+            assert!(retain(&nodes[1]).await);
+            nodes[1].switch(&name, mode, None).await;
+        }
+        nodes[0].delete_topic(&name).await.unwrap();
+        until_applied(&nodes).await;
+    };
+    tokio::select! {
+        biased;
+        () = watching => panic!("the node has stopped"),
+        () = changing => assert_eq!(companion(&hub), None),
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_missed_the_deletion_creates_no_companion() {
-    let (hub, nodes, name) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
+    let (hub, nodes, name) = during_an_upgrade().await;
     // No later command refreshes the node's catalog before it proposes the companion.
-    let version = catalog::NEWEST_VERSION;
+    let version = catalog::OLDEST_PEER_VERSION;
     hub.agree(&catalog::Command::RaiseVersion { version })
         .unwrap();
     until_applied(&nodes).await;
@@ -47,7 +85,7 @@ async fn a_node_that_has_missed_the_deletion_creates_no_companion() {
 
 #[tokio::test(start_paused = true)]
 async fn a_companion_that_is_created_during_the_deletion_is_deleted_too() {
-    let (hub, nodes, name) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
+    let (hub, nodes, name) = during_an_upgrade().await;
     assert!(retain(&nodes[0]).await);
     let first = companion(&hub).unwrap();
     let mut deletion = nodes[0].delete_topic(&name);
@@ -67,7 +105,7 @@ async fn a_companion_that_is_created_during_the_deletion_is_deleted_too() {
 
 #[tokio::test(start_paused = true)]
 async fn a_companion_follows_a_change_of_mode_that_comes_while_another_does() {
-    let (hub, nodes, default) = Hub::with_topic(2, new_topic("mqtt", 1)).await;
+    let (hub, nodes, default) = during_an_upgrade().await;
     assert!(retain(&nodes[0]).await);
     let claiming = nodes[0].create(claiming("t")).await.name;
     assert!(retain(&nodes[0]).await);
@@ -115,8 +153,7 @@ async fn publishes_that_are_under_way_do_not_revive_a_deleted_topic() {
         let publishing = async {
             for _ in 0..20 {
                 let published = nodes[1].publish_mqtt(value(is_retained)).await;
-                // A retained message has no place between the deletions of the companion and of the topic.
-                assert!(published.is_ok() || is_retained, "{published:?}");
+                assert!(published.is_ok(), "{published:?}");
                 sleep(Duration::from_micros(300)).await;
             }
         };
@@ -133,7 +170,7 @@ async fn publishes_that_are_under_way_do_not_revive_a_deleted_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_creates_a_topic_with_the_name_of_a_companion_creates_a_companion() {
+async fn a_topic_with_the_name_of_a_companion_is_always_created_as_one() {
     let (hub, nodes) = Hub::of(1).await;
     let node = &nodes[0];
     node.create(claiming("t")).await;
@@ -160,7 +197,7 @@ async fn whoever_creates_a_topic_with_the_name_of_a_companion_creates_a_companio
 
 #[tokio::test(start_paused = true)]
 async fn an_ordinary_topic_of_an_earlier_release_becomes_the_companion() {
-    let (hub, nodes, _) = Hub::with_topic(1, new_topic("mqtt", 1)).await;
+    let (hub, nodes, _) = during_an_upgrade().await;
     let id = TopicId::from_bytes([7; 16]);
     let ordinary = catalog::Command::CreateTopic {
         id,

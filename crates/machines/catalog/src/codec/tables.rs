@@ -15,8 +15,8 @@ use crate::{
     ConfinementChanges, Effect, ExceededLimit, FinalOffset, GuardedCommand, Issuer, IssuerKey,
     IssuerSettings, KeyMaterial, KeySource, Node, NodeState, Operation, PartitionChange,
     PartitionState, QuotaUpdate, RaftId, Refusal, Registration, ReplicationChanges,
-    ReplicationSettings, Resource, Rollback, SuccessorLink, Topic, TopicChanges, TopicDefinition,
-    TopicSettings, TopicUpdate, User,
+    ReplicationSettings, Resource, Rollback, SuccessorLink, Topic, TopicChanges, TopicCommand,
+    TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -61,6 +61,7 @@ coded! { Compact:
         40 => ConfineNode { id, changes },
         41 => WithholdUser { name },
         42 => Batch(batch),
+        43 => WithCompanion(command),
     }
     struct Confinement { topics, users, users_changed }
     struct ConfinementChanges { topics, users }
@@ -175,6 +176,23 @@ impl Coded<Compact> for CommandBatch {
             commands.push(from.get()?);
         }
         Ok(Self(commands))
+    }
+}
+
+/// The tags of the commands that create, switch or delete a topic.
+const WITH_COMPANION: [u8; 5] = [7, 8, 16, 20, 29];
+
+/// Encoded as the command.
+impl Coded<Compact> for TopicCommand {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.0);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let tag = from.remaining().first();
+        let is_allowed = tag.is_some_and(|it| WITH_COMPANION.contains(it));
+        from.check(is_allowed, "command with a companion")?;
+        Ok(Self(from.get()?))
     }
 }
 

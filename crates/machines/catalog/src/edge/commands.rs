@@ -8,7 +8,9 @@ use model::{Mode, NodeId, Offset, PartitionId, TopicId, TopicName};
 use super::rights::require;
 use super::{EdgeRefusal, EdgeRights, is_edge_boot};
 use crate::internal::{INTERNAL_TOPICS, PROGRESS_ID, is_reserved};
-use crate::{AuthorizationBasis, Command, NEWEST_VERSION, OWN_PROPERTY_PREFIX, TopicSettings};
+use crate::{
+    AuthorizationBasis, Command, NEWEST_VERSION, OWN_PROPERTY_PREFIX, TopicCommand, TopicSettings,
+};
 
 /// The smallest retention of an internal topic.
 const INTERNAL_BYTES_MIN: u64 = 4 << 20;
@@ -27,6 +29,7 @@ impl EdgeRights<'_> {
                 }
                 self.check_command(&guarded.command)
             }
+            Command::WithCompanion(TopicCommand(command)) => self.check_command(command),
             Command::Register(registration) => {
                 require(registration.id == Some(self.node) && is_edge_boot(registration.boot))
             }

@@ -11,6 +11,7 @@ mod admission;
 mod batches;
 mod clusters;
 mod codec;
+mod companions;
 mod configuration;
 mod edges;
 mod encryption;

@@ -1,0 +1,172 @@
+//! Changes a topic and its companion in one command. The companion is the compacted topic with its retained MQTT messages.
+//!
+//! A companion's id derives from its topic's, and the catalog never reuses an id. A deletion uses up the next one, so the catalog
+//! refuses the companion of a node that has not learned of the deletion yet.
+
+use alloc::boxed::Box;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::limits::BATCH_BYTES_MAX;
+use model::{Mode, NodeId, Timestamp, TopicId, mix};
+use wire::mqtt::companion_of;
+
+use crate::{
+    Catalog, Command, CommandOutcome, Properties, Refusal, ReplicationSettings, Topic,
+    TopicDefinition, TopicSettings,
+};
+
+/// Adds [`Command::WithCompanion`].
+pub const VERSION_OF_COMPANIONS: u8 = 22;
+
+/// The value of a retention setting that stands for no limit.
+const UNLIMITED: u64 = (1 << 53) - 1;
+
+/// The settings of a new companion. Stored commands imply them, so they must never change.
+///
+/// A retained message never ages out, and is as large as its topic allows. Segments are small, because compaction leaves the newest
+/// one alone.
+pub const COMPANION_SETTINGS: TopicSettings = TopicSettings {
+    retention: Some(Duration::from_millis(UNLIMITED)),
+    retention_bytes: Some(UNLIMITED),
+    segment_bytes: Some(8 << 20),
+    max_message_bytes: Some(BATCH_BYTES_MAX),
+};
+
+/// A command that creates, switches or deletes a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicCommand(pub(crate) Box<Command>);
+
+impl Command {
+    /// Returns the command that also applies to the topic's companion.
+    ///
+    /// # Panics
+    /// Unless the command creates, switches or deletes a topic.
+    #[must_use]
+    pub fn with_companion(self) -> Self {
+        assert!(matches!(
+            self,
+            Self::CreateTopic { .. }
+                | Self::PlaceTopic { .. }
+                | Self::DefineTopic(_)
+                | Self::SwitchMode { .. }
+                | Self::DeleteTopic { .. }
+        ));
+        Self::WithCompanion(TopicCommand(Box::new(self)))
+    }
+}
+
+impl Catalog {
+    /// Returns the id of a topic's next companion.
+    pub fn next_companion_id(&self, topic: TopicId) -> TopicId {
+        let mut id = self.id_after(topic);
+        while self.is_id_used(id) {
+            id = self.id_after(id);
+        }
+        id
+    }
+
+    pub(crate) fn apply_with_companion(
+        &mut self,
+        TopicCommand(command): &TopicCommand,
+    ) -> Result<CommandOutcome, Refusal> {
+        if self.version < VERSION_OF_COMPANIONS {
+            return Err(Refusal::Invalid(
+                "the cluster's version is too low for this command".to_string(),
+            ));
+        }
+
+        let mut next = self.clone();
+        let outcome = match **command {
+            Command::DeleteTopic { id } => next.delete_with_companion(id)?,
+            _ => next.apply(command)?,
+        };
+
+        // A retry changes nothing, even if the companion has changed since.
+        if let CommandOutcome::Topic(topic) = &outcome
+            && next.revision > self.revision
+        {
+            next.align_companion(topic)?;
+        }
+        *self = next;
+        Ok(outcome)
+    }
+
+    /// Also deletes the successor of a topic that has changed since the proposer saw it.
+    fn delete_with_companion(&mut self, id: TopicId) -> Result<CommandOutcome, Refusal> {
+        let id = self.newest(id);
+        let Some(topic) = self.topic_by_id(id).cloned() else {
+            return self.apply(&Command::DeleteTopic { id });
+        };
+
+        if let Some(companion) = self.companion(&topic) {
+            self.apply(&Command::DeleteTopic { id: companion.id })?;
+        }
+        let unused = self.next_companion_id(id);
+        self.apply(&Command::DiscardTopic { id: unused })?;
+        self.apply(&Command::DeleteTopic { id })
+    }
+
+    /// Creates the companion of a topic, or gives it the topic's mode.
+    fn align_companion(&mut self, topic: &Topic) -> Result<(), Refusal> {
+        let Some(name) = companion_of(&topic.name) else {
+            return Ok(());
+        };
+        let id = self.next_companion_id(topic.id);
+        let places = first_place(topic);
+
+        let command = match self.companion(topic) {
+            None => Command::DefineTopic(Box::new(TopicDefinition {
+                id,
+                name,
+                places,
+                mode: topic.mode,
+                created: topic.created,
+                settings: COMPANION_SETTINGS,
+                replication: ReplicationSettings {
+                    copies: self.replication_of(topic.id).copies,
+                    in_sync_min: None,
+                },
+                is_compacted: true,
+                properties: Properties::new(),
+            })),
+            Some(it) if it.mode == topic.mode || self.restoring(it.id).is_some() => return Ok(()),
+            Some(companion) => Command::SwitchMode {
+                id: companion.id,
+                next: id,
+                mode: topic.mode,
+                places,
+                at: successor_time(companion.created, topic.created),
+            },
+        };
+        self.apply(&command).map(drop)
+    }
+
+    fn companion(&self, topic: &Topic) -> Option<&Topic> {
+        self.topic(&companion_of(&topic.name)?).map(AsRef::as_ref)
+    }
+
+    fn id_after(&self, id: TopicId) -> TopicId {
+        // An edge node may still have a companion that the cluster has lost in a rollback.
+        let salt = self.rolled_back_at().unwrap_or_default().as_millis();
+        let bits = u128::from_be_bytes(*id.as_bytes());
+        let high = mix((bits >> u64::BITS) as u64 ^ salt.unsigned_abs());
+        let low = mix(bits as u64 ^ high).wrapping_add(1);
+        TopicId::from_bytes(((u128::from(high) << u64::BITS) | u128::from(low)).to_be_bytes())
+    }
+}
+
+/// Returns the places of a companion, which in leader mode has one partition beside its topic's first.
+fn first_place(topic: &Topic) -> Vec<Vec<NodeId>> {
+    match topic.mode {
+        Mode::Leader => Vec::from_iter(topic.partitions.first().map(|it| it.replicas.clone())),
+        Mode::Gossip => Vec::new(),
+    }
+}
+
+/// Returns the creation time of a successor, from `earliest` on. Its offsets after a jump derive from that second, and must exceed
+/// those after a jump of its predecessor.
+pub fn successor_time(predecessor: Timestamp, earliest: Timestamp) -> Timestamp {
+    earliest.max(predecessor.after(Duration::from_secs(2)))
+}
