@@ -32,7 +32,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "lost-messages-leave-no-gap",
         file: OWN_LOG,
-        find: "(end > first.unwrap_or_default()).then_some(end)",
+        find: "(end > first).then_some(end)",
         replace: "None",
         caught_by: &["G11"],
         why: "offsets jump on a new disk anyway, so the loss looks like unused offsets",

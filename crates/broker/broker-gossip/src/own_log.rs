@@ -111,6 +111,10 @@ impl Gossip {
         let to = jumped
             .unwrap_or_else(|_| Err(PublishError::stopping()))?
             .offset;
+        debug_assert!(
+            to >= used,
+            "an origin log jumped to offsets that are in use"
+        );
         if let Some(cause) = jump.filter(|_| !topic.name.is_internal()) {
             tracing::warn!(topic = %topic.name, partition = %log.id.index, from = %end, %to, "offsets jump, because {cause}");
         }

@@ -257,6 +257,11 @@ impl Mqtt {
         let link = self.topics.by_id(polled.cursor.topic());
         self.drop_unverified_publishers(link, polled.records.iter_mut().map(|it| &mut it.record));
         polled.cursor = without_unresolved(&polled.cursor);
+        debug_assert!(
+            polled.cursor.topic() != from.topic()
+                || polled.cursor.has_reached(&without_unresolved(from)),
+            "a feed's cursor moved back"
+        );
         if polled.cursor == *from && !polled.unavailable.is_empty() {
             sleep(RETRY_INTERVAL).await;
         }

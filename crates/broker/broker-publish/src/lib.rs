@@ -278,6 +278,14 @@ impl PublishService {
         if let Some(clock) = topic.clock() {
             clock.observe_own(batch.header().max_timestamp, self.node.time());
         }
+
+        debug_assert!(
+            topic.is_closed() || {
+                let first = self.topics.span(topic, replica.id.index).first();
+                first <= Some(replica.next_offset())
+            },
+            "a log is about to assign an offset of its predecessors"
+        );
         match replica.append(&*self.node.store, batch, acks, memory) {
             Ok(answer) => Ok(answer),
             // No failure: this is how a predecessor says that it does not know the id.

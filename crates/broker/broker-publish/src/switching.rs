@@ -191,6 +191,10 @@ fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, W
     let end = led
         .final_end()
         .filter(|_| !led.is_spent(led.leader_epoch()));
+    debug_assert!(
+        end.is_none_or(|end| end >= led.end()),
+        "a final offset lies before committed records"
+    );
     Ok(FinalOffset {
         partition,
         leader_epoch: led.leader_epoch(),

@@ -157,6 +157,11 @@ impl Chain {
                 })
             });
         let logs = Vec::from_iter(started);
+        debug_assert!(
+            logs.is_sorted_by(|a, b| a.span.end().unwrap_or(a.first) <= b.first),
+            "the spans of a partition overlap"
+        );
+
         if logs.is_empty() {
             return Err(FetchError::Partition {
                 topic: self.current.name.to_string(),

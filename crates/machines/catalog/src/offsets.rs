@@ -135,7 +135,11 @@ impl Catalog {
             return LogSpan::Absent;
         }
 
-        let open = open_until(jump_offset_at(succession.since));
+        // A clock that is years behind gives a jump that the log has passed. A leader has no late records, so it needs no limit.
+        let jump = jump_offset_at(succession.since);
+        let has_leader = topic.is_some_and(|it| it.mode == Mode::Leader);
+        let is_passed = has_leader && jump <= first.unwrap_or_default();
+        let open = open_until(if is_passed { Offset::MAX } else { jump });
         match (succession.stored_end(log.index), first) {
             (None, _) => open,
             (Some(end), Some(_)) => open.closed_at(end),

@@ -56,7 +56,7 @@ impl LogSpan {
 
     /// Returns true if the log has no records, and gets none.
     pub fn is_empty(self) -> bool {
-        self.limit() == Offset::ZERO
+        self.is_final() && self.first() == self.end()
     }
 
     /// Returns true if the log has, or may still get, a record at or after `offset`.

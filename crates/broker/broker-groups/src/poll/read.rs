@@ -185,6 +185,10 @@ impl Groups {
             let own = found.iter().find(|it| it.id == lane.topic.id);
             let records: &[Delivered] = own.map_or(&[], |it| &it.records);
             let mut cursor = topic.paused.clone().unwrap_or_else(|| lane.cursor());
+            debug_assert!(
+                records.iter().all(|it| self.is_passed_in_span(&cursor, it)),
+                "a member's commit would lie outside its log's span, or before a delivered record"
+            );
             let batch = MemberBatch {
                 records,
                 count,
@@ -224,6 +228,21 @@ impl Groups {
             .await?;
         page.topics = found;
         Ok(Some(MemberRead { page, has_advanced }))
+    }
+
+    /// Returns true if a record lies in its log's span, before the cursor. An origin log may have been closed below it since the read.
+    fn is_passed_in_span(&self, cursor: &Cursor, record: &Delivered) -> bool {
+        let log = PartitionId {
+            topic: cursor.topic(),
+            index: record.partition,
+        };
+        let catalog = self.node.catalog();
+        let span = catalog.span(log);
+        let may_be_late = catalog.partition(log).is_none();
+
+        let is_in_span = span.first() <= Some(record.offset)
+            && (may_be_late || span.continues_at(record.offset));
+        is_in_span && cursor.position(log.index) > Some(record.offset)
     }
 
     /// Returns the positions of an empty response before which no message remains after the group's commits. A member need

@@ -1,6 +1,8 @@
 //! Mode switches and repartitioning.
 
-use catalog::{Catalog, Command, CommandOutcome, FinalOffset, Refusal, Topic, TopicChanges};
+use catalog::{
+    Catalog, Command, CommandOutcome, FinalOffset, LogSpan, Refusal, Topic, TopicChanges,
+};
 use links::prelude::*;
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 
@@ -17,7 +19,7 @@ fn switch(topic: u8, next: u8, mode: Mode) -> Command {
             Mode::Leader => vec![vec![NodeId(0)], vec![NodeId(1)]],
             Mode::Gossip => Vec::new(),
         },
-        at: Timestamp::from_millis(5_000).unwrap(),
+        at: Timestamp::from_millis(1_800_000_000_000 + 10_000 * i64::from(next)).unwrap(),
     }
 }
 
@@ -140,11 +142,12 @@ fn successions_are_encoded_in_format_4() {
     applied(&mut catalog, &close(1, 1, 0, 300));
     let bytes = catalog.encode();
     assert_eq!(bytes[0], 4);
-    // One succession: predecessor, successor, 5,000 ms, two partitions, and the end offset of partition 1.
+    // One succession: predecessor, successor, the time, two partitions, and the end offset of partition 1.
     let mut written = vec![1];
     written.extend([1; 16]);
     written.extend([2; 16]);
-    written.extend([0x88, 0x27, 2, 1, 1, 0xAC, 0x02]);
+    written.extend([0xA0, 0xBC, 0xF2, 0xC2, 0xB1, 0x34]);
+    written.extend([2, 1, 1, 0xAC, 0x02]);
     assert!(bytes.ends_with(&written), "{bytes:02x?}");
     assert_eq!(Catalog::decode(&bytes), Ok(catalog));
 }
@@ -159,13 +162,13 @@ fn starts(catalog: &Catalog, topic: u8) -> [Option<u64>; 3] {
 }
 
 #[test]
-fn a_successor_from_before_dense_offsets_jumps_wherever_it_has_a_predecessor() {
+fn a_successor_from_before_dense_offsets_jumps_in_every_partition() {
     let mut catalog = switched();
     let jump = Some(named(&catalog).jump_offset().get());
-    assert_eq!(starts(&catalog, 2), [jump, jump, Some(0)]);
+    assert_eq!(starts(&catalog, 2), [jump; 3]);
     applied(&mut catalog, &Command::RaiseVersion { version: 17 });
     applied(&mut catalog, &close(1, 0, 0, 4));
-    assert_eq!(starts(&catalog, 2), [jump, jump, Some(0)]);
+    assert_eq!(starts(&catalog, 2), [jump; 3]);
 }
 
 #[test]
@@ -201,6 +204,51 @@ fn a_partition_starts_at_its_last_proven_end_or_jumps() {
     };
     applied(&mut catalog, &close_all);
     let later_jump = Some(named(&catalog).jump_offset().get());
-    assert_eq!(starts(&catalog, 3), [Some(4), jump, later_jump]);
+    assert_eq!(starts(&catalog, 3), [Some(4), jump, None]);
+
+    // A link that lacks the third partition passes the jump on.
+    applied(&mut catalog, &switch(3, 4, Mode::Gossip));
+    assert_eq!(starts(&catalog, 4), [None, None, later_jump]);
     assert_eq!(Catalog::decode(&catalog.encode()).unwrap(), catalog);
+}
+
+#[test]
+fn a_span_is_pending_then_open_then_closed() {
+    let mut catalog = cluster(2);
+    applied(&mut catalog, &Command::RaiseVersion { version: 17 });
+    applied(&mut catalog, &create(1, "t", 1));
+    applied(&mut catalog, &switch(1, 2, Mode::Gossip));
+    let at = |offset| Offset::new(offset).unwrap();
+    let limit = Offset::MAX;
+    assert_eq!(catalog.span(partition(1, 1)), LogSpan::Absent);
+    assert_eq!(catalog.span(partition(2, 0)), LogSpan::Pending { limit });
+
+    applied(&mut catalog, &close(1, 0, 0, 4));
+    let first = at(4);
+    assert_eq!(catalog.span(partition(1, 0)).end(), Some(first));
+    assert_eq!(
+        catalog.span(partition(2, 0)),
+        LogSpan::Open { first, limit }
+    );
+
+    // Commands store 0 for an origin log without records.
+    applied(&mut catalog, &switch(2, 3, Mode::Leader));
+    assert_eq!(catalog.end_to_store(partition(2, 0), first), at(0));
+    applied(&mut catalog, &close(2, 0, 0, 0));
+    let empty = LogSpan::Closed { first, end: first };
+    assert_eq!(catalog.span(partition(2, 0)), empty);
+    assert_eq!(catalog.span(partition(3, 0)).first(), Some(first));
+}
+
+#[test]
+fn an_open_partition_keeps_its_records_after_a_change_dated_before_2026() {
+    let mut catalog = cluster(2);
+    applied(&mut catalog, &Command::RaiseVersion { version: 17 });
+    applied(&mut catalog, &create(1, "t", 1));
+    let mut early = switch(1, 2, Mode::Gossip);
+    if let Command::SwitchMode { at, .. } = &mut early {
+        *at = Timestamp::from_millis(5_000).unwrap();
+    }
+    applied(&mut catalog, &early);
+    assert!(catalog.span(partition(1, 0)).continues_at(Offset::ZERO));
 }
