@@ -60,7 +60,7 @@ const CONFINED: &[(&str, &str)] = &[
     ("aes-gcm hpke", "envelope"),
     ("zstd snap lz4_flex flate2", "compress"),
     ("anyhow", "xtask"),
-    ("sim simdisk test-broker test-support", "sim"),
+    ("sim simcluster simdisk test-broker test-support", "sim"),
 ];
 
 /// Libraries, and the layers that must not depend on them directly.

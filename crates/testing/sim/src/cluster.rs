@@ -9,7 +9,6 @@ mod check;
 mod clocks;
 mod commands;
 mod ledger;
-mod links;
 mod membership;
 pub mod pure;
 pub mod replicas;

@@ -1,16 +1,15 @@
-//! An in-process test cluster: brokers share one catalog behind a lock, and their RPCs are function calls.
+//! The cluster of these tests: brokers on a scripted `simcluster`, in which nothing takes time.
 
-mod member;
+mod faults;
+mod intercept;
 mod setups;
-mod throttle;
 
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError};
+use broker::environment::{Clock, Cluster, OsEntropy, ProposeError};
 use broker::{Broker, BrokerOptions};
-use bytes::Bytes;
 use catalog::{Addresses, Catalog, Command, CommandOutcome, PeerIdentity, Registration};
 use links::prelude::*;
 use model::limits::PRODUCER_IDS_PER_BLOCK;
@@ -19,25 +18,29 @@ use model::{
 };
 use parking_lot::Mutex;
 use seglog::Store;
-use sorted::{SortedMap, SortedSet};
+use simcluster::{ClusterState, Machine, SimCluster, machine_of};
+use sorted::SortedMap;
 use tempfile::TempDir;
 use test_broker::{TestClock, data_dir, eventually, until};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
-use self::member::Member;
-use self::throttle::Throttle;
+use self::intercept::Interceptor;
 use crate::calls::Calls as _;
 use crate::fixtures::topic;
 use crate::memory::MemoryStore;
 
-/// Responses up to this size are never queued.
-const SMALL_BYTES: usize = 64 * 1024;
+/// The most nodes that a test may have.
+const MACHINES: usize = 16;
 
 /// The shared catalog and the simulated network, with injectable faults.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    state: Mutex<State>,
-    gone: Notify,
+    cluster: Mutex<ClusterState>,
+    /// The machines on one side of a network partition.
+    half: Mutex<Vec<Machine>>,
+    interceptor: Mutex<Interceptor>,
+    /// Notified when the test releases the queued responses.
+    released: Notify,
     /// The true time, and the amount by which each node's wall clock is ahead of it.
     clock: Arc<TestClock>,
     clocks: Mutex<SortedMap<NodeId, Duration>>,
@@ -59,46 +62,6 @@ impl Clock for HubClock {
         let ahead = self.hub.clocks.lock().get(&self.me).copied();
         self.hub.clock.wall().after(ahead.unwrap_or_default())
     }
-}
-
-#[derive(Debug, Default)]
-struct State {
-    catalog: Arc<Catalog>,
-    controller: Option<NodeId>,
-    views: SortedMap<NodeId, watch::Sender<Arc<Catalog>>>,
-    brokers: SortedMap<NodeId, Broker>,
-    /// Nodes that are isolated from all others.
-    cut: SortedSet<NodeId>,
-    /// The nodes on one side of a network partition.
-    half: SortedSet<NodeId>,
-    /// Hung nodes, which accept requests but never handle them.
-    mute: SortedSet<NodeId>,
-    /// Nodes whose catalog is updated only when they refresh it or propose.
-    stale: SortedSet<NodeId>,
-    /// The number of each node's next responses to client requests that are lost after it has handled them.
-    lost_answers: SortedMap<NodeId, usize>,
-    /// The number of each node's next responses that fail with [`CallError::Rerouted`].
-    rerouted_answers: SortedMap<NodeId, usize>,
-    /// Nodes that handle requests, but whose responses never arrive.
-    paused: SortedSet<NodeId>,
-    minority: SortedSet<NodeId>,
-    unregistered: SortedSet<NodeId>,
-    /// Edge nodes that skip their own checks of clients, as a changed program would.
-    unchecked: SortedSet<NodeId>,
-    /// Nodes whose large responses are queued until the test releases them.
-    congested: SortedSet<NodeId>,
-    throttle: Option<Arc<Throttle>>,
-    queued: Vec<Bytes>,
-    queued_bytes_max: usize,
-    answer_bytes: usize,
-    calls: usize,
-    catalog_reads: usize,
-    /// The bytes of requests and responses that each node has sent and received.
-    traffic: SortedMap<NodeId, (usize, usize)>,
-    /// The number of times that each node was cut off.
-    cuts: SortedMap<NodeId, u64>,
-    withholds_producer_ids: bool,
-    failure_grace: Duration,
 }
 
 pub(crate) struct ClusterNode {
@@ -151,16 +114,12 @@ pub(crate) async fn until_applied(nodes: &[ClusterNode]) {
 
 impl Hub {
     pub(crate) fn new(name: u8) -> Arc<Self> {
-        let mut catalog = Catalog::default();
-        let cluster = ClusterId::from_bytes([name; 16]);
-        catalog.apply(&Command::Found { cluster }).unwrap();
+        let id = ClusterId::from_bytes([name; 16]);
         Arc::new(Self {
-            state: Mutex::new(State {
-                catalog: Arc::new(catalog),
-                controller: Some(NodeId(0)),
-                ..State::default()
-            }),
-            gone: Notify::new(),
+            cluster: Mutex::new(ClusterState::scripted(MACHINES, id)),
+            half: Mutex::default(),
+            interceptor: Mutex::default(),
+            released: Notify::new(),
             clock: TestClock::running(),
             clocks: Mutex::default(),
         })
@@ -175,6 +134,7 @@ impl Hub {
     }
 
     pub(crate) fn register_edge(&self, id: NodeId) {
+        self.cluster.lock().nodes[machine_of(id)].is_edge = true;
         self.register_with(id, None, |random| {
             catalog::edge_boot_id(newest_boot(random))
         });
@@ -212,17 +172,18 @@ impl Hub {
         self.agree(&Command::Register(registration)).unwrap();
     }
 
-    pub(crate) fn member(self: &Arc<Self>, me: NodeId) -> Arc<dyn Cluster> {
-        let mut state = self.state.lock();
-        let newest = Arc::clone(&state.catalog);
-        state
-            .views
-            .entry(me)
-            .or_insert_with(|| watch::Sender::new(newest));
-        Arc::new(Member {
-            me,
-            hub: Arc::clone(self),
-        })
+    /// Returns the cluster as a node sees it. Starts the node's process, with the newest catalog, unless it has one.
+    pub(crate) fn member(self: &Arc<Self>, id: NodeId) -> Arc<dyn Cluster> {
+        let machine = machine_of(id);
+        {
+            let mut cluster = self.cluster.lock();
+            if cluster.nodes[machine].process.is_none() {
+                let newest = cluster.catalog();
+                cluster.start(machine, newest);
+                cluster.update_edge_connections();
+            }
+        }
+        SimCluster::new(self.clone()).member(machine).unwrap()
     }
 
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, options: BrokerOptions) -> ClusterNode {
@@ -277,7 +238,7 @@ impl Hub {
         let entropy = Arc::new(OsEntropy);
         let member = self.member(id);
         let broker = Broker::open(dir.path(), store, member, options, clock, entropy).await?;
-        self.state.lock().brokers.insert(id, broker.clone());
+        self.cluster.lock().serve(machine_of(id), broker.clone());
         Ok(broker)
     }
 
@@ -296,67 +257,23 @@ impl Hub {
     }
 
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.state.lock().catalog)
+        self.cluster.lock().catalog()
     }
 
-    pub(crate) fn set_clock(&self, id: NodeId, ahead: Duration) {
-        self.clocks.lock().insert(id, ahead);
+    /// Commits a command, and sends the catalog to the nodes.
+    pub(crate) fn agree(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
+        let mut cluster = self.cluster.lock();
+        let outcome = cluster.commit(command)?;
+        cluster.send_catalogs();
+        Ok(outcome)
     }
 
-    pub(crate) fn cut(&self, id: NodeId, is_cut: bool) {
-        let mut state = self.state.lock();
-        if is_cut {
-            state.cut.insert(id);
-            *state.cuts.entry(id).or_default() += 1;
-        } else {
-            state.cut.remove(&id);
-            state.push_catalog(id);
-        }
-    }
-
-    /// Partitions the network between `half` and all other nodes. An empty `half` heals it.
-    pub(crate) fn part(&self, half: impl IntoIterator<Item = NodeId>) {
-        self.state.lock().half = half.into_iter().collect();
-    }
-
-    /// Removes a node's broker, as if its process had exited.
+    /// Ends a node's process.
     pub(crate) fn forget(&self, id: NodeId) {
-        let mut state = self.state.lock();
-        state.brokers.remove(&id);
-        state.views.remove(&id);
-    }
-
-    pub(crate) fn mute(&self, id: NodeId) {
-        self.state.lock().mute.insert(id);
-    }
-
-    pub(crate) fn set_stale(&self, id: NodeId, is_late: bool) {
-        let mut state = self.state.lock();
-        if is_late {
-            state.stale.insert(id);
-        } else {
-            state.stale.remove(&id);
-            state.push_catalog(id);
-        }
-    }
-
-    pub(crate) fn lose_answers(&self, id: NodeId, count: usize) {
-        self.state.lock().lost_answers.insert(id, count);
-    }
-
-    /// Fails a node's next `count` responses to client requests, as if the link had been cut and rerouted.
-    pub(crate) fn reroute_answers(&self, id: NodeId, count: usize) {
-        self.state.lock().rerouted_answers.insert(id, count);
-    }
-
-    /// Withholds all further responses of a node, including those to pings and to calls in flight.
-    pub(crate) fn pause(&self, id: NodeId) {
-        self.state.lock().paused.insert(id);
-    }
-
-    /// Refuses all reservations of producer ids, which nodes otherwise make shortly after they start.
-    pub(crate) fn withhold_producer_ids(&self) {
-        self.state.lock().withholds_producer_ids = true;
+        let process = self.cluster.lock().kill(machine_of(id));
+        // Outside the lock, because a broker may use its cluster when it is dropped.
+        drop(process);
+        self.cluster.lock().update_edge_connections();
     }
 
     /// Waits until every node of a new cluster has allocated its first block of producer ids.
@@ -380,149 +297,8 @@ impl Hub {
         .await;
         until_applied(nodes).await;
     }
-
-    pub(crate) fn move_to_minority(&self, id: NodeId) {
-        self.state.lock().minority.insert(id);
-    }
-
-    pub(crate) fn return_to_majority(&self, id: NodeId) {
-        self.state.lock().minority.remove(&id);
-    }
-
-    pub(crate) fn set_unregistered(&self, id: NodeId, waits: bool) {
-        let mut state = self.state.lock();
-        if waits {
-            state.unregistered.insert(id);
-        } else {
-            state.unregistered.remove(&id);
-        }
-    }
-
-    pub(crate) fn set_unchecked(&self, id: NodeId, is_unchecked: bool) {
-        let mut state = self.state.lock();
-        if is_unchecked {
-            state.unchecked.insert(id);
-        } else {
-            state.unchecked.remove(&id);
-        }
-    }
-
-    pub(crate) fn set_failure_grace(&self, grace: Duration) {
-        self.state.lock().failure_grace = grace;
-    }
-
-    pub(crate) fn congest(&self, id: NodeId) {
-        self.state.lock().congested.insert(id);
-    }
-
-    pub(crate) fn release_queued(&self) -> usize {
-        let gone = std::mem::take(&mut self.state.lock().queued);
-        let bytes = gone.iter().map(Bytes::len).sum();
-        drop(gone);
-        self.gone.notify_waiters();
-        bytes
-    }
-
-    pub(crate) fn queued_bytes_max(&self) -> usize {
-        self.state.lock().queued_bytes_max
-    }
-
-    pub(crate) fn answer_bytes(&self) -> usize {
-        self.state.lock().answer_bytes
-    }
-
-    /// Delivers a copy of a response, as a connection would, after waiting in the queue if the node is congested.
-    async fn send(&self, from: NodeId, answer: Bytes) -> Bytes {
-        let copy = Bytes::copy_from_slice(&answer);
-        let gone = self.gone.notified();
-        let is_queued = self.state.lock().push(from, answer);
-        if is_queued {
-            gone.await;
-        }
-        copy
-    }
-
-    /// Returns the number of calls between brokers, except clock comparisons.
-    pub(crate) fn catalog_reads(&self) -> usize {
-        self.state.lock().catalog_reads
-    }
-
-    pub(crate) fn calls(&self) -> usize {
-        self.state.lock().calls
-    }
-
-    /// Returns the bytes that a node has sent and received since the last call.
-    pub(crate) fn take_traffic(&self, id: NodeId) -> (usize, usize) {
-        self.state.lock().traffic.remove(&id).unwrap_or_default()
-    }
-
-    pub(crate) fn fence(&self, id: NodeId, fenced: bool) {
-        let incarnation = self.catalog().node(id).unwrap().incarnation;
-        let fence = Command::Fence {
-            id,
-            incarnation,
-            fenced,
-        };
-        self.agree(&fence).unwrap();
-    }
-
-    /// Isolates and fences a node, or brings it back.
-    pub(crate) fn set_down(&self, id: NodeId, is_down: bool) {
-        self.cut(id, is_down);
-        self.fence(id, is_down);
-    }
-
-    pub(crate) fn agree(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
-        let mut state = self.state.lock();
-        let mut catalog = Catalog::clone(&state.catalog);
-        let outcome = catalog.apply(command)?;
-        state.catalog = Arc::new(catalog);
-        let ids: Vec<NodeId> = state.views.keys().copied().collect();
-        for id in ids {
-            let is_reached = !state.cut.contains(&id) && !state.minority.contains(&id);
-            if is_reached && !state.stale.contains(&id) {
-                state.push_catalog(id);
-            }
-        }
-        Ok(outcome)
-    }
-}
-
-impl State {
-    fn push_catalog(&mut self, id: NodeId) {
-        if let Some(view) = self.views.get(&id) {
-            view.send_replace(Arc::clone(&self.catalog));
-        }
-    }
-
-    fn reached(&self, from: NodeId, to: NodeId) -> Result<Broker, CallError> {
-        let broker = self.brokers.get(&to).cloned();
-        let is_parted = self.half.contains(&from) != self.half.contains(&to);
-        let are_edges = self.catalog.is_edge(from) && self.catalog.is_edge(to);
-        let is_cut = is_parted || are_edges || self.cut.contains(&from) || self.cut.contains(&to);
-        let broker = broker.filter(|_| !is_cut);
-        broker.ok_or_else(|| CallError::Unreachable(format!("node {to} is cut off")))
-    }
-
-    /// Queues a response if it is large and its node is congested. Returns whether it was queued.
-    fn push(&mut self, from: NodeId, answer: Bytes) -> bool {
-        self.answer_bytes += answer.len();
-        if answer.len() <= SMALL_BYTES || !self.congested.contains(&from) {
-            return false;
-        }
-        self.queued.push(answer);
-        let bytes = self.queued.iter().map(Bytes::len).sum();
-        self.queued_bytes_max = self.queued_bytes_max.max(bytes);
-        true
-    }
 }
 
 fn newest_boot(random: [u8; 16]) -> BootId {
     catalog::new_boot_id(random, catalog::Encryption::Off)
-}
-
-/// Uses up one of the faults that are left for a node. Returns false if there is none.
-fn take_fault(faults: &mut SortedMap<NodeId, usize>, node: NodeId) -> bool {
-    let left = faults.entry(node).or_default();
-    std::mem::replace(left, left.saturating_sub(1)) > 0
 }

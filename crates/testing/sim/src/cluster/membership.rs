@@ -10,10 +10,10 @@ use model::{Instant, NodeId, Rng};
 use peer::membership::{
     Input, Liveness, MemberId, MemberRow, Output, ResolvedMember, Swim, SwimTimings,
 };
+use simcluster::{Links, Machine};
 use sorted::SortedMap;
 
 use super::clocks::Clocks;
-use super::links::{Links, Machine};
 
 /// A process id. Processes are numbered in start order.
 pub(super) type Process = u64;

@@ -5,8 +5,8 @@
 //! Each seed injects faults while clients run. Then the faults stop, and all replicas must converge.
 
 mod access;
-mod agreement;
 mod check;
+mod commands;
 mod contents;
 mod converge;
 mod edge;
@@ -16,9 +16,7 @@ pub mod histories;
 mod history;
 mod in_sync;
 pub(crate) mod late_writes;
-mod life;
 mod machine;
-mod member;
 mod mqtt;
 mod mqtt_door;
 mod new_topics;
@@ -33,8 +31,6 @@ mod startup;
 mod store;
 mod storm;
 mod transactions;
-mod uplink;
-mod view;
 mod world;
 
 use std::time::Duration;
@@ -216,8 +212,8 @@ fn simulate(
     broker::testing::simulate_disk_time(None);
 
     // The brokers refer to the world, so nothing else would free them.
-    let machines = std::mem::take(&mut world.lock().machines);
-    drop(machines);
+    let nodes = std::mem::take(&mut world.lock().cluster.nodes);
+    drop(nodes);
     lived
 }
 
@@ -299,7 +295,8 @@ const fn segmented(mut new: NewTopic) -> NewTopic {
 
 impl world::State {
     fn summary(&self) -> Report {
-        let epochs = self.agreement.newest.partitions();
+        let catalog = self.cluster.catalog();
+        let epochs = catalog.partitions();
         Report {
             acknowledged: self.history.acknowledged,
             leaders: epochs

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker::{Broker, BrokerOptions, NewTopic};
 use model::{Mode, NodeId, TopicName};
+use simcluster::machine_of;
 use tempfile::TempDir;
 use test_broker::options;
 
@@ -41,12 +42,12 @@ impl Hub {
     /// Starts nodes without a controller, which would add replicas to `__groups` at some point during the test.
     pub(crate) async fn without_balancer(nodes: u16) -> Started {
         let (hub, nodes) = Self::of(nodes).await;
-        hub.state.lock().controller = None;
+        hub.cluster.lock().set_controller(None);
         (hub, nodes)
     }
 
     pub(crate) fn set_controller(&self, id: NodeId) {
-        self.state.lock().controller = Some(id);
+        self.cluster.lock().set_controller(Some(machine_of(id)));
     }
 
     /// Starts nodes, creates a topic, and waits until all of them know it.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use catalog::Command;
 use model::{NodeId, Rng};
+use simcluster::Machine;
 
 use super::super::commands::{forget_disk, node_state};
-use super::super::links::Machine;
 use super::super::membership::Process;
 use super::super::timer::RandomTimer;
 use super::process::Disk;

@@ -3,8 +3,7 @@
 use catalog::{Catalog, PeerIdentity, RaftId};
 use control::decide::ControllerState;
 use model::{BootId, ClusterId, Incarnation, Instant, NodeId, StorageId};
-
-use super::super::links::Machine;
+use simcluster::Machine;
 
 #[derive(Debug, Clone)]
 pub(super) struct PureMachine {

@@ -8,11 +8,11 @@ use control::Timings;
 use control::decide::ControllerState;
 use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
 use peer::membership::SwimTimings;
+use simcluster::{Links, Machine};
 use sorted::SortedMap;
 
 use super::super::commands::CommandGenerator;
 use super::super::ledger::Ledger;
-use super::super::links::{Links, Machine};
 use super::super::membership::{GossipNetwork, Process};
 use super::PureReport;
 use super::agreement::MockRaft;

@@ -12,11 +12,11 @@ use broker::{
 use catalog::{AclEntry, Catalog, Command, Effect, Operation, Resource};
 use login::{Account, LoginProof, Token};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::super::commands::topic_name;
-use super::super::links::Machine;
 use super::check::A1;
 use super::world::World;
 use crate::Violation;

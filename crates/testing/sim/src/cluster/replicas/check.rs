@@ -5,8 +5,8 @@
 //! | L1 | every in-sync replica has every committed record on disk, at the same offset | `in_sync` |
 //! | L2 | a committed record never changes or disappears | `history` |
 //! | L3 | no batch is duplicated, and an idempotent producer's batches stay in order | `contents`, `history` |
-//! | L4 | each leader epoch has one leader | `agreement`, `contents` |
-//! | L5 | a new leader comes from the ISR | `agreement` |
+//! | L4 | each leader epoch has one leader | `commands`, `contents` |
+//! | L5 | a new leader comes from the ISR | `commands` |
 //! | L6 | records disappear only when deleted on request | `in_sync` |
 //! | C3 | a committed offset survives coordinator failover | `groups` |
 //! | C4 | every record below a group's committed offset was delivered to a member | `groups` |

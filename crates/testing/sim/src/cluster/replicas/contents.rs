@@ -5,10 +5,10 @@ use std::sync::Arc;
 use model::{LeaderEpoch, Offset, PartitionId};
 use parking_lot::Mutex;
 use seglog::Bounds;
+use simcluster::Machine;
 use sorted::SortedMap;
 use wire::Batch;
 
-use super::super::links::Machine;
 use super::check::{L3, L4};
 use super::origins::Origins;
 use crate::batch::MARK;

@@ -1,10 +1,10 @@
 //! Checks that replicas converge after faults stop.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::ReadStart;
 use model::{Offset, PartitionId};
+use simcluster::machine_of;
 use sorted::SortedMap;
 
 use super::check::{L1, V4, V5};
@@ -84,13 +84,10 @@ impl World {
 impl State {
     /// Describes the first node that is not serving or partition that is under-replicated.
     fn unhealthy_reason(&self, topic: &Topic) -> Option<String> {
-        let catalog = Arc::clone(&self.agreement.newest);
+        let catalog = self.cluster.catalog();
         let left = || self.machines.iter().filter(|machine| !machine.is_removed);
         for machine in left() {
-            let Some(process) = &machine.process else {
-                return Some(format!("node {} is not running", machine.id));
-            };
-            if process.broker.is_none() {
+            if self.cluster.broker_on(machine_of(machine.id)).is_none() {
                 return Some(format!("node {} does not serve", machine.id));
             }
         }
@@ -107,12 +104,12 @@ impl State {
     /// Describes the first difference between replicas. Compares from the highest start offset, because an
     /// unacknowledged deletion may have reached only some replicas.
     fn difference(&self, topic: &Topic) -> Option<String> {
-        let agreed = self.agreement.newest.topic_by_id(topic.id)?;
+        let catalog = self.cluster.catalog();
+        let agreed = catalog.topic_by_id(topic.id)?;
         for (index, state) in (0..).map(model::PartitionIndex).zip(&agreed.partitions) {
             let id = topic.partition(index);
             let copy = |node: &model::NodeId| {
-                let machine = self.machine_of(*node)?;
-                let contents = self.machines[machine].contents.lock();
+                let contents = self.machines[machine_of(*node)].contents.lock();
                 contents.replicas.get(&id).cloned()
             };
             let starts = state.replicas.iter().filter_map(copy).map(|it| it.start);

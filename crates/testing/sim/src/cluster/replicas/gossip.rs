@@ -14,9 +14,9 @@ mod values;
 
 use std::time::Duration;
 
+use simcluster::Machine;
 use tokio::task::JoinHandle;
 
-use super::super::links::Machine;
 use super::check::HARNESS;
 use super::publishers::Topic;
 use super::world::World;
@@ -42,7 +42,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let mut readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
-    if world.lock().edge.is_some() {
+    if world.lock().edge().is_some() {
         readers.push(tokio::spawn(world.clone().read_while_away(topic.clone())));
     }
     readers.extend(world.value_readers(&values));
@@ -75,7 +75,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     readers.iter().for_each(JoinHandle::abort);
 
     // An edge node would keep the messages that the hubs lose.
-    if world.lock().edge.is_none() && world.chance(50) {
+    if world.lock().edge().is_none() && world.chance(50) {
         world.replace_disks_in_haste(&topic).await?;
     }
     Ok(())

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use broker::Broker;
 use model::{Instant, Mode, TopicName};
+use simcluster::Machine;
 
 use self::nodes::Absences;
 use self::oracle::Oracle;
@@ -25,7 +26,6 @@ use self::readers::Readers;
 pub use self::step::History;
 use self::step::Step;
 use super::super::commands::topic_name;
-use super::super::links::Machine;
 use super::check::H1;
 use super::world::World;
 use super::{Report, Scenario, simulate};
@@ -70,7 +70,9 @@ impl History {
 pub(super) async fn live(world: &World, history: &History) -> Result<(), Violation> {
     world.note(format_args!("history: {history}"));
     world.start_cluster(HUBS);
-    drop(tokio::spawn(world.clone().maintain_edge_connections()));
+    drop(tokio::spawn(
+        world.sim_cluster().maintain_edge_connections(),
+    ));
 
     let mut run = Run {
         world,

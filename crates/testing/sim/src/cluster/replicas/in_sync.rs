@@ -1,9 +1,8 @@
 //! Checks in-sync replicas against the records that clients know to be committed.
 
-use std::sync::Arc;
-
 use catalog::PartitionState;
 use model::{NodeId, Offset, PartitionId};
+use simcluster::machine_of;
 
 use super::check::{L1, L6};
 use super::contents::ReplicaContents;
@@ -15,7 +14,7 @@ use crate::check::{Violation, ensure};
 pub(super) fn l1_in_sync_replicas_have_what_was_committed(
     state: &mut State,
 ) -> Result<(), Violation> {
-    let catalog = Arc::clone(&state.agreement.newest);
+    let catalog = state.cluster.catalog();
     let mut history = std::mem::take(&mut state.history.partitions);
     let checked = history.iter_mut().try_for_each(|(id, known)| {
         let agreed = catalog.partition(*id);
@@ -39,10 +38,7 @@ fn check(
     let unchecked = std::mem::take(&mut known.unchecked);
     known.checked.retain(|node, _| agreed.isr.contains(node));
     for node in &agreed.isr {
-        let Some(machine) = state.machine_of(*node) else {
-            continue;
-        };
-        let contents = state.machines[machine].contents.lock();
+        let contents = state.machines[machine_of(*node)].contents.lock();
         let none = ReplicaContents::default();
         let held = contents.replicas.get(&id).unwrap_or(&none);
         ensure(held.start <= known.deleted, L6, || {

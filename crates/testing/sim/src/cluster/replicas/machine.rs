@@ -1,23 +1,21 @@
-//! Simulated machines and their processes.
+//! The disks and clocks of simulated machines.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::AtomicI64;
 
-use broker::Broker;
 use catalog::Catalog;
 use model::{BootId, Incarnation, Instant, NodeId, StorageId};
 use parking_lot::Mutex;
+use simcluster::{Machine, node_id};
 use simdisk::SimDisk;
 
 use super::contents::Contents;
-use super::life::Life;
 use super::store::SimStore;
-use super::view::View;
 
-/// A machine: the state that survives a restart, plus the current process.
+/// A machine: the state that survives a restart, plus the store of the current process.
 #[derive(Debug)]
 pub(super) struct SimMachine {
     pub(super) id: NodeId,
@@ -34,7 +32,7 @@ pub(super) struct SimMachine {
     /// The previous process's last catalog.
     pub(super) known: Arc<Catalog>,
     pub(super) contents: Arc<Mutex<Contents>>,
-    pub(super) process: Option<Process>,
+    pub(super) store: Option<Arc<SimStore>>,
     pub(super) is_removed: bool,
     pub(super) sync_us: u64,
     /// No write completes before this time.
@@ -42,23 +40,12 @@ pub(super) struct SimMachine {
     pub(super) disk_is_full_until: Instant,
     /// The time by which the wall clock is ahead; negative if it is behind.
     pub(super) clock_error_ms: Arc<AtomicI64>,
-    /// Set while the machine is cut off from the controller. Broker traffic is unaffected.
-    pub(super) is_cut_off: bool,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct Process {
-    pub(super) life: Life,
-    pub(super) view: View,
-    pub(super) store: Arc<SimStore>,
-    pub(super) is_registered: Arc<AtomicBool>,
-    pub(super) broker: Option<Broker>,
 }
 
 impl SimMachine {
-    pub(super) fn new(number: usize, seed: u64, root: &Path) -> Self {
+    pub(super) fn new(number: Machine, seed: u64, root: &Path) -> Self {
         Self {
-            id: NodeId(u16::try_from(number).unwrap_or(u16::MAX)),
+            id: node_id(number),
             disk: SimDisk::new(seed),
             files: None,
             root: root.to_owned(),
@@ -68,13 +55,12 @@ impl SimMachine {
             incarnation: Incarnation(0),
             known: Arc::default(),
             contents: Arc::default(),
-            process: None,
+            store: None,
             is_removed: false,
             sync_us: 500,
             disk_hangs_until: Instant::ZERO,
             disk_is_full_until: Instant::ZERO,
             clock_error_ms: Arc::default(),
-            is_cut_off: false,
         }
     }
 

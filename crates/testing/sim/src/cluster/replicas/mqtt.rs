@@ -16,13 +16,13 @@ use model::{Mode, TopicName};
 use mqtt::session::{OutboundPacket, RetainHandling};
 use mqtt::{DEFAULT_TOPIC, Message, Qos};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use self::client::{ALL_MESSAGES, Client};
 use self::device::Device;
 use self::ledger::Ledger;
-use super::super::links::Machine;
 use super::check::{M1, M5, M7};
 use super::mqtt_door::{Login, Socket, subscribe};
 use super::world::World;

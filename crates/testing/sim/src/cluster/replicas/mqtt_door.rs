@@ -8,11 +8,10 @@ use broker::{MqttConnect, MqttConnection};
 use mqtt::coordinator::Disconnection;
 use mqtt::session::{InboundPacket, Options, OutboundPacket, RetainHandling, SubscriptionRequest};
 use mqtt::{ClientId, Filter, PacketId, Qos, SessionExpiry, SubscriptionOptions, Will};
+use simcluster::{Life, Machine};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use super::super::links::Machine;
-use super::life::Life;
 use super::world::World;
 
 /// The client's end of a connection. The node notices when it is dropped.

@@ -9,12 +9,12 @@ use std::time::Duration;
 use broker::{Acks, Broker, NewTopic, Publish, ReadStart};
 use model::{Instant, Mode, Record, TopicName};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::super::commands::topic_name;
-use super::super::links::Machine;
 use super::check::{G8, G9};
 use super::readers::poll_of;
 use super::world::World;
@@ -97,7 +97,8 @@ impl World {
 
     fn is_led(&self, name: &TopicName) -> bool {
         let state = self.lock();
-        let topic = state.agreement.newest.topic(name);
+        let catalog = state.cluster.catalog();
+        let topic = catalog.topic(name);
         topic.is_some_and(|topic| topic.mode == Mode::Leader)
     }
 

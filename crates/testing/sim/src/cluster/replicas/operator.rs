@@ -5,8 +5,8 @@ use std::sync::Arc;
 use catalog::{Catalog, Command, PartitionState};
 use model::limits::GROUPS_PARTITIONS;
 use model::{PartitionId, PartitionIndex, Rng};
+use simcluster::{Machine, node_id};
 
-use super::super::links::Machine;
 use super::publishers::Topic;
 use super::world::{State, World};
 
@@ -15,7 +15,7 @@ const NODES_MIN: usize = 3;
 impl State {
     /// Transfers a random partition's leadership to a random in-sync replica.
     pub(super) fn hand_over(&mut self, rng: &mut Rng) {
-        let newest = Arc::clone(&self.agreement.newest);
+        let newest = self.cluster.catalog();
         let shared: Vec<(PartitionId, &Arc<PartitionState>)> = users(&newest)
             .filter(|(_, state)| state.isr.len() > 1)
             .collect();
@@ -26,7 +26,7 @@ impl State {
 
     /// Moves a group's coordinator to a random in-sync replica of its partition of `__groups`.
     pub(super) fn hand_over_coordinator(&mut self, group: &str, rng: &mut Rng) {
-        let newest = Arc::clone(&self.agreement.newest);
+        let newest = self.cluster.catalog();
         let index = wire::partition_for_key(group.as_bytes(), GROUPS_PARTITIONS);
         if let Some(topic) = newest.topics().find(|it| it.name.as_str() == "__groups")
             && let Some(state) = topic.partition(index).filter(|it| it.isr.len() > 1)
@@ -38,7 +38,7 @@ impl State {
 
     /// Moves every partition of an internal topic to a random in-sync replica.
     fn hand_over_all(&mut self, name: &str, rng: &mut Rng) {
-        let newest = Arc::clone(&self.agreement.newest);
+        let newest = self.cluster.catalog();
         for (topic, index, state) in newest.partitions() {
             if topic.name.as_str() == name && state.isr.len() > 1 {
                 let topic = topic.id;
@@ -54,7 +54,7 @@ impl State {
             leader: rng.pick(&state.isr).copied(),
             isr: state.isr.clone(),
         };
-        if self.agreement.controller.is_some() && self.apply(&command).is_ok() {
+        if self.cluster.controller().is_some() && self.apply(&command).is_ok() {
             self.report.handovers += 1;
         }
     }
@@ -63,11 +63,11 @@ impl State {
     pub(super) fn remove(&mut self, machine: Machine) {
         let left = self.machines.iter().filter(|machine| !machine.is_removed);
         let command = Command::RemoveNode {
-            id: self.id_of(machine),
+            id: node_id(machine),
             lose_partitions: false,
         };
         if left.count() > NODES_MIN
-            && self.agreement.controller.is_some()
+            && self.cluster.controller().is_some()
             && self.apply(&command).is_ok()
         {
             self.kill(machine, None);
@@ -78,9 +78,8 @@ impl State {
 
     /// Gives a stopped node an empty disk, unless that would lose data.
     pub(super) fn replace_disk(&mut self, machine: Machine) {
-        let id = self.id_of(machine);
-        let known = self.agreement.newest.node(id);
-        let Some(incarnation) = known.map(|node| node.incarnation) else {
+        let id = node_id(machine);
+        let Some(incarnation) = self.cluster.catalog().node(id).map(|node| node.incarnation) else {
             return;
         };
         let command = Command::ForgetDisk {
@@ -88,8 +87,8 @@ impl State {
             incarnation,
             lose_partitions: false,
         };
-        if self.machines[machine].process.is_some()
-            || self.agreement.controller.is_none()
+        if self.cluster.nodes[machine].process.is_some()
+            || self.cluster.controller().is_none()
             || self.apply(&command).is_err()
         {
             return;

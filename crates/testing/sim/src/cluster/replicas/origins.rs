@@ -5,9 +5,9 @@ use std::sync::Arc;
 use catalog::Catalog;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
+use simcluster::{Machine, node_id};
 use sorted::{SortedMap, SortedSet};
 
-use super::super::links::Machine;
 use super::check::{G1, G2, G4, G7};
 use super::contents::{BatchNumber, ReplicaContents, StoredBatch};
 use crate::check::{Violation, ensure};
@@ -89,13 +89,9 @@ impl Origins {
     }
 
     /// Checks G2: each new batch reached its origin node's disk first.
-    pub(super) fn check(
-        &self,
-        catalog: &Catalog,
-        id_of: impl Fn(Machine) -> model::NodeId,
-    ) -> Result<(), Violation> {
+    pub(super) fn check(&self, catalog: &Catalog) -> Result<(), Violation> {
         for (log, machine) in std::mem::take(&mut self.0.lock().unchecked) {
-            let slot = catalog.node(id_of(machine)).map(|node| node.slot.0);
+            let slot = catalog.node(node_id(machine)).map(|node| node.slot.0);
             ensure(slot == Some(log.index.0), G2, || {
                 format!("{log} was first on the disk of machine {machine}, which does not write it")
             })?;

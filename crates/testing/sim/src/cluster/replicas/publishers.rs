@@ -5,14 +5,13 @@ use std::time::Duration;
 use broker::{Acks, Broker, ID_HEADER, ProducerGrant, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use model::{Header, Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
+use simcluster::{Life, Machine};
 use tokio::time::sleep;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
-use super::super::links::Machine;
 use super::check::L3;
 use super::contents::BatchNumber;
-use super::life::Life;
 use super::world::World;
 use crate::Violation;
 use crate::batch::MARK;

@@ -35,7 +35,7 @@ impl World {
         topic: &Topic,
         reached: &SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), Violation> {
-        let catalog = self.lock().agreement.newest.clone();
+        let catalog = self.catalog();
         let brokers = (0..self.machine_count()).filter_map(|machine| self.broker_on(machine));
         let described = brokers.filter_map(|(_, broker)| broker.topic(&topic.name).ok());
         for it in described.flat_map(|topic| topic.partitions) {

@@ -10,17 +10,14 @@ use catalog::{Addresses, Command, CommandOutcome, PeerIdentity, Registration};
 use model::{Instant, Mode, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::StepOutcome;
+use simcluster::{Machine, Process, node_id};
 use simdisk::Crash;
 use tokio::time::{sleep, timeout};
 
-use super::super::links::Machine;
 use super::Scenario;
 use super::check::{HARNESS, S2};
-use super::life::Life;
-use super::machine::{Process, bytes};
-use super::member::Member;
+use super::machine::bytes;
 use super::store::SimStore;
-use super::view::View;
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::OrViolate;
@@ -31,12 +28,22 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 /// Time that an existing member waits for registration before it starts serving gossip topics anyway.
 const UNREGISTERED_AFTER: Duration = Duration::from_secs(1);
 
+/// A process that has recovered its store, and has not opened its broker yet.
+#[derive(Debug, Clone)]
+struct Boot {
+    machine: Machine,
+    process: Process,
+    store: Arc<SimStore>,
+    claim: PeerIdentity,
+    seed: u64,
+}
+
 impl World {
     /// Starts the controller and the first `machines` machines. An edge node follows once a hub has registered.
     pub(super) fn start_cluster(&self, machines: usize) {
-        drop(tokio::spawn(self.clone().run_controller()));
+        drop(tokio::spawn(self.sim_cluster().run_controller()));
         for machine in 0..machines {
-            if self.lock().is_edge(machine) {
+            if self.lock().cluster.is_edge(machine) {
                 drop(tokio::spawn(self.clone().run_edge(machine)));
             } else {
                 self.start(machine);
@@ -46,15 +53,15 @@ impl World {
 
     /// Starts a process, unless the machine already runs one or was removed.
     pub(super) fn start(&self, machine: Machine) {
-        let started = self.record_violation(self.prepare(machine));
-        let Some(Some((process, claim, seed))) = started else {
+        let Some(Some(boot)) = self.record_violation(self.prepare(machine)) else {
             return;
         };
-        drop(tokio::spawn(self.clone().sync(machine, process.clone())));
+        drop(tokio::spawn(self.clone().sync(boot.clone())));
+
         let world = self.clone();
         drop(tokio::spawn(async move {
-            let life = process.life.clone();
-            let opened = life.run_until_exit(world.open(machine, process, claim, seed));
+            let life = boot.process.life.clone();
+            let opened = life.run_until_exit(world.open(boot));
             if let Some(opened) = opened.await {
                 world.record_violation(opened);
             }
@@ -62,16 +69,16 @@ impl World {
     }
 
     /// Performs the local part of a boot: recovers the store and records the boot id.
-    fn prepare(&self, machine: Machine) -> Result<Option<(Process, PeerIdentity, u64)>, Violation> {
+    fn prepare(&self, machine: Machine) -> Result<Option<Boot>, Violation> {
         let state = &mut *self.lock();
         let seed = state.rng.next();
-        let is_edge = state.is_edge(machine);
-        let newest = &state.agreement.newest;
+        let is_edge = state.cluster.is_edge(machine);
         let place = &mut state.machines[machine];
-        if place.process.is_some() || place.is_removed {
+        if place.store.is_some() || place.is_removed {
             return Ok(None);
         }
-        let cluster = newest.cluster();
+
+        let cluster = state.cluster.catalog().cluster();
         let store = SimStore::open(
             &place.disk,
             Arc::clone(&place.contents),
@@ -82,6 +89,7 @@ impl World {
         })?;
         let files = place.next_files();
         let files = files.or_violate(HARNESS)?;
+
         let mut boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
         if is_edge {
             boot = catalog::edge_boot_id(boot);
@@ -101,49 +109,45 @@ impl World {
             )
         })?;
         place.boots.push(boot);
-        let process = Process {
-            life: Life::default(),
-            view: View::new(Arc::clone(&place.known)),
-            store: Arc::new(store),
-            is_registered: Arc::default(),
-            broker: None,
-        };
-        place.process = Some(process.clone());
-        let id = place.id;
+
+        let store = Arc::new(store);
+        place.store = Some(Arc::clone(&store));
+        let process = state.cluster.start(machine, Arc::clone(&place.known));
+        state.cluster.nodes[machine].is_unregistered = true;
         state.report.starts += 1;
-        state.note(format_args!("node {id} starts"));
-        Ok(Some((process, claim, seed)))
+        state.note(format_args!("node {} starts", node_id(machine)));
+        Ok(Some(Boot {
+            machine,
+            process,
+            store,
+            claim,
+            seed,
+        }))
     }
 
-    async fn open(
-        &self,
-        machine: Machine,
-        process: Process,
-        claim: PeerIdentity,
-        seed: u64,
-    ) -> Result<(), Violation> {
-        let claim_id = claim.id;
-        let registered = self.clone().register(machine, process.clone(), claim);
-        let is_known = claim_id.is_some_and(|id| process.view.catalog().node(id).is_some());
-        let scenario = self.lock().scenario;
+    async fn open(&self, boot: Boot) -> Result<(), Violation> {
+        let machine = boot.machine;
+        let is_known = boot.process.view.catalog().node(node_id(machine)).is_some();
         let may_wait = match self.lock().mode {
             Mode::Gossip if is_known => UNREGISTERED_AFTER,
             _ => Duration::MAX,
         };
         // After the timeout, registration continues in the background.
-        let _ = timeout(may_wait, tokio::spawn(registered)).await;
-        let Some(files) = self.lock().machines[machine].files.clone() else {
+        let _ = timeout(may_wait, tokio::spawn(self.clone().register(boot.clone()))).await;
+
+        let files = self.lock().machines[machine].files.clone();
+        let Some((files, member)) = files.zip(self.sim_cluster().member(machine)) else {
             return Ok(());
         };
+        let scenario = self.lock().scenario;
         let clock_error = Arc::clone(&self.lock().machines[machine].clock_error_ms);
-        let member = Member::new(self.clone(), machine, &process);
         let opened = Broker::open(
             &files,
-            process.store,
-            Arc::new(member),
+            boot.store,
+            member,
             options(scenario),
             Arc::new(SimClock(self.clone(), clock_error)),
-            Arc::new(Seeded(Mutex::new(Rng::new(seed)))),
+            Arc::new(Seeded(Mutex::new(Rng::new(boot.seed)))),
         );
         let broker = opened.await.map_err(|error| {
             Violation::new(
@@ -151,15 +155,20 @@ impl World {
                 format!("the broker of node {machine} does not open: {error}"),
             )
         })?;
-        if let Some(process) = &mut self.lock().machines[machine].process {
-            process.broker = Some(broker);
-        }
+
+        self.lock().cluster.serve(machine, broker);
         self.note(format_args!("node {machine} serves"));
         Ok(())
     }
 
     /// Retries until the controller has registered this boot.
-    async fn register(self, machine: Machine, process: Process, claim: PeerIdentity) {
+    async fn register(self, boot: Boot) {
+        let Boot {
+            machine,
+            process,
+            claim,
+            ..
+        } = boot;
         let registration = Registration {
             id: claim.id,
             site: Site::EVERYWHERE,
@@ -174,15 +183,17 @@ impl World {
             holder_is_alive: false,
             at: self.wall(),
         };
+        let command = Command::Register(registration);
+
         while !process.life.has_ended() {
-            let command = Command::Register(registration.clone());
-            match self.agree(machine, Some(command)).await {
+            match self.sim_cluster().agree(machine, Some(&command)).await {
+                _ if process.life.has_ended() => return,
                 Some((catalog, Ok(CommandOutcome::Registered { incarnation, .. }))) => {
                     process.view.install(&catalog);
-                    process.is_registered.store(true, Ordering::SeqCst);
-                    let place = &mut self.lock().machines[machine];
-                    place.boots = vec![claim.boot];
-                    place.incarnation = incarnation;
+                    let mut state = self.lock();
+                    state.cluster.nodes[machine].is_unregistered = false;
+                    state.machines[machine].boots = vec![claim.boot];
+                    state.machines[machine].incarnation = incarnation;
                     return;
                 }
                 Some((_, refused)) => {
@@ -197,9 +208,15 @@ impl World {
     }
 
     /// Drives the store's commit steps, with simulated disk latency.
-    async fn sync(self, machine: Machine, process: Process) {
+    async fn sync(self, boot: Boot) {
+        let Boot {
+            machine,
+            process,
+            store,
+            ..
+        } = boot;
         loop {
-            process.store.work.notified().await;
+            store.work.notified().await;
             loop {
                 let us = self.lock().machines[machine].sync_us;
                 sleep(Duration::from_micros(us / 2 + self.below(us))).await;
@@ -212,13 +229,13 @@ impl World {
                 if !writes_on && !process.life.wait_while_paused().await {
                     return;
                 }
-                match process.store.commit() {
+                match store.commit() {
                     None => return,
                     Some(StepOutcome::Idle) => break,
                     Some(_) => {}
                 }
             }
-            process.store.rest();
+            store.rest();
         }
     }
 }
@@ -228,11 +245,11 @@ impl State {
     pub(super) fn kill(&mut self, machine: Machine, crash: Option<Crash>) {
         let seed = self.rng.next();
         let place = &mut self.machines[machine];
-        let Some(process) = place.process.take() else {
+        let Some((process, store)) = self.cluster.kill(machine).zip(place.store.take()) else {
             return;
         };
-        process.life.end();
-        process.store.end();
+        store.end();
+
         // Leftover tasks of the killed process may still write to the old directory.
         if let Err(error) = place.next_files() {
             let violation = Violation::new(HARNESS, error);

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use model::{Instant, Mode, Rng};
+use simcluster::Machine;
 use simdisk::Crash;
 
-use super::super::links::Machine;
 use super::super::timer::RandomTimer;
 use super::Scenario;
-use super::uplink::Uplink;
 use super::world::World;
 use crate::Violation;
 
@@ -39,11 +38,7 @@ impl FaultSchedule {
             state.note(format_args!(
                 "the link of node {machine} carries {bytes_per_second} B/s"
             ));
-            state.uplinks.push(Uplink {
-                machine,
-                bytes_per_second,
-                free_at: [now; 2],
-            });
+            state.cluster.throttle(machine, bytes_per_second);
         }
         Self {
             network_fault: rng.chance(70),
@@ -71,13 +66,16 @@ impl World {
             if storm.next_network_fault.is_due(now, 6_000, &mut storm.rng) && storm.network_fault {
                 let mut state = self.lock();
                 let one = storm.rng.below(state.machines.len() as u64) as Machine;
-                let network_fault = state.links.inject_network_fault(one, &mut storm.rng);
+                let network_fault = state
+                    .cluster
+                    .links
+                    .inject_network_fault(one, &mut storm.rng);
                 state.note(format_args!("{network_fault:?}"));
             }
             if storm.next_fault.is_due(now, 1_200, &mut storm.rng) {
                 self.fault(&mut storm);
             }
-            let has_edge = self.lock().edge.is_some();
+            let has_edge = self.lock().edge().is_some();
             if has_edge && storm.next_uplink_change.is_due(now, 6_000, &mut storm.rng) {
                 self.lock().toggle_edge_uplink();
             }
@@ -127,7 +125,7 @@ impl World {
     }
 
     fn pause_a_while(&self, machine: Machine, rng: &mut Rng) {
-        let process = self.lock().machines[machine].process.clone();
+        let process = self.lock().cluster.nodes[machine].process.clone();
         let Some(process) = process else { return };
         let most = *rng.pick(&[500, 10_000]).unwrap_or(&500);
         let time = Duration::from_millis(100 + rng.below(most));
@@ -148,11 +146,11 @@ impl World {
             self.note(format_args!(
                 "node {machine} has no controller for {time:?}"
             ));
-            self.lock().machines[machine].is_cut_off = true;
+            self.lock().cluster.nodes[machine].is_cut_off = true;
             let world = self.clone();
             drop(tokio::spawn(async move {
                 tokio::time::sleep(time).await;
-                world.lock().machines[machine].is_cut_off = false;
+                world.lock().cluster.nodes[machine].is_cut_off = false;
             }));
         }
     }
@@ -162,14 +160,16 @@ impl World {
         let machines = {
             let mut state = self.lock();
             state.note(format_args!("calm"));
-            state.links.heal();
-            state.links.away = None;
-            state.uplinks.clear();
+            state.cluster.links.heal();
+            state.cluster.links.away = None;
+            state.cluster.remove_throttles();
             for machine in &mut state.machines {
                 machine.sync_us = 500;
                 machine.disk_hangs_until = Instant::ZERO;
-                machine.is_cut_off = false;
-                if let Some(process) = &machine.process {
+            }
+            for node in &mut state.cluster.nodes {
+                node.is_cut_off = false;
+                if let Some(process) = &node.process {
                     process.life.pause(false);
                 }
             }

@@ -1,4 +1,4 @@
-//! The simulation state: machines, network and committed catalog.
+//! The simulation state: the cluster, the disks of its machines, and what the checks have seen.
 
 use std::fmt;
 use std::path::Path;
@@ -6,18 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use model::{ClusterId, Instant, Mode, NodeId, Rng, Timestamp};
-use parking_lot::{Mutex, MutexGuard};
+use broker::environment::{LinkSpeed, ProposeError};
+use catalog::{Catalog, Command, CommandOutcome};
+use model::{ClusterId, Instant, Mode, Rng, Timestamp};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use simcluster::{ClusterState, Host, Life, Machine, SimCluster};
 use tokio::time::sleep;
 
-use super::super::links::{Links, Machine};
-use super::agreement::MockRaft;
 use super::contents::Witness;
-use super::edge::EdgeNode;
 use super::history::History;
-use super::life::Life;
 use super::machine::SimMachine;
-use super::uplink::Uplink;
 use super::{Report, Scenario, histories, in_sync};
 use crate::Violation;
 use crate::trace::Trace;
@@ -25,6 +23,8 @@ use crate::trace::Trace;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A day in 2027. Offsets that jump derive from the time since 2026.
 const EPOCH_MS: i64 = 1_800_000_000_000;
+/// The limit of one machine's responses, so that some of its simulated batches are replicated as bulk.
+const SMALL_RESPONSE_BYTES: usize = 512;
 
 /// A shared handle to the simulation state. Never hold its lock across an await.
 #[derive(Debug, Clone)]
@@ -39,11 +39,8 @@ struct WorldInner {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) rng: Rng,
-    pub(super) links: Links,
-    pub(super) uplinks: Vec<Uplink>,
-    pub(super) edge: Option<EdgeNode>,
+    pub(super) cluster: ClusterState,
     pub(super) machines: Vec<SimMachine>,
-    pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
     pub(super) scenario: Scenario,
     /// The mode of the topics under test.
@@ -62,17 +59,27 @@ impl World {
             Scenario::Histories => histories::HUBS,
             _ => *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3),
         };
-        let edge = scenario.has_edge(seed).then(|| EdgeNode::new(hubs));
-        let machines = hubs + usize::from(edge.is_some());
+        let has_edge = scenario.has_edge(seed);
+        let machines = hubs + usize::from(has_edge);
+
+        let mut cluster =
+            ClusterState::seeded(rng.next(), machines, ClusterId::from_bytes([1; 16]));
+        if has_edge {
+            cluster.nodes[hubs].is_edge = true;
+        }
+        if scenario.mode(seed) == Mode::Leader {
+            cluster.nodes[1].link_speed = Some(LinkSpeed {
+                receive_bytes: SMALL_RESPONSE_BYTES,
+                ..LinkSpeed::UNLIMITED
+            });
+        }
+
         let origin = tokio::time::Instant::now();
         let state = State {
-            links: Links::new(rng.next(), machines),
-            uplinks: Vec::new(),
-            edge,
+            cluster,
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),
-            agreement: MockRaft::new(machines, ClusterId::from_bytes([1; 16])),
             witness: Witness::default(),
             scenario,
             mode: scenario.mode(seed),
@@ -93,15 +100,22 @@ impl World {
         self.0.state.lock()
     }
 
+    pub(super) fn sim_cluster(&self) -> SimCluster {
+        SimCluster::new(Arc::new(self.clone()))
+    }
+
+    /// Returns the committed catalog.
+    pub(super) fn catalog(&self) -> Arc<Catalog> {
+        self.lock().cluster.catalog()
+    }
+
     pub(super) fn machine_count(&self) -> usize {
         self.lock().machines.len()
     }
 
     /// Returns a machine's process and broker, if it serves.
     pub(super) fn broker_on(&self, machine: Machine) -> Option<(Life, Broker)> {
-        let state = self.lock();
-        let process = state.machines[machine].process.as_ref()?;
-        Some((process.life.clone(), process.broker.clone()?))
+        self.lock().cluster.broker_on(machine)
     }
 
     pub(super) fn below(&self, bound: u64) -> u64 {
@@ -151,16 +165,26 @@ impl World {
     }
 }
 
+impl Host for World {
+    fn cluster(&self) -> MappedMutexGuard<'_, ClusterState> {
+        MutexGuard::map(self.lock(), |state| &mut state.cluster)
+    }
+
+    fn commit(&self, _: Machine, command: &Command) -> Result<CommandOutcome, ProposeError> {
+        Ok(self.lock().apply(command)?)
+    }
+
+    fn note(&self, event: fmt::Arguments<'_>) {
+        self.lock().note(event);
+    }
+}
+
 impl State {
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
         if self.trace.is_on() {
             let at = self.origin.elapsed();
             self.trace.note(format_args!("{at:?} {event}"));
         }
-    }
-
-    pub(super) fn machine_of(&self, node: NodeId) -> Option<Machine> {
-        self.machines.iter().position(|machine| machine.id == node)
     }
 
     /// Checks the in-sync replicas immediately. Called after each client response and ISR change, because a lagging
@@ -181,10 +205,7 @@ impl State {
                 return Err(violation.at(format!("node {}", machine.id)));
             }
         }
-        let newest = Arc::clone(&self.agreement.newest);
-        self.witness
-            .origins
-            .check(&newest, |machine| self.id_of(machine))?;
+        self.witness.origins.check(&self.cluster.catalog())?;
         in_sync::l1_in_sync_replicas_have_what_was_committed(self)
     }
 }

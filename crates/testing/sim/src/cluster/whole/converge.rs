@@ -5,10 +5,10 @@ use std::time::Duration;
 use catalog::RaftId;
 use control::{Control, Role};
 use model::{Instant, NodeId};
+use simcluster::Machine;
 use sorted::SortedSet;
 
 use super::super::check::{B3, E6, M3, V1, V2, V3};
-use super::super::links::Machine;
 use super::super::membership::Process;
 use super::super::voters::check_voters_and_leader;
 use super::world::{State, World};

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use simcluster::{Machine, NetworkFault};
 use sorted::SortedMap;
-
-use super::super::links::{Machine, NetworkFault};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {

@@ -8,9 +8,9 @@ use control::{Control, ControlDeps, ControlError, ControlOptions, JoinSettings, 
 use model::{Rng, Site};
 use parking_lot::Mutex;
 use peer::membership::MemberId;
+use simcluster::Machine;
 use tokio::time::{sleep, timeout};
 
-use super::super::links::Machine;
 use super::super::membership::{Process, address_of};
 use super::environment::ProcessEnvironment;
 use super::faults::Fault;

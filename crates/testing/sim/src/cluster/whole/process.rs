@@ -5,10 +5,10 @@ use std::time::Duration;
 use control::Control;
 use control::testing::Pause;
 use model::{Incarnation, Instant, NodeId};
+use simcluster::Machine;
 use tokio::task::AbortHandle;
 
 use super::super::clocks::Clocks;
-use super::super::links::Machine;
 use super::disk::WholeDisk;
 
 #[derive(Debug)]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use catalog::Command;
 use control::{Control, Role};
+use simcluster::{Machine, NetworkFault};
 
 use super::super::check::{B2, V2};
-use super::super::links::{Machine, NetworkFault};
 use super::world::{State, World};
 use crate::Violation;
 use crate::check::ensure;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use catalog::{Command, NodeState, RaftId};
 use control::Control;
 use model::Rng;
+use simcluster::Machine;
 
 use super::super::commands::{forget_disk, node_state};
-use super::super::links::Machine;
 use super::super::membership::Process;
 use super::super::timer::RandomTimer;
 use super::faults::Fault;

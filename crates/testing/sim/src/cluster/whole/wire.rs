@@ -7,10 +7,10 @@ use bytes::Bytes;
 use catalog::RaftId;
 use control::{BoxFuture, Control, Network, NetworkError};
 use model::{BootId, Instant};
+use simcluster::Machine;
 use tokio::time::{sleep, timeout};
 
 use super::super::check::{M5, M6};
-use super::super::links::Machine;
 use super::super::membership::{Process, machine_at};
 use super::bytes::{RaftRequest, asked, is_success};
 use super::disk::Record;

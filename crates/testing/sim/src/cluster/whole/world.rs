@@ -11,13 +11,13 @@ use control::{Control, Timings};
 use model::{Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
 use peer::membership::SwimTimings;
+use simcluster::{Links, Machine};
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::super::clocks::Clocks;
 use super::super::commands::CommandGenerator;
-use super::super::links::{Links, Machine};
 use super::super::membership::{GossipNetwork, Process};
 use super::WholeReport;
 use super::history::History;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker::ReadStart;
 use model::{Offset, PartitionId};
+use simcluster::Machine;
 
-use super::super::super::links::Machine;
 use super::super::check::E1;
 use super::super::publishers::Topic;
 use super::super::readers::poll_of;
@@ -17,7 +17,7 @@ impl World {
     pub(super) async fn read_while_away(self, topic: Topic) {
         loop {
             self.think(2_000).await;
-            let away = self.lock().links.away;
+            let away = self.lock().cluster.links.away;
             if let Some(edge) = away {
                 self.record_violation(self.read_stored(&topic, edge).await);
             }
@@ -37,7 +37,7 @@ impl World {
         loop {
             let poll = poll_of(&topic.name, start, 1_000, Duration::ZERO);
             let polled = match life.request(broker.poll(poll)).await {
-                _ if !life.runs() || self.lock().links.away.is_none() => return Ok(()),
+                _ if !life.runs() || self.lock().cluster.links.away.is_none() => return Ok(()),
                 Some(Ok(polled)) => polled,
                 failure => return Err(Violation::new(E1, format!("a poll got {failure:?}"))),
             };

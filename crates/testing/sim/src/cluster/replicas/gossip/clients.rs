@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use broker::{ReadStart, Receipt};
 use model::{Instant, Mode, PartitionIndex, Sequence};
+use simcluster::{Machine, REQUEST_TIMEOUT};
 use tokio::time::timeout;
 use wire::Batch;
 use wire::batch::Producer;
 
-use super::super::super::links::Machine;
 use super::super::check::{G2, G5};
 use super::super::contents::BatchNumber;
-use super::super::life::REQUEST_TIMEOUT;
 use super::super::publishers::{Topic, append};
 use super::super::world::World;
 use super::reader::ReaderCheck;

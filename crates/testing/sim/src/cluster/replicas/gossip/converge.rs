@@ -80,8 +80,7 @@ impl World {
 
 impl State {
     pub(super) fn serves(&self, machine: usize) -> bool {
-        let process = self.machines[machine].process.as_ref();
-        process.is_some_and(|process| process.broker.is_some())
+        self.cluster.broker_on(machine).is_some()
     }
 
     /// Describes the first node that is not serving or lacks batches.

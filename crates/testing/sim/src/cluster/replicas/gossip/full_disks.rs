@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use model::Instant;
 use seglog::{Health, Store as _};
+use simcluster::Machine;
 use tokio::time::sleep;
 
-use super::super::super::links::Machine;
 use super::super::world::World;
 
 /// The interval at which the log's flush thread looks for free space.
@@ -54,10 +54,10 @@ impl World {
 
     /// Wakes a full log, which has no thread here. Returns false if it is not full.
     async fn poll_for_space(&self, machine: Machine) -> bool {
-        let process = self.lock().machines[machine].process.clone();
-        let full = process.filter(|it| it.store.health() == Health::Full);
-        if let Some(process) = &full {
-            process.store.work.notify_one();
+        let store = self.lock().machines[machine].store.clone();
+        let full = store.filter(|it| it.health() == Health::Full);
+        if let Some(store) = &full {
+            store.work.notify_one();
         }
         sleep(POLL_INTERVAL).await;
         full.is_some()

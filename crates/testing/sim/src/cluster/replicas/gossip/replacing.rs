@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use broker::{Gap, ReadStart, SyncObstacle};
 use model::PartitionId;
+use simcluster::{Machine, machine_of};
 use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinHandle;
 
-use super::super::super::links::Machine;
 use super::super::check::{G10, G11, HARNESS};
 use super::super::contents::{BatchNumber, StoredBatch};
 use super::super::publishers::{Topic, batch_of};
 use super::super::readers::poll_of;
-use super::super::uplink::Uplink;
 use super::super::world::{State, World};
 use super::SETTLE_TIME;
 use crate::check::{Violation, ensure};
@@ -103,13 +102,9 @@ impl World {
         })
         .await?;
 
-        let free_at = [self.now(); 2];
-        let uplink = link.map(|bytes_per_second| Uplink {
-            machine,
-            bytes_per_second,
-            free_at,
-        });
-        self.lock().uplinks.extend(uplink);
+        if let Some(bytes_per_second) = link {
+            self.lock().cluster.throttle(machine, bytes_per_second);
+        }
         self.start(machine);
         self.wait_until("a node does not start again", |state| state.serves(machine))
             .await
@@ -123,10 +118,7 @@ impl World {
             .find(|it| it.topic == topic.name);
         let listed =
             listed.ok_or_else(|| Violation::new(HARNESS, "node 0 does not list the topic"))?;
-        let state = self.lock();
-        Ok(Vec::from_iter(
-            listed.homes.iter().filter_map(|it| state.machine_of(*it)),
-        ))
+        Ok(listed.homes.iter().copied().map(machine_of).collect())
     }
 
     async fn until_in_sync(&self, machine: Machine) -> Result<(), Violation> {

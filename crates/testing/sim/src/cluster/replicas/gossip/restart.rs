@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::super::links::{Machine, NetworkFault};
+use simcluster::{Machine, NetworkFault};
+
 use super::super::check::G5;
 use super::super::publishers::Topic;
 use super::super::world::World;
@@ -18,13 +19,13 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     publish(world, &topic).await?;
     world.converge().await?;
 
-    world.lock().links.isolate(ORIGIN);
+    world.lock().cluster.links.isolate(ORIGIN);
     publish(world, &topic).await?;
     world.lock().kill(ORIGIN, None);
 
     // A node does not push what it finds on its disk, and the others cannot pull from a node that hears nothing.
-    world.lock().links.heal();
-    world.lock().links.set(&NetworkFault::Deaf(ORIGIN));
+    world.lock().cluster.links.heal();
+    world.lock().cluster.links.set(&NetworkFault::Deaf(ORIGIN));
     world.start(ORIGIN);
     publish(world, &topic).await?;
     world.pass(SETTLE_TIME).await?;

@@ -10,11 +10,11 @@ use broker::{Acks, Broker, Delivered, Publish, ReadStart, Reconfiguration};
 use bytes::Bytes;
 use model::{Offset, PartitionIndex, Record, Timestamp};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use sorted::SortedMap;
 use tokio::task::JoinHandle;
 use wire::Cursor;
 
-use super::super::super::links::Machine;
 use super::super::check::{HARNESS, N1, N2};
 use super::super::publishers::Topic;
 use super::super::readers::{POLL_WAIT, poll_of};

@@ -6,9 +6,9 @@ use broker::{Broker, ReadStart};
 use bytes::Bytes;
 use mqtt::Qos;
 use mqtt::session::{OutboundPacket, RetainHandling};
+use simcluster::Machine;
 use tokio::time::timeout;
 
-use super::super::super::links::Machine;
 use super::super::check::{H2, H5};
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::oracle::{Number, number_in};

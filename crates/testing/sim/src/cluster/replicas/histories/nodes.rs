@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::super::links::Machine;
+use simcluster::Machine;
+
 use super::{EDGE, HUBS, Run};
 use crate::Violation;
 
@@ -64,7 +65,7 @@ impl Run<'_> {
 
     pub(super) async fn isolate(&mut self, hub: Machine) -> Result<(), Violation> {
         self.prepare_absence().await?;
-        self.world.lock().links.isolate(hub);
+        self.world.lock().cluster.links.isolate(hub);
         self.absences.isolated = Some(hub);
         Ok(())
     }
@@ -78,14 +79,14 @@ impl Run<'_> {
         }
 
         self.world.pass(SETTLE_TIME).await?;
-        self.world.lock().links.away = Some(EDGE);
+        self.world.lock().cluster.links.away = Some(EDGE);
         self.absences.edge = Edge::Away;
         Ok(())
     }
 
     pub(super) async fn heal(&mut self) -> Result<(), Violation> {
         if self.absences.edge == Edge::Away {
-            self.world.lock().links.away = None;
+            self.world.lock().cluster.links.away = None;
             self.absences.edge = Edge::Connected;
             self.until_current(EDGE).await?;
         }
@@ -117,7 +118,7 @@ impl Run<'_> {
         self.absences.with_deleted_topic.retain(|it| *it != hub);
         self.readers.allow_repeats(self.oracle.next_number());
 
-        self.world.lock().links.heal();
+        self.world.lock().cluster.links.heal();
         self.world.start(hub);
         self.until_current(hub).await?;
         self.until_ready().await
@@ -127,13 +128,7 @@ impl Run<'_> {
     async fn until_current(&self, machine: Machine) -> Result<(), Violation> {
         let described = self.until_done(machine, async |broker| {
             let known = broker.topic(&self.name).map_err(|it| it.to_string())?;
-            let newest = self
-                .world
-                .lock()
-                .agreement
-                .newest
-                .topic(&self.name)
-                .map(|it| it.id);
+            let newest = self.world.catalog().topic(&self.name).map(|it| it.id);
             if newest != Some(known.id) {
                 return Err("it has an earlier topic".to_owned());
             }

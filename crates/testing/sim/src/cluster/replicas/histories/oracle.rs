@@ -1,9 +1,9 @@
 //! The reference model: a topic is a list of messages, whatever happens to its mode, partitions and nodes.
 
 use model::{Delivered, Offset, PartitionIndex};
+use simcluster::Machine;
 use sorted::{SortedMap, SortedSet};
 
-use super::super::super::links::Machine;
 use super::super::check::{H2, H3, H4};
 use crate::check::{Violation, ensure};
 

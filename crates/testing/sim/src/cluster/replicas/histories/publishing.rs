@@ -6,11 +6,10 @@ use broker::{Acks, Publish};
 use model::Record;
 use mqtt::session::{InboundPacket, OutboundPacket};
 use mqtt::{PacketId, Qos};
+use simcluster::{Machine, REQUEST_TIMEOUT};
 use tokio::time::timeout;
 
-use super::super::super::links::Machine;
 use super::super::check::H1;
-use super::super::life::REQUEST_TIMEOUT;
 use super::super::mqtt_door::{Login, Socket};
 use super::oracle::{Fate, Message, Number};
 use super::{Deadline, Run};

@@ -5,11 +5,10 @@ use std::time::Duration;
 use broker::{CursorCommit, GroupPollRequest, LeaseAnswer, LeaseRequest, ReadStart, Verdict};
 use mqtt::Qos;
 use mqtt::session::{InboundPacket, OutboundPacket, RetainHandling};
+use simcluster::{Machine, REQUEST_TIMEOUT};
 use tokio::time::timeout;
 
-use super::super::super::links::Machine;
 use super::super::check::{H1, H2};
-use super::super::life::REQUEST_TIMEOUT;
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::readers::poll_of;
 use super::oracle::{Number, Received};

@@ -9,9 +9,8 @@ use backup_records::directory::Directory;
 use futures_util::future::BoxFuture;
 use hark_client::{Backoff, CallError};
 use model::{ClusterId, ErrorCode};
+use simcluster::Machine;
 
-use super::super::super::links::Machine;
-use super::super::agreement::MockRaft;
 use super::super::check::{H1, HARNESS};
 use super::super::machine::bytes;
 use super::super::world::World;
@@ -77,7 +76,7 @@ impl Run<'_> {
                 machine.wipe(state.rng.next());
             }
             let cluster = ClusterId::from_bytes(bytes(state.rng.next(), 3));
-            state.agreement = MockRaft::new(machines, cluster);
+            state.cluster.found(cluster);
         }
         self.absences = Absences::default();
 

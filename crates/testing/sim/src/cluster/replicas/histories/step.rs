@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use model::Mode;
+use simcluster::Machine;
 
-use super::super::super::links::Machine;
 use super::HUBS;
 
 /// The mode in which a topic is created, and what happens to it afterwards.

@@ -2,8 +2,8 @@
 
 use broker::{ChangeMode, InvalidGrowth, InvalidSetting, NewTopic, TopicError};
 use model::{ErrorCode, Mode};
+use simcluster::Machine;
 
-use super::super::super::links::Machine;
 use super::Run;
 use crate::Violation;
 
@@ -109,7 +109,8 @@ impl Run<'_> {
     /// Returns `None` in gossip mode.
     fn partition_count(&self) -> Option<u32> {
         let state = self.world.lock();
-        let topic = state.agreement.newest.topic(&self.name)?;
+        let catalog = state.cluster.catalog();
+        let topic = catalog.topic(&self.name)?;
         (topic.mode == Mode::Leader).then(|| topic.partitions.len() as u32)
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use mqtt::session::{InboundPacket, OutboundPacket, OutboundPublish, RetainHandling};
 use mqtt::{Message, PacketId, Qos};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::super::super::links::Machine;
 use super::super::check::M1;
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;

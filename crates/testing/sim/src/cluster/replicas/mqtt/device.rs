@@ -9,10 +9,10 @@ use std::time::Duration;
 use mqtt::session::{InboundPacket, OutboundPacket, RetainHandling};
 use mqtt::{ClientId, Filter, Message, PacketId, Qos, Will};
 use parking_lot::Mutex;
+use simcluster::Machine;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::super::super::links::Machine;
 use super::super::check::M6;
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mqtt::Qos;
 use mqtt::session::{InboundPacket, OutboundPacket, RetainHandling};
+use simcluster::Machine;
 use sorted::SortedSet;
 use tokio::time::timeout;
 
-use super::super::super::links::Machine;
 use super::super::check::M8;
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::world::World;

@@ -8,10 +8,10 @@ use broker::{
 };
 use futures_util::future::{BoxFuture, join_all};
 use model::{Instant, Mode, Record};
+use simcluster::REQUEST_TIMEOUT;
 use tokio::time::{sleep, timeout};
 
 use super::super::check::Q5;
-use super::super::life::REQUEST_TIMEOUT;
 use super::ledger::position;
 use super::{QUEUE, Workload};
 use crate::check::ensure;

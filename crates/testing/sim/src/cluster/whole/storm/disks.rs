@@ -5,9 +5,9 @@ use std::time::Duration;
 use catalog::{NodeState, RaftId};
 use control::Control;
 use model::{NodeId, Rng};
+use simcluster::Machine;
 use sorted::SortedSet;
 
-use super::super::super::links::Machine;
 use super::super::bytes::Payload;
 use super::super::disk::WholeDisk;
 use super::super::faults::Fault;

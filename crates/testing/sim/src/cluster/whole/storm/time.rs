@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use model::Rng;
+use simcluster::Machine;
 
-use super::super::super::links::Machine;
 use super::super::super::membership::Process;
 use super::super::faults::Fault;
 use super::super::world::{State, World};

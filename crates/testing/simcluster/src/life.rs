@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 const RUNS: u8 = 0;
 const PAUSED: u8 = 1;
@@ -17,7 +17,7 @@ const ENDED: u8 = 2;
 
 /// A handle to one process's run state. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Life(Arc<LifeInner>);
+pub struct Life(Arc<LifeInner>);
 
 #[derive(Debug, Default)]
 struct LifeInner {
@@ -26,33 +26,33 @@ struct LifeInner {
 }
 
 impl Life {
-    pub(super) fn has_ended(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         self.state() == ENDED
     }
 
-    pub(super) fn runs(&self) -> bool {
+    pub fn runs(&self) -> bool {
         self.state() == RUNS
     }
 
-    pub(super) fn end(&self) {
+    pub fn end(&self) {
         self.set(ENDED);
     }
 
     /// Pauses or resumes the process. A paused process neither sends nor receives.
-    pub(super) fn pause(&self, is_paused: bool) {
+    pub fn pause(&self, is_paused: bool) {
         if !self.has_ended() {
             self.set(if is_paused { PAUSED } else { RUNS });
         }
     }
 
     /// Waits while the process is paused. Returns false if it has exited.
-    pub(super) async fn wait_while_paused(&self) -> bool {
+    pub async fn wait_while_paused(&self) -> bool {
         self.until(|state| state != PAUSED).await;
         self.runs()
     }
 
     /// Runs `work`, or returns `None` if the process exits first. While the process is paused, the result is held back.
-    pub(super) async fn run_until_exit<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn run_until_exit<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let done = tokio::select! {
             biased;
             () = self.until(|state| state == ENDED) => return None,
@@ -62,7 +62,7 @@ impl Life {
     }
 
     /// Runs a client's request. Returns `None` if the process exits or does not respond in time.
-    pub(super) async fn request<T>(&self, request: impl Future<Output = T>) -> Option<T> {
+    pub async fn request<T>(&self, request: impl Future<Output = T>) -> Option<T> {
         let response = timeout(REQUEST_TIMEOUT, self.run_until_exit(request));
         response.await.ok()?
     }

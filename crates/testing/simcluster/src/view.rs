@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// The catalog that a node has applied. Clones share state.
 #[derive(Debug, Clone)]
-pub(super) struct View(Arc<ViewInner>);
+pub struct View(Arc<ViewInner>);
 
 #[derive(Debug)]
 struct ViewInner {
@@ -18,24 +18,24 @@ struct ViewInner {
 }
 
 impl View {
-    pub(super) fn new(catalog: Arc<Catalog>) -> Self {
+    pub fn new(catalog: Arc<Catalog>) -> Self {
         Self(Arc::new(ViewInner {
             newest: Mutex::new(catalog),
             listeners: Mutex::default(),
         }))
     }
 
-    pub(super) fn catalog(&self) -> Arc<Catalog> {
+    pub fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.0.newest.lock())
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<Arc<Catalog>> {
+    pub fn changes(&self) -> watch::Receiver<Arc<Catalog>> {
         let (sender, receiver) = watch::channel(self.catalog());
         self.0.listeners.lock().push(sender);
         receiver
     }
 
-    pub(super) fn install(&self, catalog: &Arc<Catalog>) {
+    pub fn install(&self, catalog: &Arc<Catalog>) {
         {
             let mut newest = self.0.newest.lock();
             if catalog.revision() <= newest.revision() {

@@ -8,24 +8,29 @@ use std::time::Duration;
 use model::Rng;
 use sorted::SortedSet;
 
-pub(super) type Machine = usize;
+pub type Machine = usize;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Quality {
+pub struct Quality {
     /// Lost datagrams per thousand.
-    pub(super) loss: u64,
+    pub loss: u64,
     /// Duplicated datagrams per thousand.
-    pub(super) doubled: u64,
+    pub doubled: u64,
     /// Minimum and maximum one-way delay.
-    pub(super) delay: (Duration, Duration),
+    pub delay: (Duration, Duration),
 }
 
 impl Quality {
     /// A healthy LAN.
-    pub(super) const GOOD: Self = Self {
+    pub const GOOD: Self = Self {
         loss: 0,
         doubled: 0,
         delay: (Duration::from_micros(200), Duration::from_millis(3)),
+    };
+
+    const INSTANT: Self = Self {
+        delay: (Duration::ZERO, Duration::ZERO),
+        ..Self::GOOD
     };
 
     fn draw(rng: &mut Rng) -> Self {
@@ -42,7 +47,7 @@ impl Quality {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NetworkFault {
+pub enum NetworkFault {
     /// A partition into two sides. The vector gives each machine's side.
     Halves(Vec<bool>),
     /// The machine is isolated in both directions.
@@ -63,17 +68,17 @@ pub(super) enum NetworkFault {
 }
 
 #[derive(Debug)]
-pub(super) struct Links {
+pub struct Links {
     rng: Rng,
     machines: usize,
     quality: Quality,
     cut: SortedSet<(Machine, Machine)>,
     /// A machine that is isolated whatever the current fault is. Healing does not reconnect it.
-    pub(super) away: Option<Machine>,
+    pub away: Option<Machine>,
 }
 
 impl Links {
-    pub(super) const fn new(seed: u64, machines: usize) -> Self {
+    pub const fn new(seed: u64, machines: usize) -> Self {
         Self {
             rng: Rng::new(seed),
             machines,
@@ -83,8 +88,15 @@ impl Links {
         }
     }
 
+    pub(crate) fn instant(machines: usize) -> Self {
+        Self {
+            quality: Quality::INSTANT,
+            ..Self::new(0, machines)
+        }
+    }
+
     /// Returns one delay per delivery of a datagram: none if it is lost, two if it is duplicated.
-    pub(super) fn datagram(&mut self, from: Machine, to: Machine) -> Vec<Duration> {
+    pub fn datagram(&mut self, from: Machine, to: Machine) -> Vec<Duration> {
         if self.is_cut(from, to) || self.rng.below(1000) < self.quality.loss {
             return Vec::new();
         }
@@ -93,7 +105,7 @@ impl Links {
     }
 
     /// Returns the delay of a stream message, or `None` if the link is cut. Packet loss adds a retransmission delay.
-    pub(super) fn stream(&mut self, from: Machine, to: Machine) -> Option<Duration> {
+    pub fn stream(&mut self, from: Machine, to: Machine) -> Option<Duration> {
         if self.is_cut(from, to) {
             return None;
         }
@@ -102,11 +114,11 @@ impl Links {
         Some(self.delay() + resent)
     }
 
-    pub(super) fn is_cut(&self, from: Machine, to: Machine) -> bool {
+    pub fn is_cut(&self, from: Machine, to: Machine) -> bool {
         self.cut.contains(&(from, to)) || (self.away == Some(from)) != (self.away == Some(to))
     }
 
-    pub(super) fn are_connected(&self, a: Machine, b: Machine) -> bool {
+    pub fn are_connected(&self, a: Machine, b: Machine) -> bool {
         !self.is_cut(a, b) && !self.is_cut(b, a)
     }
 
@@ -116,20 +128,25 @@ impl Links {
         least + Duration::from_micros(self.rng.below(span + 1))
     }
 
-    pub(super) fn heal(&mut self) {
-        self.cut.clear();
+    pub fn heal(&mut self) {
+        self.reconnect();
         self.quality = Quality::GOOD;
     }
 
-    pub(super) fn cut(&mut self, from: Machine, to: Machine) {
+    /// Restores all cut links, and leaves their delay and loss as they are.
+    pub fn reconnect(&mut self) {
+        self.cut.clear();
+    }
+
+    pub fn cut(&mut self, from: Machine, to: Machine) {
         if from != to {
             self.cut.insert((from, to));
         }
     }
 
     /// Restores all cut links, then applies a random fault. Single-machine faults hit `one`.
-    pub(super) fn inject_network_fault(&mut self, one: Machine, rng: &mut Rng) -> NetworkFault {
-        self.cut.clear();
+    pub fn inject_network_fault(&mut self, one: Machine, rng: &mut Rng) -> NetworkFault {
+        self.reconnect();
         let network_fault = match rng.below(9) {
             0 => NetworkFault::Halves((0..self.machines).map(|_| rng.chance(50)).collect()),
             1 => NetworkFault::Alone(one),
@@ -146,7 +163,7 @@ impl Links {
     }
 
     /// Applies a fault on top of the existing ones.
-    pub(super) fn set(&mut self, network_fault: &NetworkFault) {
+    pub fn set(&mut self, network_fault: &NetworkFault) {
         let machines = self.machines;
         match network_fault {
             NetworkFault::Halves(side) => self.cut_where(|a, b| side.get(a) != side.get(b)),
@@ -165,7 +182,7 @@ impl Links {
         }
     }
 
-    pub(super) fn isolate(&mut self, machine: Machine) {
+    pub fn isolate(&mut self, machine: Machine) {
         self.cut_where(|a, b| (a == machine) != (b == machine));
     }
 
@@ -179,7 +196,7 @@ impl Links {
         }
     }
 
-    pub(super) fn others(&self, of: Machine) -> impl Iterator<Item = Machine> + use<> {
+    pub fn others(&self, of: Machine) -> impl Iterator<Item = Machine> + use<> {
         (0..self.machines).filter(move |other| *other != of)
     }
 }
