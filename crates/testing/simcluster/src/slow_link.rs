@@ -49,7 +49,8 @@ impl ClusterState {
     pub(crate) fn enqueue(&mut self, from: Machine, to: Machine, bytes: usize) -> Option<Duration> {
         let place = self.slow_link_between(from, to)?;
         let link = &mut self.slow_links[place];
-        let crossing = Duration::from_micros((bytes * 1_000_000 / link.bytes_per_second) as u64);
+        let micros = (bytes * 1_000_000).div_ceil(link.bytes_per_second);
+        let crossing = Duration::from_micros(micros as u64);
 
         let now = Instant::now();
         let free_at = &mut link.free_at[usize::from(to == link.machine)];

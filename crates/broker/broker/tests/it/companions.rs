@@ -70,17 +70,24 @@ async fn no_catalog_has_a_topic_and_its_companion_in_different_states() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_missed_the_deletion_creates_no_companion() {
+async fn a_node_that_has_missed_the_deletion_creates_no_companion_for_the_deleted_topic() {
     let (hub, nodes, name) = during_an_upgrade().await;
     // No later command refreshes the node's catalog before it proposes the companion.
     let version = catalog::OLDEST_PEER_VERSION;
     hub.agree(&catalog::Command::RaiseVersion { version })
         .unwrap();
     until_applied(&nodes).await;
+    let deleted = hub.catalog().topic(&name).unwrap().id;
+    let orphan = hub.catalog().next_companion_id(deleted);
     hub.set_stale(nodes[1].id, true);
     nodes[0].delete_topic(&name).await.unwrap();
-    assert!(!retain(&nodes[1]).await);
-    assert_eq!(companion(&hub), None);
+
+    // Like any later publish, this one creates the default topic anew.
+    assert!(retain(&nodes[1]).await);
+    let catalog = hub.catalog();
+    assert_ne!(catalog.topic(&name).unwrap().id, deleted);
+    assert_ne!(companion(&hub).unwrap(), orphan);
+    assert_eq!(catalog.topic_by_id(orphan), None);
 }
 
 #[tokio::test(start_paused = true)]
