@@ -16,7 +16,7 @@ use crate::fixtures::{
     assert_code, fetch, message_limit, publish_of, record, texts, three_replicas, timed,
     topic_in_mode,
 };
-use crate::node::{Engine, Node};
+use crate::node::Node;
 
 /// Publishes each record in its own request, all concurrently. Checks that each receipt names its own record.
 async fn publish_at_once(broker: &Broker, name: &TopicName, records: &[Record]) -> Vec<Receipt> {
@@ -65,10 +65,15 @@ async fn the_batches_do_not_grow_in_number_with_the_publishers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_merged_batch_stays_within_the_topics_limit() {
-    let node = Node::new(Engine::Log).await;
+    let (node, store) = Node::in_memory().await;
     let name = node.add_topic_with("t", 1, message_limit(2_000)).await;
     let records = Vec::from_iter((0..50).map(|n| record(&format!("{n:500}"))));
-    publish_at_once(&node, &name, &records).await;
+    // Otherwise the store's thread may complete each append before the next publish begins.
+    store.hold();
+    tokio::join!(publish_at_once(&node, &name, &records), async {
+        sleep(Duration::from_millis(1)).await;
+        store.release();
+    });
     let stored = node.fetch(fetch(&name, &[(0, 0)])).await.remove(0);
     let sizes = Vec::from_iter(stored.batches.unwrap().iter().map(|it| it.bytes().len()));
     assert!(
