@@ -37,7 +37,9 @@ pub(crate) async fn run(
     dir: &Path,
     length: Duration,
 ) -> Result<Figures> {
-    let (kind, count, rate) = (run.kind, run.fan_out.subscribers, run.fan_out.rate);
+    let kind = run.kind;
+    let count = run.fan_out.subscribers;
+    let rate = run.fan_out.rate;
     raise_file_limit(count)?;
     let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
     let system = System::start(run, programs, scratch.path()).await?;
@@ -77,7 +79,8 @@ async fn measure(
     mut subscribers: Subscribers,
     schedule: Schedule,
 ) -> Result<(Subscribers, Figures)> {
-    let (before, deadline) = (used(system)?, schedule.ends() + CATCH_UP_TIMEOUT);
+    let before = used(system)?;
+    let deadline = schedule.ends() + CATCH_UP_TIMEOUT;
     let received = spawn_blocking(move || {
         let deliveries = subscribers.receive(schedule, deadline)?;
         anyhow::Ok((subscribers, deliveries))
@@ -85,7 +88,8 @@ async fn measure(
     let published = timeout_at(deadline.into(), publisher.publish(schedule)).await;
     // Wait even if publishing has failed, so that the thread does not run into the next measurement.
     let (subscribers, deliveries) = received.await??;
-    let (used, took) = (used(system)?.since(before), schedule.begins.elapsed());
+    let used = used(system)?.since(before);
+    let took = schedule.begins.elapsed();
     match published {
         Ok(published) => published.context("publish")?,
         Err(_) => note("the publisher is still waiting for acknowledgements"),

@@ -137,7 +137,8 @@ impl Cluster {
                 let has = |node: &&Value| node.get(field).is_some_and(|it| it == value);
                 nodes.iter().filter(has).count()
             };
-            let (alive, voters) = (with("liveness", "alive"), with("role", "voter"));
+            let alive = with("liveness", "alive");
+            let voters = with("role", "voter");
             ensure!(alive == count, "{alive} nodes are alive");
             ensure!(voters == voters_among(count), "{voters} nodes vote");
         }

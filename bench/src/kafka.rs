@@ -163,9 +163,11 @@ async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Resul
         (servers.with_load(Load::Delivery), &[], 1),
         (large, &[], 1),
     ];
-    let (meter, began) = (cluster.meter(), Instant::now());
+    let meter = cluster.meter();
+    let began = Instant::now();
     loop {
-        let (compiler, cpu) = (meter.compiler_time(), meter.cpu_time()?);
+        let compiler = meter.compiler_time();
+        let cpu = meter.cpu_time()?;
         for (run, settings, weight) in steps {
             if began.elapsed() >= limit {
                 return Ok(());

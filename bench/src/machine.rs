@@ -28,13 +28,15 @@ pub(crate) fn describe(dir: &Path) -> Result<String> {
     let create = || {
         tempfile::tempfile_in(dir).with_context(|| format!("create a file in {}", dir.display()))
     };
-    let (small, large) = (create()?, create()?);
+    let small = create()?;
+    let large = create()?;
     disk::sync(dir)?;
     let median_ms = || {
         let times = Summary::of(synced_writes(&small, SMALL_WRITE_BYTES)?);
         anyhow::Ok(number(times.context("nothing was written")?.median * 1e3))
     };
-    let (append, overwrite) = (median_ms()?, median_ms()?);
+    let append = median_ms()?;
+    let overwrite = median_ms()?;
     let seconds: f64 = synced_writes(&large, LARGE_WRITE_BYTES)?.iter().sum();
     let speed = number(WRITES as f64 * LARGE_WRITE_BYTES as f64 / 1e6 / seconds);
     Ok(format!(

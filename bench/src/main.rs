@@ -83,7 +83,9 @@ async fn compare_until_signal(args: &Args) -> Result<()> {
 }
 
 async fn compare(args: &Args) -> Result<()> {
-    let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
+    let programs = &args.programs;
+    let dir = &args.dir;
+    let plan = &args.plan;
     let runs = plan.runs(&programs.peers());
     ensure!(
         !runs.is_empty(),
@@ -107,7 +109,8 @@ async fn compare(args: &Args) -> Result<()> {
     kafka::compare(plan, &kafka, programs, dir, &mut report).await;
     compare_on_new_servers(args, &others, &mut report).await;
 
-    let (rounds, seconds) = (plan.rounds, plan.length.as_secs_f64());
+    let rounds = plan.rounds;
+    let seconds = plan.length.as_secs_f64();
     let builds = [&plan.against[..], &[Build::Main]].concat();
     let tables = table::markdown(&report) + &report::builds::markdown(&report, &builds);
     let text = format!("{machine}\n**Rounds**: {rounds} of {seconds} s.\n{tables}");
@@ -125,7 +128,9 @@ async fn compare(args: &Args) -> Result<()> {
 
 /// Measures each run on newly started servers.
 async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) {
-    let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
+    let programs = &args.programs;
+    let dir = &args.dir;
+    let plan = &args.plan;
     let mut backlogs = BTreeMap::new();
     for round in 0..plan.rounds_max() {
         let pairs = runs.chunk_by(Run::is_paired_with);

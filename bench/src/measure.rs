@@ -132,7 +132,8 @@ fn sample(tallies: &[Tally], others: &[Tally], used: CpuTime, length: Duration) 
         times.add(&tally.times).context("add times")?;
     }
     let counted = |tallies: &[Tally]| -> u64 { tallies.iter().map(|tally| tally.counted).sum() };
-    let (counted, of_others) = (counted(tallies), counted(others));
+    let of_others = counted(others);
+    let counted = counted(tallies);
     ensure!(counted > 0, "nothing was acknowledged in time");
     let mut figures = vec![(Metric::Rate, counted as f64 / length.as_secs_f64())];
     figures.extend(figure::cost(counted + of_others, used));

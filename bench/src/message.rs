@@ -24,7 +24,8 @@ impl Messages {
     }
 
     pub(crate) fn make(&mut self) -> Bytes {
-        let (number, filler) = (self.next, &self.filler);
+        let number = self.next;
+        let filler = &self.filler;
         self.next += self.step;
         format!("{number:0DIGITS$}{filler}").into()
     }

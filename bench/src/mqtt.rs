@@ -54,7 +54,8 @@ pub(crate) async fn run(
     dir: &Path,
     length: Duration,
 ) -> Result<Figures> {
-    let (run, topology) = (*run, Topology::of(run.load));
+    let topology = Topology::of(run.load);
+    let run = *run;
     if let Some(topology) = topology {
         raise_file_limit(u32::try_from(topology.publishers + topology.subscribers)?)?;
     }
@@ -96,9 +97,10 @@ fn measure(
         let figures = vec![(Metric::SetupTimeout, SETUP_TIMEOUT.as_secs_f64())];
         return Ok((clients, figures));
     }
-    let mut figures = match has_backlog {
-        true => resume(&mut clients, meter)?,
-        false => stream(&mut clients, meter, WARM_UP)?,
+    let mut figures = if has_backlog {
+        resume(&mut clients, meter)?
+    } else {
+        stream(&mut clients, meter, WARM_UP)?
     };
     // If the warm-up has timed out, its figures stand.
     if !has_backlog && clients.is_drained() {
@@ -151,9 +153,12 @@ fn throughput(
     meter: &Meter,
     phase: impl FnOnce(&mut Clients) -> Result<()>,
 ) -> Result<Figures> {
-    let (earlier, before, began) = (clients.delivered(), meter.cpu_time()?, Instant::now());
+    let earlier = clients.delivered();
+    let before = meter.cpu_time()?;
+    let began = Instant::now();
     phase(clients)?;
-    let (took, used) = (began.elapsed(), meter.cpu_time()?.since(before));
+    let took = began.elapsed();
+    let used = meter.cpu_time()?.since(before);
     Ok(match clients.delivered() - earlier {
         0 => vec![(Metric::Rate, 0.0)],
         delivered => figure::throughput(delivered, took, used),
@@ -180,9 +185,10 @@ impl Topology {
 
     /// Returns the number of subscribers that get each message.
     const fn copies(self) -> u64 {
-        match self.has_own_names {
-            true => 1,
-            false => self.subscribers as u64,
+        if self.has_own_names {
+            1
+        } else {
+            self.subscribers as u64
         }
     }
 

@@ -55,9 +55,10 @@ impl Cluster {
             streams: run.partitions,
             other_streams: u32::from(run.load == Load::Beside),
             consumers_max: run.fan_out.subscribers.try_into()?,
-            retention: match run.load.is_queue() {
-                true => stream::RetentionPolicy::WorkQueue,
-                false => stream::RetentionPolicy::Limits,
+            retention: if run.load.is_queue() {
+                stream::RetentionPolicy::WorkQueue
+            } else {
+                stream::RetentionPolicy::Limits
             },
         };
         for (id, (address, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {

@@ -101,9 +101,10 @@ impl Plan {
 
     /// Returns the number of rounds with the extra ones. A comparison of builds has none, because they would be unpaired.
     pub(crate) const fn rounds_max(&self) -> u32 {
-        match self.against.is_empty() {
-            true => self.rounds + EXTRA_ROUNDS,
-            false => self.rounds,
+        if self.against.is_empty() {
+            self.rounds + EXTRA_ROUNDS
+        } else {
+            self.rounds
         }
     }
 

@@ -67,7 +67,8 @@ impl Drop for Process {
 
 /// Returns the nodes' loopback addresses for clients and for each other. The ports are free for both TCP and UDP.
 pub(crate) fn free_addresses(nodes: u16) -> Result<(Vec<SocketAddr>, Vec<SocketAddr>)> {
-    let (count, mut taken) = (usize::from(nodes), Vec::new());
+    let count = usize::from(nodes);
+    let mut taken = Vec::new();
     while taken.len() < 2 * count {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a port")?;
         let address = listener.local_addr().context("find a port")?;

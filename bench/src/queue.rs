@@ -74,13 +74,15 @@ async fn fill_and_drain(
     let workers = try_join_all((0..count).map(|index| system.worker(index))).await?;
 
     let unclaimed = Arc::new(AtomicU64::new(jobs));
-    let (before, began) = (used(&system)?, Instant::now());
+    let before = used(&system)?;
+    let began = Instant::now();
     let tasks: JoinSet<_> = workers
         .into_iter()
         .map(|worker| work(worker, take, Arc::clone(&unclaimed)))
         .collect();
     let logs = tasks.join_all().await;
-    let (took, used) = (began.elapsed(), used(&system)?.since(before));
+    let took = began.elapsed();
+    let used = used(&system)?.since(before);
 
     let logs = logs.into_iter().collect::<Result<Vec<_>>>()?;
     check_jobs(&logs, jobs)?;
@@ -119,7 +121,8 @@ pub(crate) async fn fill(system: &System, run: &Run, least: u64) -> Result<u64> 
 
 /// Takes jobs until none are left. A worker claims jobs before it asks for them, so no take waits on an empty queue.
 async fn work(mut worker: Worker, take: u64, unclaimed: Arc<AtomicU64>) -> Result<WorkerLog> {
-    let (mut log, mut claimed) = (WorkerLog::default(), 0);
+    let mut log = WorkerLog::default();
+    let mut claimed = 0;
     loop {
         claimed += claim(&unclaimed, take - claimed);
         let sent = Instant::now();

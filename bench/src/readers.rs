@@ -36,7 +36,8 @@ pub(crate) async fn run(run: &Run, programs: &Programs, dir: &Path) -> Result<Fi
         anyhow::Ok(())
     };
     let meter = system.meter();
-    let (before, began) = (meter.cpu_time()?, Instant::now());
+    let before = meter.cpu_time()?;
+    let began = Instant::now();
     let all = timeout(READ_TIMEOUT, try_join_all((0..READERS).map(|_| read())));
     all.await.context("the readers have timed out")??;
     let used = meter.cpu_time()?.since(before);

@@ -14,8 +14,10 @@ pub struct Summary {
 impl Summary {
     pub fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (lowest, highest) = (*values.first()?, *values.last()?);
-        let (range, count) = (highest - lowest, values.len());
+        let lowest = *values.first()?;
+        let highest = *values.last()?;
+        let range = highest - lowest;
+        let count = values.len();
         let median = f64::midpoint(*values.get((count - 1) / 2)?, *values.get(count / 2)?);
         Some(Self {
             median,

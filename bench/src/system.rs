@@ -126,9 +126,10 @@ impl System {
         let program = programs.of(run)?;
         // Keeps the write-back of the previous run out of this one.
         disk::sync(dir)?;
-        Ok(match run.kind.is_hark() {
-            true => Self::Hark(hark::Cluster::start(&program, dir, run).await?),
-            false => Self::Nats(nats::Cluster::start(&program, dir, run).await?),
+        Ok(if run.kind.is_hark() {
+            Self::Hark(hark::Cluster::start(&program, dir, run).await?)
+        } else {
+            Self::Nats(nats::Cluster::start(&program, dir, run).await?)
         })
     }
 

@@ -33,7 +33,8 @@ fuzz_target!(|input: &[u8]| {
         let Ok(broker) = read_json::<BrokerEntry>(line) else {
             continue;
         };
-        let (peer, version) = (broker.peer.clone(), book.map().version);
+        let peer = broker.peer.clone();
+        let version = book.map().version;
         if let Ok(is_new) = book.register(broker) {
             assert!(book.map().version > version || !is_new || version == u64::MAX);
             assert!(book.map().brokers.iter().any(|known| known.peer == peer));

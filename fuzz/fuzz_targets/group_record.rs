@@ -120,7 +120,8 @@ fuzz_target!(|input: &[u8]| {
             check(key, value);
         }
         1 => {
-            let (partition, value) = (PARTITION, None);
+            let partition = PARTITION;
+            let value = None;
             check(
                 &StateRecord::Commit {
                     group,
@@ -148,7 +149,8 @@ fn check(key: &[u8], value: &[u8]) {
     for value in [Some(value), None] {
         let bytes = value.unwrap_or(key);
         if let Ok(record) = in_proportion(bytes, || StateRecord::decode(key, value)) {
-            let (key, value) = (record.key(), record.value());
+            let key = record.key();
+            let value = record.value();
             assert_eq!(
                 StateRecord::decode(&key, value.as_deref()).as_ref(),
                 Ok(&record)

@@ -22,8 +22,9 @@ fuzz_target!(|input: &[u8]| {
 
 fn filtered(frames: &[u8], piece_bytes: usize) -> Vec<u8> {
     let mut input = BytesMut::from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-    let (mut filter, mut output, mut frames_left) =
-        (FrameFilter::default(), Vec::new(), usize::MAX);
+    let mut filter = FrameFilter::default();
+    let mut output = Vec::new();
+    let mut frames_left = usize::MAX;
     for piece in frames.chunks(piece_bytes) {
         input.extend_from_slice(piece);
         filter.pass(&mut input, &mut output, &mut frames_left);

@@ -42,7 +42,8 @@ fuzz_target!(|input: &[u8]| {
         }
         assert_ne!(proof, LoginProof::None, "a header is never taken for none");
     }
-    let (trusted, proxy) = (["10.0.0.0/8".parse().unwrap()], [10, 0, 0, 1].into());
+    let trusted = ["10.0.0.0/8".parse().unwrap()];
+    let proxy = [10, 0, 0, 1].into();
     let lines = || input.split(|byte| *byte == b'\n');
     in_proportion(input, || forwarded_client(&trusted, proxy, lines()));
     let client = forwarded_client(&trusted, proxy, lines().chain([&b"192.0.2.1"[..]]));

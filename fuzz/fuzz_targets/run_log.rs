@@ -21,7 +21,8 @@ const EVENTS: [&str; 9] = [
 
 fuzz_target!(|input: &[u8]| {
     report(input);
-    let (mut bytes, mut log) = (input.iter().copied(), String::new());
+    let mut bytes = input.iter().copied();
+    let mut log = String::new();
     while let Some(kind) = bytes.next() {
         let event = EVENTS[usize::from(kind) % EVENTS.len()];
         for letter in event.chars() {

@@ -16,7 +16,8 @@ impl model::Entropy for Zeros {
 }
 
 begin_with!(|| {
-    let (nonce, proof) = ("A".repeat(32), "A".repeat(43));
+    let nonce = "A".repeat(32);
+    let proof = "A".repeat(43);
     let inputs = [
         "ann\0ann\0secret".to_owned(),
         "n,,\x01auth=Bearer eyJhbGciOiJub25lIn0.e30.\x01\x01".to_owned(),

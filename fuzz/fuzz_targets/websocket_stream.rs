@@ -23,7 +23,8 @@ fuzz_target!(|input: &[u8]| {
 
 /// Returns the stream, the latest ping, and the reason for the end of the input.
 fn decode(bytes: &[u8], piece_bytes: usize) -> (Vec<u8>, Option<Vec<u8>>, Option<InputEnd>) {
-    let (mut decoder, mut stream) = (BinaryDecoder::default(), Vec::new());
+    let mut decoder = BinaryDecoder::default();
+    let mut stream = Vec::new();
     for piece in bytes.to_vec().chunks_mut(piece_bytes.max(1)) {
         let count = decoder.decode(piece);
         stream.extend_from_slice(&piece[..count]);

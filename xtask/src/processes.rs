@@ -31,7 +31,8 @@ pub(crate) fn descendants(root: Pid) -> Vec<Process> {
         let started = stat.field(STARTED)?;
         Some((stat.field::<i32>(PARENT)?, Process { started, pid }))
     }));
-    let (mut found, mut parents) = (Vec::new(), vec![root.as_raw_pid()]);
+    let mut found = Vec::new();
+    let mut parents = vec![root.as_raw_pid()];
     while let Some(parent) = parents.pop() {
         for (_, child) in table.iter().filter(|(of, _)| *of == parent) {
             parents.push(child.pid);

@@ -1,6 +1,7 @@
 //! Checks that the compiler cannot do: layers, optimisation levels, links between docs, forgotten files, file sizes,
-//! debug output in log lines, tests that never run, and the programs and clocks that tests use.
+//! tuple bindings, debug output in log lines, tests that never run, and the programs and clocks that tests use.
 
+mod bindings;
 mod clocks;
 mod disabled_tests;
 mod docs;
@@ -29,6 +30,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     found.extend(modules::check(root)?);
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);
+    found.extend(bindings::check(root)?);
     found.extend(logs::check(root)?);
     found.extend(probes::check(root)?);
     found.extend(clocks::check(root)?);

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn latency_counts_from_the_scheduled_time() {
-        let (begins, ms) = (Instant::now(), Duration::from_millis);
+        let begins = Instant::now();
+        let ms = Duration::from_millis;
         let mut deliveries = Deliveries::new(Schedule::new(begins, 5, 10, ms(300))).unwrap();
         for (number, received_ms) in [(4, 0), (6, 101), (7, 700), (8, 900)] {
             deliveries.note(number, begins + ms(received_ms)).unwrap();

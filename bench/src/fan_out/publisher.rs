@@ -51,7 +51,8 @@ impl Publisher {
     /// Publishes all messages of the schedule, and waits for their acknowledgements.
     pub(super) async fn publish(&mut self, schedule: Schedule) -> Result<()> {
         let mut due = pace(schedule, self.size);
-        let (mut unsent, mut in_flight) = (schedule.end - schedule.first, 0);
+        let mut unsent = schedule.end - schedule.first;
+        let mut in_flight = 0;
         while unsent > 0 || in_flight > 0 {
             tokio::select! {
                 Some(message) = due.recv() => {

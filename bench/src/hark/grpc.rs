@@ -69,7 +69,8 @@ impl GrpcWriter {
 
     /// Sends the next message whenever the oldest one in flight is acknowledged.
     pub(crate) async fn flood(&mut self, mut messages: Messages, clock: Clock) -> Result<Tally> {
-        let (mut tally, mut in_flight) = (Tally::new(clock)?, VecDeque::with_capacity(IN_FLIGHT));
+        let mut tally = Tally::new(clock)?;
+        let mut in_flight = VecDeque::with_capacity(IN_FLIGHT);
         loop {
             while in_flight.len() < IN_FLIGHT && !clock.is_over() {
                 in_flight.push_back(Instant::now());

@@ -89,7 +89,8 @@ impl Writer {
 
     /// Posts to the next partition.
     async fn post(&mut self, route: &str, body: Bytes) -> Result<()> {
-        let (topic, partition) = (self.topic, self.turn());
+        let topic = self.topic;
+        let partition = self.turn();
         let target = format!("/topics/{topic}/{route}?partition={partition}");
         let mut connection = match self.connection.take() {
             Some(connection) => connection,

@@ -49,7 +49,8 @@ fn shared_settings(controllers: &[SocketAddr]) -> String {
     let voters: Vec<_> = voters
         .map(|(id, address)| format!("{id}@{address}"))
         .collect();
-    let (nodes, majority) = (voters.len(), voters.len() / 2 + 1);
+    let nodes = voters.len();
+    let majority = voters.len() / 2 + 1;
     // With the default delays, a topic's files would be deleted a minute later, during another run.
     format!(
         "process.roles=broker,controller\n\

@@ -61,9 +61,10 @@ impl Cluster {
         let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
         let (addresses, peers) = free_addresses(run.nodes)?;
         let program = programs.of(run)?;
-        let commands = match run.kind.is_hark() {
-            true => hark::commands(&program, scratch.path(), &addresses, &peers),
-            false => apache::commands(&program, scratch.path(), &addresses, &peers)?,
+        let commands = if run.kind.is_hark() {
+            hark::commands(&program, scratch.path(), &addresses, &peers)
+        } else {
+            apache::commands(&program, scratch.path(), &addresses, &peers)?
         };
         let bootstrap: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         let mut client: ClientConfig = settings.iter().cloned().collect();
@@ -170,7 +171,8 @@ impl Cluster {
 
     /// Waits for background work and writes all dirty pages, so that neither falls into the next run.
     pub(super) async fn settle(&self) -> Result<()> {
-        let (meter, began) = (self.meter(), Instant::now());
+        let meter = self.meter();
+        let began = Instant::now();
         while began.elapsed() < IDLE_TIMEOUT {
             let before = meter.cpu_time()?;
             sleep(IDLE_INTERVAL).await;

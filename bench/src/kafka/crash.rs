@@ -43,7 +43,8 @@ pub(super) async fn run(cluster: &mut Cluster, run: &Run, length: Duration) -> R
 /// Returns the number of acknowledged messages, and the longest time without an acknowledgement.
 fn produce(mut producer: Producer, length: Duration) -> Result<(u64, Duration)> {
     let began = Instant::now();
-    let (mut last, mut longest) = (began, Duration::ZERO);
+    let mut last = began;
+    let mut longest = Duration::ZERO;
     let mut note = || {
         longest = longest.max(last.elapsed());
         last = Instant::now();

@@ -44,10 +44,12 @@ pub(super) async fn warm_up(
     };
     topic.run.build.require(|| cluster.has_api(api))?;
     let mut client = Client::start(jars, cluster.dir(), topic)?;
-    let (meter, began) = (&topic.meter, Instant::now());
+    let meter = &topic.meter;
+    let began = Instant::now();
     let limit = Duration::from_secs(plan.warm_up) * u32::from(topic.run.nodes);
     loop {
-        let (compiler, cpu) = (meter.compiler_time(), meter.cpu_time()?);
+        let compiler = meter.compiler_time();
+        let cpu = meter.cpu_time()?;
         let figures;
         (client, figures) = round(cluster, topic, client, WARM_UP_STEP).await?;
         note(&format!(

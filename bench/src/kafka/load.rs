@@ -54,7 +54,8 @@ pub(super) fn produce(topic: &Topic, length: Duration) -> Result<Figures> {
 
 /// Appends a backlog, which has the same batches for every system, to partitions of equal length. Returns its offsets.
 pub(super) fn fill(topic: &Topic) -> Result<Range<u64>> {
-    let (before, partitions) = (topic.stored()?, u64::from(topic.run.partitions));
+    let before = topic.stored()?;
+    let partitions = u64::from(topic.run.partitions);
     let mut pool = Pool::connect(topic, BATCH_BYTES)?;
     pool.fill(BACKLOG_BATCHES)?;
     Ok(before / partitions..(before + pool.sent) / partitions)

@@ -90,9 +90,10 @@ impl<'a> Target<'a> {
         programs: &Programs,
         plan: &Plan,
     ) -> Result<Self> {
-        let client = match topic.run.load.needs_java() {
-            true => Some(java::warm_up(cluster, topic, &programs.path(Kind::Kafka)?, plan).await?),
-            false => topic.spawn(load::prime).await.map(|()| None)?,
+        let client = if topic.run.load.needs_java() {
+            Some(java::warm_up(cluster, topic, &programs.path(Kind::Kafka)?, plan).await?)
+        } else {
+            topic.spawn(load::prime).await.map(|()| None)?
         };
         cluster.settle().await?;
         Ok(Self {

@@ -18,9 +18,10 @@ pub(super) struct Audit {
 
 impl Audit {
     pub(super) fn new(topology: Topology) -> Self {
-        let names = match topology.has_own_names {
-            true => 1,
-            false => topology.names,
+        let names = if topology.has_own_names {
+            1
+        } else {
+            topology.names
         };
         Self {
             topology,
@@ -33,10 +34,12 @@ impl Audit {
     /// Records a delivery, and returns false for a duplicate. Fails after a gap, or for another subscriber's message.
     pub(super) fn record(&mut self, subscriber: usize, number: u64) -> Result<bool> {
         let names = self.topology.names as u64;
-        let (name, position) = ((number % names) as usize, number / names);
-        let slot = match self.topology.has_own_names {
-            true => name.checked_sub(subscriber),
-            false => Some(name),
+        let name = (number % names) as usize;
+        let position = number / names;
+        let slot = if self.topology.has_own_names {
+            name.checked_sub(subscriber)
+        } else {
+            Some(name)
         };
         let received = slot.and_then(|slot| self.received.get_mut(subscriber)?.get_mut(slot));
         let received =

@@ -170,7 +170,8 @@ impl Clients {
     }
 
     fn serve_until(&mut self, deadline: Instant, is_done: impl Fn(&Self) -> bool) -> Result<bool> {
-        let (mut events, mut packets) = (Events::with_capacity(EVENTS_MAX), Vec::new());
+        let mut events = Events::with_capacity(EVENTS_MAX);
+        let mut packets = Vec::new();
         while !is_done(self) {
             let Some(timeout) = deadline.checked_duration_since(Instant::now()) else {
                 return Ok(false);
@@ -188,7 +189,8 @@ impl Clients {
     }
 
     fn on_event(&mut self, event: &Event, packets: &mut Vec<Packet>) -> Result<()> {
-        let (token, is_closed) = (event.token().0, event.is_read_closed());
+        let token = event.token().0;
+        let is_closed = event.is_read_closed();
         let socket = connection(&mut self.connections, token)?;
         if event.is_readable() && !socket.read(&mut self.buffer, is_closed, packets)? {
             return self.on_close(token);

@@ -80,7 +80,8 @@ pub(super) fn trickle(
     let count = length
         .max(TRICKLE_LENGTH_MIN)
         .div_duration_f64(TRICKLE_INTERVAL) as u32;
-    let (before, began) = (meter.disk_write_bytes()?, Instant::now());
+    let before = meter.disk_write_bytes()?;
+    let began = Instant::now();
     for (sent, (index, device)) in (1..=count).zip(devices.iter().enumerate().cycle()) {
         let mut output = Vec::new();
         packet::publish_once(&mut output, &name(index), &messages.make());

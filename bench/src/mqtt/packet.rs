@@ -49,7 +49,8 @@ pub(super) fn parse(input: &[u8]) -> Result<Option<(Packet, usize)>> {
 
 /// Returns a CONNECT without a keep-alive.
 pub(super) fn connect(client: &str, is_clean: bool) -> Vec<u8> {
-    let (mut output, flags) = (Vec::new(), u8::from(is_clean) << 1);
+    let mut output = Vec::new();
+    let flags = u8::from(is_clean) << 1;
     let header = [0, 4, b'M', b'Q', b'T', b'T', 4, flags, 0, 0];
     let parts = [&header[..], &length_of(client), client.as_bytes()];
     write(&mut output, 0x10, &parts);
@@ -71,12 +72,14 @@ pub(super) fn subscribe(output: &mut Vec<u8>, filter: &str, qos: u8) {
 }
 
 pub(super) fn publish(output: &mut Vec<u8>, name: &str, id: u16, payload: &[u8]) {
-    let (length, id) = (length_of(name), id.to_be_bytes());
+    let length = length_of(name);
+    let id = id.to_be_bytes();
     write(output, 0x32, &[&length, name.as_bytes(), &id, payload]);
 }
 
 pub(super) fn retain(output: &mut Vec<u8>, name: &str, id: u16, payload: &[u8]) {
-    let (length, id) = (length_of(name), id.to_be_bytes());
+    let length = length_of(name);
+    let id = id.to_be_bytes();
     write(output, 0x33, &[&length, name.as_bytes(), &id, payload]);
 }
 
@@ -103,7 +106,8 @@ pub(super) fn frame(input: &[u8]) -> Option<(u8, &[u8], usize)> {
     for (index, &byte) in rest.iter().take(4).enumerate() {
         length |= usize::from(byte & 0x7f) << (7 * index);
         if byte < 0x80 {
-            let (start, end) = (index + 2, index + 2 + length);
+            let start = index + 2;
+            let end = index + 2 + length;
             return Some((first, input.get(start..end)?, end));
         }
     }

@@ -87,7 +87,9 @@ fn configured(program: &Path, dir: &Path, config: &str) -> Result<Command> {
 
 /// `user root` keeps a server that root starts from switching to a user who cannot write to `dir`.
 fn mosquitto_config(dir: &Path, address: SocketAddr) -> String {
-    let (dir, ip, port) = (dir.display(), address.ip(), address.port());
+    let dir = dir.display();
+    let ip = address.ip();
+    let port = address.port();
     format!(
         "listener {port} {ip}\nallow_anonymous true\nuser root\nlog_type error\nlog_type warning\n\
          persistence true\npersistence_location {dir}/\nmax_queued_messages 0\nset_tcp_nodelay true\n"

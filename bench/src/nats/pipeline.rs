@@ -30,7 +30,8 @@ impl Pipeline {
     }
 
     pub(crate) async fn send(&self, message: Bytes) -> Result<()> {
-        let (client, subject) = (&self.client, self.subject.clone());
+        let client = &self.client;
+        let subject = self.subject.clone();
         match self.inbox.clone() {
             Some(inbox) => client.publish_with_reply(subject, inbox, message).await?,
             None => client.publish(subject, message).await?,

@@ -52,13 +52,14 @@ fn line(report: &Report, pair: [Run; 2], metric: Metric) -> String {
     let mut cells = vec![run.nodes.to_string(), label(run, metric) + protocol];
     cells.extend(pair.map(|run| headline(report, run, metric)));
     cells.push(ratio(report, pair, metric));
-    cells.extend(match metrics(run.load).first() == Some(&metric) {
-        true => [
+    cells.extend(if metrics(run.load).first() == Some(&metric) {
+        [
             medians(report, pair, Metric::ServerCpu),
             ratio(report, pair, Metric::ServerCpu),
             medians(report, pair, Metric::WriteAmplification),
-        ],
-        false => Default::default(),
+        ]
+    } else {
+        Default::default()
     });
     format!("| {} |\n", cells.join(" | "))
 }

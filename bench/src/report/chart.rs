@@ -60,7 +60,8 @@ pub(crate) fn svg(report: &Report) -> String {
             &costs,
         );
     }
-    let (width, height) = (canvas.width(), canvas.y + MARGIN);
+    let width = canvas.width();
+    let height = canvas.y + MARGIN;
     format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
          role='img'>\n<title>Hark's benchmark results divided by those of other brokers</title>\n{STYLE}\n\
@@ -98,11 +99,13 @@ impl Canvas {
             );
         }
         self.y += ROW_HEIGHT + 4.0;
-        let (top, mut drawn) = (self.y, BTreeSet::new());
+        let top = self.y;
+        let mut drawn = BTreeSet::new();
         let labels = bars.iter().map(|(row, _)| row.label());
         for (index, label) in labels.filter(|it| drawn.insert(it.clone())).enumerate() {
             if index % 2 == 0 {
-                let (y, width) = (self.y, self.width());
+                let y = self.y;
+                let width = self.width();
                 self.elements.push(format!(
                     "<rect class='stripe' y='{y}' width='{width}' height='{ROW_HEIGHT}'/>"
                 ));
@@ -117,7 +120,8 @@ impl Canvas {
     }
 
     fn bar(&mut self, row: Row, ratio: f64) {
-        let (x, (width, tip)) = (self.axis(row.run.nodes), extent(ratio));
+        let x = self.axis(row.run.nodes);
+        let (width, tip) = extent(ratio);
         let is_ahead = (ratio > 1.0) == (row.metric == Metric::Rate);
         self.shape(x, width, tip, if is_ahead { "ahead" } else { "behind" });
         let remark = if row.is_partial {
@@ -126,9 +130,10 @@ impl Canvas {
             ""
         };
         let text = number(ratio) + remark;
-        match ratio > 1.0 {
-            true => self.text(x - 5.0, "text-anchor='end'", &text),
-            false => self.text(x + 5.0, "", &text),
+        if ratio > 1.0 {
+            self.text(x - 5.0, "text-anchor='end'", &text);
+        } else {
+            self.text(x + 5.0, "", &text);
         }
     }
 
@@ -142,7 +147,8 @@ impl Canvas {
                 (4.0, "4"),
                 (16.0, "16"),
             ] {
-                let (x, y) = (self.axis(nodes) + extent(ratio).0, self.y);
+                let x = self.axis(nodes) + extent(ratio).0;
+                let y = self.y;
                 let class = if name == "1" { "axis" } else { "grid" };
                 self.elements
                     .push(format!("<path class='{class}' d='M{x} {top}V{y}'/>"));
@@ -153,7 +159,8 @@ impl Canvas {
     }
 
     fn shape(&mut self, x: f64, width: f64, tip: f64, class: &str) {
-        let (y, back) = (self.y + 3.0, 0.0 - tip);
+        let y = self.y + 3.0;
+        let back = 0.0 - tip;
         self.elements.push(format!(
             "<path class='{class}' d='M{x} {y}h{width:.1}l{tip} 5.5l{back} 5.5H{x}z'/>"
         ));
@@ -178,9 +185,10 @@ impl Canvas {
 /// Returns the signed widths of a bar and of its tip, which is zero unless the bar is cut off.
 fn extent(ratio: f64) -> (f64, f64) {
     let width = ratio.log2() * DOUBLING_WIDTH;
-    match width.abs() > BAR_WIDTH_MAX {
-        true => (BAR_WIDTH_MAX.copysign(width), 7_f64.copysign(width)),
-        false => (width, 0.0),
+    if width.abs() > BAR_WIDTH_MAX {
+        (BAR_WIDTH_MAX.copysign(width), 7_f64.copysign(width))
+    } else {
+        (width, 0.0)
     }
 }
 

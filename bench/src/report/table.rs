@@ -78,13 +78,16 @@ pub(super) fn median_and_spread(report: &Report, run: Run, metric: Metric) -> Ve
     let mut parts = Vec::new();
     if let Some(summary) = report.summary(run, metric) {
         parts.push(metric.format(summary.median));
-        parts.extend(summary.spread.map(|spread| match spread < 1.0 {
-            true => format!("±{:.0}%", spread * 100.0),
-            false => format!(
-                "({} to {})",
-                number(summary.lowest),
-                number(summary.highest)
-            ),
+        parts.extend(summary.spread.map(|spread| {
+            if spread < 1.0 {
+                format!("±{:.0}%", spread * 100.0)
+            } else {
+                format!(
+                    "({} to {})",
+                    number(summary.lowest),
+                    number(summary.highest)
+                )
+            }
         }));
     }
     parts

@@ -64,7 +64,8 @@ impl Script {
 
     /// Turns a module into the body of a function that returns its exports.
     fn body(&mut self, mut source: &str, folder: &Path) -> Result<String> {
-        let (mut body, mut exports) = (String::new(), Vec::new());
+        let mut body = String::new();
+        let mut exports = Vec::new();
         while let Some(rest) = source.strip_prefix("import ") {
             let (names, rest) = rest.split_once(" from \"").ok_or("import without from")?;
             let (target, rest) = rest.split_once("\";\n").ok_or("unfinished import")?;
@@ -93,7 +94,8 @@ impl Script {
 
 /// Reads a file without its indentation, its empty lines, and the comments that fill whole lines.
 fn read(path: &Path) -> Result<String> {
-    let (mut kept, mut is_in_comment) = (String::new(), false);
+    let mut kept = String::new();
+    let mut is_in_comment = false;
     for mut line in fs::read_to_string(path)?.lines().map(str::trim) {
         if is_in_comment || line.starts_with("/*") {
             let end = line.split_once("*/");

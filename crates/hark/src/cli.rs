@@ -176,9 +176,10 @@ fn explain(arguments: &[OsString]) -> ! {
 
 /// Returns the parser with its help.
 fn command(arguments: &[OsString]) -> clap::Command {
-    let detail = match arguments.iter().any(|it| it == "-h") {
-        true => help::Detail::Summary,
-        false => help::Detail::Full,
+    let detail = if arguments.iter().any(|it| it == "-h") {
+        help::Detail::Summary
+    } else {
+        help::Detail::Full
     };
     help::shape(secrets::hide_in_help(parser()), detail)
 }

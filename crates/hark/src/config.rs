@@ -104,9 +104,10 @@ pub(crate) fn load(
     let of_file = joined(&file.client.server);
     let server = given.or(of_file);
     let access = common.login.over(file.login);
-    let default = match access.prefers_tls() {
-        true => SERVER_DEFAULT_WITH_TLS,
-        false => SERVER_DEFAULT,
+    let default = if access.prefers_tls() {
+        SERVER_DEFAULT_WITH_TLS
+    } else {
+        SERVER_DEFAULT
     };
     let settings = Settings {
         server: server.unwrap_or_else(|| default.into()),
@@ -155,9 +156,10 @@ fn joined(servers: &[UrlText]) -> Option<UrlText> {
     let texts: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
     let text = texts.join(",");
     // A space may be part of a password, so a list with a login needs commas.
-    let text = match text.contains(char::is_whitespace) && !text.contains('@') {
-        true => Vec::from_iter(list::words(&text)).join(","),
-        false => text,
+    let text = if text.contains(char::is_whitespace) && !text.contains('@') {
+        Vec::from_iter(list::words(&text)).join(",")
+    } else {
+        text
     };
     (!servers.is_empty()).then(|| text.into())
 }

@@ -57,7 +57,8 @@ pub(super) fn plant(text: &str, mutants: &[(u32, &Mutant)]) -> Result<String> {
         }
     }
     functions.sort_by_key(|(function, _)| function.starts_at);
-    let (mut planted, mut done) = (String::new(), 0);
+    let mut planted = String::new();
+    let mut done = 0;
     for (function, mutants) in functions {
         let (start, end) = function.body;
         planted.push_str(piece(done, function.starts_at)?);
@@ -181,7 +182,8 @@ impl It {
 
     #[test]
     fn a_function_gets_one_body_per_mutant_and_keeps_the_original() {
-        let (plus, two) = (mutant("first()+", "first() -"), mutant("2", "3"));
+        let plus = mutant("first()+", "first() -");
+        let two = mutant("2", "3");
         let planted = plant(TEXT, &[(1, &plus), (2, &two)]).unwrap();
         let words: Vec<&str> = planted.split_whitespace().collect();
         let second = "self.first() - 2 } else if ::model::is_planted(2) { self.first() + 3 } else { self.first() + 2 }";

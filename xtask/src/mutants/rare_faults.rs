@@ -40,8 +40,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "cut-off-start-takes-nothing",
         file: "broker/broker-publish/src/lib.rs",
-        find: "true => self.node.registration.check_not_replaced()?,",
-        replace: "true => self.node.registration.check()?,",
+        find: "self.node.registration.check_not_replaced()?",
+        replace: "self.node.registration.check()?",
         caught_by: &["G5"],
         why: "a quorum is required where none is needed",
     },

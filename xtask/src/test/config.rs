@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn every_rule_of_the_nextest_configuration_is_supported() {
         let mut config = Config::read(&crate::root()).unwrap();
-        let (program, name) = (&Program::default(), String::new());
+        let program = &Program::default();
+        let name = String::new();
         let test = Test { program, name };
         for (_, rule) in std::mem::take(&mut config.rules) {
             config.rules = vec![(Filter::All(Vec::new()), rule)];

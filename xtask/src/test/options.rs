@@ -20,7 +20,8 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn parse(args: &[String]) -> Result<Self> {
         let mut options = Self::default();
-        let (mut stalls, mut seed) = (false, None);
+        let mut stalls = false;
+        let mut seed = None;
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().with_context(|| format!("{arg} needs a value"));

@@ -66,7 +66,8 @@ mod tests {
         let tests = names.split(' ').map(String::from);
         let tests = tests.map(|name| Test { program, name }).collect();
         let mut queue = Queue::new(&Config::parse(CONFIG).unwrap(), tests).unwrap();
-        let (mut running, mut steps) = (Vec::<(Test<'_>, Settings)>::new(), Vec::new());
+        let mut running = Vec::<(Test<'_>, Settings)>::new();
+        let mut steps = Vec::new();
         loop {
             while let Some(next) = queue.pop(&Vec::from_iter(running.iter().map(|it| &it.1))) {
                 running.push(next);

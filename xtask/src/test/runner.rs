@@ -66,12 +66,15 @@ impl<'a> Runner<'a> {
             let used_before = processor_time();
             let (mut ended, passed) = self.wait(&mut stalls)?;
             let used = processor_time().saturating_sub(used_before).as_secs_f64();
-            let verdict = match passed {
-                true => "PASS",
-                false if ended.is_overdue() => "TIMEOUT",
-                false => "FAIL",
+            let verdict = if passed {
+                "PASS"
+            } else if ended.is_overdue() {
+                "TIMEOUT"
+            } else {
+                "FAIL"
             };
-            let (seconds, test) = (ended.started.elapsed().as_secs_f64(), &ended.test);
+            let seconds = ended.started.elapsed().as_secs_f64();
+            let test = &ended.test;
             let line =
                 format!("{verdict:>8} [{seconds:8.3}s, {used:6.2}s CPU] ({number}/{count}) {test}");
             say(&line);
@@ -179,7 +182,8 @@ mod tests {
             directory: directory.path().into(),
             ..Program::default()
         }];
-        let (config, log) = (Config::parse(CONFIG).unwrap(), at("log"));
+        let config = Config::parse(CONFIG).unwrap();
+        let log = at("log");
         let tests = programs::list(&programs, &[]).unwrap();
         let variables = [(super::super::SKIP_LOG, log.as_os_str())];
         let results = Runner::new(&supervisor, &config, &variables).run(tests, None);

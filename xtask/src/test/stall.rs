@@ -50,7 +50,8 @@ impl StoppedProcesses {
     ///
     /// A test is older than its nodes. It stops before them and continues after them, so it cannot pause one in between.
     fn below(root: Pid) -> Self {
-        let (mut stopped, mut seen) = (Self(Vec::new()), BTreeSet::new());
+        let mut stopped = Self(Vec::new());
+        let mut seen = BTreeSet::new();
         loop {
             // A process may have started another one before it stopped.
             let mut new = descendants(root);

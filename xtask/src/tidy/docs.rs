@@ -69,7 +69,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
         }
         let mut slug = title.trim().to_lowercase().replace(' ', "-");
         slug.retain(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
-        let (mut anchor, mut repeats) = (slug.clone(), 0);
+        let mut anchor = slug.clone();
+        let mut repeats = 0;
         while !found.insert(anchor) {
             repeats += 1;
             anchor = format!("{slug}-{repeats}");

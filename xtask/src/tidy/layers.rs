@@ -89,9 +89,11 @@ struct Package<'a> {
 }
 
 pub(super) fn check(root: &Path, metadata: &Value) -> Result<Vec<String>> {
-    let (mut packages, mut problems) = (Vec::new(), Vec::new());
+    let mut packages = Vec::new();
+    let mut problems = Vec::new();
     for package in list(metadata, "packages") {
-        let (name, manifest) = (text(&package["name"]), text(&package["manifest_path"]));
+        let name = text(&package["name"]);
+        let manifest = text(&package["manifest_path"]);
         if text(&package["description"]).is_empty() {
             problems.push(format!("{name}: has no description"));
         }
@@ -154,7 +156,8 @@ fn may_use(package: &Package<'_>, name: &str, packages: &[Package<'_>]) -> bool 
 
 /// Returns the direct dependencies of `package`, and those of the workspace crates among them, recursively.
 fn closure<'a>(package: &Package<'a>, packages: &[Package<'a>]) -> BTreeSet<&'a str> {
-    let (mut all, mut pending) = (BTreeSet::new(), package.dependencies.clone());
+    let mut all = BTreeSet::new();
+    let mut pending = package.dependencies.clone();
     while let Some(name) = pending.pop() {
         if all.insert(name) {
             pending.extend(find(packages, name).iter().flat_map(|it| &it.dependencies));

@@ -37,7 +37,9 @@ fn debug_output(source: &str) -> Vec<usize> {
 
 /// Scans the macro call at the start of `source` for `?field`, `name = ?value`, `{:?}` and `debug(value)`.
 fn uses_debug(source: &str) -> bool {
-    let (mut depth, mut in_string, mut code) = (0_usize, false, String::new());
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut code = String::new();
     let mut chars = source.chars().peekable();
     while let Some(next) = chars.next() {
         match (in_string, next) {

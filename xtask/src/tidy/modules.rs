@@ -18,8 +18,10 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for folder in std::fs::read_dir(root.join("crates/broker"))? {
         let folder = folder?;
-        let (name, src) = (folder.file_name(), folder.path().join("src"));
-        let (mut imports, mut lines) = (Imports::new(), 0);
+        let name = folder.file_name();
+        let src = folder.path().join("src");
+        let mut imports = Imports::new();
+        let mut lines = 0;
         for path in files(&src, "rs")? {
             let text = read(&path)?;
             lines += text.lines().count();

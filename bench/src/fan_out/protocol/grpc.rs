@@ -185,7 +185,8 @@ mod tests {
             frame(SETTINGS, ACK, CONNECTION, &[]),
             frame(PING, ACK, CONNECTION, b"12345678"),
         ];
-        let (input, reply) = (input.concat(), reply.concat());
+        let input = input.concat();
+        let reply = reply.concat();
         check(Kind::HarkGrpc, &input, Some((&[7, 8], &reply)));
         let trailers = frame(HEADERS, END_HEADERS | END_STREAM, STREAM, &[]);
         check(Kind::HarkGrpc, &trailers, None);
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn both_windows_are_reopened_by_the_consumed_bytes() {
-        let (mut call, mut output) = (Call::default(), Output::default());
+        let mut call = Call::default();
+        let mut output = Output::default();
         for _ in 0..3 {
             call.consume(WINDOW_BYTES / 8, &mut output);
         }

@@ -156,7 +156,8 @@ mod tests {
     #[test]
     fn a_ping_between_fragments_is_answered() {
         let head = b"HTTP/1.1 101 Switching Protocols\r\n\r\n";
-        let (whole, split) = (record(7).into_bytes(), record(8).into_bytes());
+        let whole = record(7).into_bytes();
+        let split = record(8).into_bytes();
         let input = [
             &head[..],
             &[0x81, 126, 0, 150],

@@ -24,7 +24,8 @@ impl Subscription {
         if self == Self::Core {
             return format!("{CONNECT}\r\nSUB {} {MESSAGES_SID}\r\nPING\r\n", subject(0)).into();
         }
-        let (stream, name) = (stream_name(0), format!("c{index}"));
+        let stream = stream_name(0);
+        let name = format!("c{index}");
         let config = json!({
             "name": name,
             "deliver_subject": format!("to.{name}"),

@@ -81,7 +81,8 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Headers, A::Error> {
-        let (mut headers, mut names) = (Headers::default(), BTreeSet::new());
+        let mut headers = Headers::default();
+        let mut names = BTreeSet::new();
         let mut remaining = RECORD_HEADERS_MAX;
         while let Some(name) = map.next_key::<String>()? {
             if names.len() == RECORD_HEADERS_MAX {
@@ -117,9 +118,10 @@ struct ValuesSeed {
 impl ValuesSeed {
     /// Fails if adding a value to the `count` values read so far would exceed the header limit.
     fn check<E: Error>(&self, count: usize) -> Result<(), E> {
-        match count < self.remaining {
-            true => Ok(()),
-            false => Err(too_many()),
+        if count < self.remaining {
+            Ok(())
+        } else {
+            Err(too_many())
         }
     }
 

@@ -62,7 +62,8 @@ pub fn read_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, String> {
 /// `60000.0` or `6e4`. Many languages have only floating-point numbers, and serialize integers this way.
 pub fn with_whole_number(text: &[u8], error: &serde_json::Error) -> Option<Vec<u8>> {
     let (place, whole) = whole_number(text, error)?;
-    let (before, after) = (text.get(..place.start)?, text.get(place.end..)?);
+    let before = text.get(..place.start)?;
+    let after = text.get(place.end..)?;
     Some([before, whole.as_bytes(), after].concat())
 }
 
@@ -140,7 +141,8 @@ pub fn explained(text: &[u8], error: &serde_json::Error) -> String {
     match write!(message, "{error}") {
         Ok(()) => plain_words(message.0),
         Err(fmt::Error) => {
-            let (line, column) = (error.line(), error.column());
+            let line = error.line();
+            let column = error.column();
             let message = plain_words(message.0);
             format!("{message}… at line {line} column {column}")
         }
@@ -165,9 +167,10 @@ impl fmt::Write for TruncatedMessage {
         let spare = MESSAGE_BYTES_MAX - self.0.len();
         let part = text.get(..text.floor_char_boundary(spare));
         self.0.push_str(part.unwrap_or_default());
-        match text.len() > spare {
-            true => Err(fmt::Error),
-            false => Ok(()),
+        if text.len() > spare {
+            Err(fmt::Error)
+        } else {
+            Ok(())
         }
     }
 }

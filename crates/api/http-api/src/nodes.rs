@@ -31,11 +31,12 @@ impl NodeRef {
     fn name(text: &str) -> Result<Self, &'static str> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.starts_with('.');
-        match text == "." || fits && text.bytes().all(is_allowed) {
-            true => Ok(Self::Name(text.to_owned())),
-            false => Err(
+        if text == "." || fits && text.bytes().all(is_allowed) {
+            Ok(Self::Name(text.to_owned()))
+        } else {
+            Err(
                 "a node is given by its id, or by its name of 1 to 64 letters, digits, '.', '_' or '-'",
-            ),
+            )
         }
     }
 }

@@ -127,7 +127,8 @@ fn push_entry(text: &mut String, entry: &RawValue) {
 
 /// Appends `json` without the whitespace between tokens. Numbers and escapes are copied unchanged.
 fn push_compact(text: &mut String, json: &str) {
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     text.extend(json.chars().filter(|character| {
         match character {
             _ if is_escaped => is_escaped = false,

@@ -130,7 +130,8 @@ impl<'de> Visitor<'de> for MessagesVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
-        let (mut messages, mut headers) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut headers = 0;
         while let Some(message) = list.next_element::<PublishRequest>()? {
             headers += message
                 .headers

@@ -46,7 +46,8 @@ pub fn records_nonblocking(batch: &Batch) -> Option<Result<Records, DecompressEr
 pub fn check_portable(batch: &Batch) -> Result<(), DecompressError> {
     /// The position of an LZ4 frame's flags, and the flag for independent blocks.
     const INDEPENDENT_BLOCKS: (usize, u8) = (4, 1 << 5);
-    let (codec, (position, flag)) = (batch.header().compression, INDEPENDENT_BLOCKS);
+    let codec = batch.header().compression;
+    let (position, flag) = INDEPENDENT_BLOCKS;
     if codec == Compression::Lz4
         && batch
             .payload()

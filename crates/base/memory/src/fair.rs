@@ -142,7 +142,8 @@ impl PoolShare {
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {
-            let (pool, change) = (&self.holder.pool, bytes.wrapping_sub(before));
+            let pool = &self.holder.pool;
+            let change = bytes.wrapping_sub(before);
             pool.used.fetch_add(change, Relaxed);
             let held = self.holder.bytes.fetch_add(change, Relaxed);
             count_if_not_empty(&pool.shares, before, bytes);
@@ -152,7 +153,8 @@ impl PoolShare {
 
     /// Returns the bytes by which the object may grow.
     pub fn room(&self) -> usize {
-        let (pool, held) = (&self.holder.pool, self.holder.bytes());
+        let pool = &self.holder.pool;
+        let held = self.holder.bytes();
         let free = pool.capacity.saturating_sub(pool.used());
         // Parts of the whole reserve would use it up, if the holders came one after the other.
         let part = self.holder.part_of(pool.reserve.min(free + held));
@@ -205,7 +207,8 @@ mod tests {
     #[test]
     fn a_large_holder_leaves_room_for_small_ones() {
         let pool = FairPool::new(1200);
-        let (mut large, mut small) = (pool.share(), pool.share());
+        let mut large = pool.share();
+        let mut small = pool.share();
         assert_eq!(large.room(), 900);
         large.set(900);
         assert_eq!((large.room(), small.room()), (0, 150));

@@ -156,7 +156,8 @@ pub struct Memory {
 
 impl Memory {
     pub fn new(plan: MemoryPlan) -> Self {
-        let (requests, answers) = (Pool::new(plan.requests), Pool::new(plan.answers));
+        let requests = Pool::new(plan.requests);
+        let answers = Pool::new(plan.answers);
         expanded::begin(&plan, &answers);
         pressure::add(&requests);
         pressure::add(&answers);

@@ -260,9 +260,10 @@ impl Pool {
 
     /// Returns the effective limit, which is lower under memory pressure.
     fn bytes_max_now(&self) -> usize {
-        match pressure::is_under_pressure() {
-            true => self.bytes_max() / PRESSURE_DIVISOR,
-            false => self.bytes_max(),
+        if pressure::is_under_pressure() {
+            self.bytes_max() / PRESSURE_DIVISOR
+        } else {
+            self.bytes_max()
         }
     }
 

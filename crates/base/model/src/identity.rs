@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn an_id_round_trips_through_text() {
         let bytes = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255];
-        let (topic, storage) = (TopicId::from_bytes(bytes), StorageId::from_bytes(bytes));
+        let topic = TopicId::from_bytes(bytes);
+        let storage = StorageId::from_bytes(bytes);
         assert_eq!(topic.to_string(), "000102030405060708090a0b0c0d0eff");
         assert_eq!(topic.to_string().parse(), Ok(topic));
         assert_eq!(storage.to_string().parse(), Ok(storage));

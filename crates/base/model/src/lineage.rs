@@ -35,7 +35,8 @@ impl ClusterId {
     }
 
     pub fn lineage(self, other: Self) -> ClusterLineage {
-        let ((ours, our_count, _), (theirs, their_count, _)) = (parts(self), parts(other));
+        let (ours, our_count, _) = parts(self);
+        let (theirs, their_count, _) = parts(other);
         if self == other {
             return ClusterLineage::Same;
         }
@@ -65,7 +66,8 @@ mod tests {
     #[test]
     fn a_recovered_cluster_differs_from_its_parent_and_its_sibling() {
         for first in [[7; 16], [0xFF; 16]].map(ClusterId::from_bytes) {
-            let (one, other) = (first.recovered([1; 4]), first.recovered([2; 4]));
+            let one = first.recovered([1; 4]);
+            let other = first.recovered([2; 4]);
             let twice = one.recovered([1; 4]);
             assert_eq!(first.lineage(first), ClusterLineage::Same);
             assert_eq!(first.lineage(one), ClusterLineage::Later);

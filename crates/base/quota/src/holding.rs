@@ -52,7 +52,8 @@ impl Holding {
         if (count, bytes) != (counted, self.bytes) {
             let more_bytes = bytes.wrapping_sub(self.bytes);
             (self.tenant).add(self.quota, count.wrapping_sub(counted), more_bytes);
-            (self.count, self.bytes) = (count as u32, bytes);
+            self.count = count as u32;
+            self.bytes = bytes;
         }
     }
 

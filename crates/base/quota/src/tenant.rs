@@ -143,9 +143,10 @@ impl Tenant {
         budget: Budget,
     ) -> Result<(), Shortage> {
         self.check_quota(quota, more)?;
-        match bytes <= self.byte_room(quota, budget) {
-            true => Ok(()),
-            false => Err(Shortage::Budget(quota)),
+        if bytes <= self.byte_room(quota, budget) {
+            Ok(())
+        } else {
+            Err(Shortage::Budget(quota))
         }
     }
 

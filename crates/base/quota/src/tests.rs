@@ -39,7 +39,8 @@ fn each_flood_leaves_room_for_the_next_user() {
         (10_500, [10_172, 271, 33]),
     ];
     for (capacity, expected) in rows {
-        let (users, mut held) = ([(); 3].map(|()| user(&[])), Vec::new());
+        let users = [(); 3].map(|()| user(&[]));
+        let mut held = Vec::new();
         let taken = users.each_ref().map(|it| flood(it, capacity, &mut held));
         assert_eq!(taken, expected);
         assert_eq!(flood(&users[0], capacity, &mut held), 0);
@@ -61,7 +62,8 @@ fn only_a_small_user_takes_from_the_closed_part_of_a_pool() {
 
 #[test]
 fn a_quota_applies_to_what_is_held_now() {
-    let (tenant, mut held) = (user(&[(Connections, 2)]), Vec::new());
+    let tenant = user(&[(Connections, 2)]);
+    let mut held = Vec::new();
     assert_eq!(flood(&tenant, 1000, &mut held), 2);
     let reached = Err(Shortage::Quota(Connections, 2));
     assert_eq!(tenant.check_quota(Connections, 1), reached);
@@ -132,7 +134,8 @@ fn a_pool_pays_for_the_tenants_that_hold_a_part_of_it() {
     let memory = TenantMemory::default();
     let new_user = || Tenant::new("ann", &Quotas::default(), memory.clone());
     let room = |used| new_user().byte_room(Sessions, Budget::new(CAPACITY, used));
-    let (before, mut held) = (room(0), Vec::new());
+    let before = room(0);
+    let mut held = Vec::new();
     while room(100 * held.len()) >= 100 {
         let mut holding = Holding::new(new_user(), Sessions);
         holding.set(1, 100);

@@ -34,9 +34,10 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
     let mut secrets = shape::find(&text);
     secrets.extend(password::assigned(&text));
     secrets.extend(password::in_quoted_logins(&text));
-    match secrets.is_empty() {
-        true => text,
-        false => Cow::Owned(mask(&text, secrets)),
+    if secrets.is_empty() {
+        text
+    } else {
+        Cow::Owned(mask(&text, secrets))
     }
 }
 
@@ -50,7 +51,8 @@ pub fn excerpt(message: &str, chars_max: usize) -> String {
 
 fn mask(text: &str, mut secrets: Vec<std::ops::Range<usize>>) -> String {
     secrets.order_by_key(|secret| secret.start);
-    let (mut masked, mut end) = (String::new(), None);
+    let mut masked = String::new();
+    let mut end = None;
     for secret in secrets {
         if end.is_none_or(|end| end < secret.start) {
             masked.push_str(text.get(end.unwrap_or(0)..secret.start).unwrap_or_default());

@@ -12,7 +12,8 @@ const LIST_SEPARATORS: [&str; 2] = [", ", " and "];
 /// Rewrites `node 2` to `node 2 (C)`, and `nodes 1 and 2` to `nodes 1 (B) and 2 (C)`. Leaves quoted words, options and ids
 /// that are already followed by their name unchanged.
 pub fn name_nodes<'a>(text: &str, name_of: impl Fn(u16) -> Option<&'a str>) -> String {
-    let (mut named, mut rest) = (String::with_capacity(text.len()), text);
+    let mut named = String::with_capacity(text.len());
+    let mut rest = text;
     let mut is_in_list = false;
     while let Some((before, from_digits)) = rest
         .find(|it: char| it.is_ascii_digit())

@@ -40,7 +40,8 @@ pub fn is_plausible_path(path: &Path) -> bool {
 
 /// Finds the values of `password=VALUE` and `"password": "VALUE"`, for all names of secrets.
 pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
-    let (mut values, mut end) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut end = 0;
     for (at, _) in text.match_indices(['=', ':']) {
         if at >= end
             && let Some(value) = value_after(text, at)
@@ -54,7 +55,8 @@ pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
 
 /// Finds the passwords of `"NAME:PASSWORD@HOST"`, as the parser of a JSON file quotes an address.
 pub(crate) fn in_quoted_logins(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let (mut start, mut is_escaped) = (0, false);
+    let mut start = 0;
+    let mut is_escaped = false;
     let parts = text.split(move |letter| {
         let is_quote = letter == '"' && !is_escaped;
         is_escaped = letter == '\\' && !is_escaped;

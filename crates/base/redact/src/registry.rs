@@ -55,10 +55,11 @@ impl SecretRegistry {
         if is_secret_name(name) {
             self.add_secret(value);
         } else if let Some(password) = in_argument(value) {
-            match is_distinctive(password) {
-                true => self.add_secret(password),
-                false if value.contains("://") && value.contains('@') => {}
-                false => self.add_secret(value),
+            let is_url_with_login = value.contains("://") && value.contains('@');
+            if is_distinctive(password) {
+                self.add_secret(password);
+            } else if !is_url_with_login {
+                self.add_secret(value);
             }
         }
     }
@@ -70,15 +71,16 @@ impl SecretRegistry {
         };
         let password = address.get(at.clone()).unwrap_or_default();
         self.add_phrase(":", password, "@");
-        let (before, after) = (address.get(..at.start), address.get(at.end..));
+        let before = address.get(..at.start);
+        let after = address.get(at.end..);
         for separators in [&[','][..], &[',', ' ']] {
             let mut before = before.and_then(|it| it.rsplit(separators).next());
             let mut parts = password.split(separators).peekable();
             while let Some(part) = parts.next() {
                 let after = after.filter(|_| parts.peek().is_none());
                 let after = after.and_then(|it| it.split(separators).next());
-                let (before, after) =
-                    (before.take().unwrap_or_default(), after.unwrap_or_default());
+                let before = before.take().unwrap_or_default();
+                let after = after.unwrap_or_default();
                 for quote in ["'", "\"", "`"] {
                     self.add_phrase(&[quote, before].concat(), part, &[after, quote].concat());
                 }
@@ -118,9 +120,10 @@ impl SecretRegistry {
             let starts = lower.match_indices(phrase).map(|(at, _)| at);
             found.extend(starts.map(|at| at + secret.start..at + secret.end));
         }
-        match found.is_empty() {
-            true => without_secrets(text),
-            false => Cow::Owned(without_secrets(&mask(text, found)).into_owned()),
+        if found.is_empty() {
+            without_secrets(text)
+        } else {
+            Cow::Owned(without_secrets(&mask(text, found)).into_owned())
         }
     }
 }

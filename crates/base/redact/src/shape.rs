@@ -61,9 +61,10 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
 
 fn tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
     runs(text, is_base64url).filter_map(|(at, run)| {
-        let body = match ends_with(before(text, at), "Basic ") {
-            true => run,
-            false => run.split_once(TOKEN_PREFIX)?.1,
+        let body = if ends_with(before(text, at), "Basic ") {
+            run
+        } else {
+            run.split_once(TOKEN_PREFIX)?.1
         };
         let end = at + run.len();
         is_random_fragment(body).then(|| end - body.len()..end)
@@ -73,9 +74,10 @@ fn tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
 fn keys(text: &str) -> impl Iterator<Item = Range<usize>> {
     runs(text, |byte| byte.is_ascii_alphanumeric()).filter_map(|(at, run)| {
         let before = before(text, at);
-        let is_key = match has_key_prefix(before) {
-            true => run.len() >= FRAGMENT_MIN,
-            false => run.len() > ID_DIGITS + 1 && !ends_with(before, PUBLIC_KEY_PREFIX),
+        let is_key = if has_key_prefix(before) {
+            run.len() >= FRAGMENT_MIN
+        } else {
+            run.len() > ID_DIGITS + 1 && !ends_with(before, PUBLIC_KEY_PREFIX)
         };
         (is_key && is_hexadecimal(run)).then(|| at..at + run.len())
     })

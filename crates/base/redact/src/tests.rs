@@ -45,7 +45,8 @@ fn secrets_are_masked_and_the_rest_stays() {
         (r#"["ann:a, \"b@c@h",1]"#, r#"["ann:***@h",1]"#),
         ("ws://ann:hunter2@h/", "ws://ann:***@h/"),
     ] {
-        let (text, expected) = (filled(text), expected.replace("hark_***", "***"));
+        let text = filled(text);
+        let expected = expected.replace("hark_***", "***");
         let masked = without_secrets(&text).replace("hark_***", "***");
         assert_eq!(masked, expected);
     }

@@ -16,7 +16,8 @@ pub fn without_passwords(text: &str) -> Cow<'_, str> {
     if !(text.contains("://") && text.contains('@')) {
         return Cow::Borrowed(text);
     }
-    let (mut safe, mut rest) = (String::with_capacity(text.len()), text);
+    let mut safe = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(colon) = rest.find("://") {
         let is_scheme = |letter: char| letter.is_ascii_alphanumeric() || "+-.".contains(letter);
         let scheme = rest.split_at(colon).0;
@@ -58,14 +59,16 @@ pub fn split_urls(urls: &str) -> impl Iterator<Item = &str> {
 /// Returns the reason why a URL parser would take a part of this address's password for its host, path or query.
 pub fn check_login(address: &str) -> Result<(), &'static str> {
     let password = password_in(address).and_then(|it| address.get(it));
-    match password.is_some_and(|it| it.contains(['/', '?', '#', '\\'])) {
-        true => Err(ESCAPING_ADVICE),
-        false => Ok(()),
+    if password.is_some_and(|it| it.contains(['/', '?', '#', '\\'])) {
+        Err(ESCAPING_ADVICE)
+    } else {
+        Ok(())
     }
 }
 
 fn addresses(urls: &str) -> Vec<Range<usize>> {
-    let (mut found, mut start) = (Vec::<Range<usize>>::new(), 0);
+    let mut found = Vec::<Range<usize>>::new();
+    let mut start = 0;
     // The index of the address whose password may continue in a later entry.
     let mut open = None;
     for entry in urls.split(',') {
@@ -93,7 +96,8 @@ fn addresses(urls: &str) -> Vec<Range<usize>> {
 
 /// Returns true if `entry` follows a complete address, and starts with a web scheme or repeats that address's user.
 fn starts_address(earlier: &str, entry: &str) -> bool {
-    let (earlier, entry) = (without_scheme(earlier), entry.trim_start());
+    let earlier = without_scheme(earlier);
+    let entry = entry.trim_start();
     if entry.starts_with("http://") || entry.starts_with("https://") {
         let port = earlier.split([':', '/']).nth(1).unwrap_or_default();
         return port.trim_end().parse::<u16>().is_ok() || earlier.contains('@');

@@ -121,9 +121,10 @@ impl<K, V> SortedMap<K, V> {
         let mut at = Position::START;
         while at != self.entries.end() {
             let (key, value) = self.entries.get_mut(at);
-            at = match keep(key, value) {
-                true => self.entries.after(at),
-                false => self.entries.remove(at).1,
+            at = if keep(key, value) {
+                self.entries.after(at)
+            } else {
+                self.entries.remove(at).1
             };
         }
     }

@@ -120,9 +120,10 @@ impl<T: Ord> SortedSet<T> {
     }
 
     pub fn intersection<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> + Clone {
-        let [small, large] = match self.len() <= other.len() {
-            true => [self, other],
-            false => [other, self],
+        let [small, large] = if self.len() <= other.len() {
+            [self, other]
+        } else {
+            [other, self]
         };
         small.iter().filter(|item| large.contains(item))
     }

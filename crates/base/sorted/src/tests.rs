@@ -83,9 +83,12 @@ fn bound(random: &mut Rng, key: u32) -> Bound<u32> {
 
 fn from_both_ends<I: DoubleEndedIterator>(mut items: I, seed: u64) -> Vec<I::Item> {
     let mut random = Rng::with_seed(seed);
-    Vec::from_iter(core::iter::from_fn(|| match random.bool() {
-        true => items.next(),
-        false => items.next_back(),
+    Vec::from_iter(core::iter::from_fn(|| {
+        if random.bool() {
+            items.next()
+        } else {
+            items.next_back()
+        }
     }))
 }
 

@@ -10,7 +10,8 @@ pub fn rfc3339(millis: i64) -> String {
     // The `time` crate ends at the year 9999, but a record may carry any timestamp.
     let at = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(millis.rem_euclid(CYCLE_MS));
     let year = i64::from(at.year()) + 400 * millis.div_euclid(CYCLE_MS);
-    let (month, day) = (u8::from(at.month()), at.day());
+    let month = u8::from(at.month());
+    let day = at.day();
     let (hour, minute, second, millis) = at.to_hms_milli();
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }

@@ -19,7 +19,8 @@ pub(crate) enum ExpectedObject {
 }
 
 pub(crate) fn missing(path: &Path, contents: &PemContents, wanted: ExpectedObject) -> String {
-    let (file, has) = (quoted(path), |other| contents.others.contains(&other));
+    let file = quoted(path);
+    let has = |other| contents.others.contains(&other);
     let noun = match wanted {
         ExpectedObject::Key => "private key",
         ExpectedObject::Certificate | ExpectedObject::Authority => "certificate",
@@ -95,7 +96,8 @@ pub(crate) fn unusable_authority(authority: &Certificate) -> Option<String> {
 
 /// Returns the advice to sign a certificate again with SHA-256, and to set an `extension` in OpenSSL's syntax.
 pub(crate) fn reissue(files: &Identity, extension: Option<&str>) -> String {
-    let (certificate, key) = (quoted(&files.certificate), quoted(&files.key));
+    let certificate = quoted(&files.certificate);
+    let key = quoted(&files.key);
     let sign = "openssl x509 -req -in new.csr -copy_extensions copy -CA ca.crt -CAkey ca.key -sha256 -days 365 -out new.crt";
     let sign = match extension {
         Some(extension) => format!("echo {extension} | {sign} -extfile /dev/stdin"),
@@ -133,11 +135,12 @@ fn java_key_store(file: &str, wanted: ExpectedObject) -> String {
 
 fn quoted(path: &Path) -> String {
     let path = path.to_string_lossy();
-    match path
+    if path
         .chars()
         .all(|c| c.is_alphanumeric() || "/._-+@".contains(c))
     {
-        true => path.into_owned(),
-        false => format!("'{}'", path.replace('\'', r"'\''")),
+        path.into_owned()
+    } else {
+        format!("'{}'", path.replace('\'', r"'\''"))
     }
 }

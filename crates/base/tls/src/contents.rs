@@ -45,7 +45,8 @@ pub(crate) enum Other {
 impl PemContents {
     /// Reads PEM in any text encoding, DER, or either of them in base64.
     pub fn of(bytes: &[u8]) -> Self {
-        let (mut contents, text) = (Self::default(), files::text::ascii(bytes));
+        let mut contents = Self::default();
+        let text = files::text::ascii(bytes);
         let decoded = pem::decode(&text);
         let (bytes, text) = match &decoded {
             Some(decoded) => (&decoded[..], files::text::ascii(decoded)),
@@ -88,7 +89,8 @@ impl PemContents {
             self.others.push(store);
             return Some(());
         }
-        let (mut found, mut rest) = (Self::default(), der);
+        let mut found = Self::default();
+        let mut rest = der;
         while !rest.trim_ascii().is_empty() {
             let Ok((object, after)) = AnyRef::from_der_partial(rest) else {
                 return is_pkcs7(der).then(|| self.others.push(Other::Pkcs7));

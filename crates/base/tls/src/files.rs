@@ -64,7 +64,8 @@ impl Identity {
     }
 
     fn mismatch(&self, certificates: &[Certificate], key: &PrivateKey) -> TlsError {
-        let (certificate_path, key_path) = (&self.certificate, &self.key);
+        let certificate_path = &self.certificate;
+        let key_path = &self.key;
         if let Some(why) = advice::unusable_pair(self, certificates, key) {
             return about(certificate_path)(why);
         }
@@ -191,11 +192,10 @@ pub(crate) fn about<E: Display>(path: &Path) -> impl FnOnce(E) -> TlsError {
     move |error| {
         let name = path.to_string_lossy();
         // "LS0tLS1" is the base64 of the dashes with which PEM begins.
-        TlsError(
-            match name.contains("-----") || name.starts_with("LS0tLS1") {
-                true => "a key or certificate was given instead of the name of its file".to_owned(),
-                false => format!("{name}: {error}"),
-            },
-        )
+        TlsError(if name.contains("-----") || name.starts_with("LS0tLS1") {
+            "a key or certificate was given instead of the name of its file".to_owned()
+        } else {
+            format!("{name}: {error}")
+        })
     }
 }

@@ -19,7 +19,8 @@ pub(crate) struct Block<'a> {
 
 /// Returns the blocks that are not commented out, or the line of the first damaged marker.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block<'_>>, usize> {
-    let (mut found, mut line) = (Vec::new(), 1);
+    let mut found = Vec::new();
+    let mut line = 1;
     let mut pieces = text.split(BEGIN);
     let mut before = pieces.next().unwrap_or_default();
     check_outside(before, line)?;

@@ -38,7 +38,8 @@ impl CertificateReport {
         purposes: &[TlsRole],
         remedy: &'static str,
     ) {
-        let (leaf, own) = (identity.leaf(), format!("the certificate of {option}"));
+        let leaf = identity.leaf();
+        let own = format!("the certificate of {option}");
         for (defect, extension) in leaf_defects(leaf, purposes) {
             let advice = reissue(&identity.files, extension.as_deref());
             self.add_defect(format!("{own} {defect}; {advice}"));
@@ -109,14 +110,16 @@ impl CertificateReport {
 impl Period {
     fn warning(&self, now: Timestamp, notice: Duration) -> Option<String> {
         let date = |time: Timestamp| date(time.as_millis().unsigned_abs() / 1000);
-        let (name, remedy) = (&self.certificate, self.remedy);
+        let name = &self.certificate;
+        let remedy = self.remedy;
         if self.expires < now {
             Some(format!(
                 "{name} has expired, on {}; {remedy}",
                 date(self.expires)
             ))
         } else if now < self.begins {
-            let (begins, now) = (date(self.begins), date(now));
+            let begins = date(self.begins);
+            let now = date(now);
             Some(format!(
                 "{name} is not valid before {begins}, and this machine's clock says {now}"
             ))

@@ -77,10 +77,12 @@ impl ServerTls {
     /// The current configuration stays if the files cannot be loaded, as when only one has been replaced so far, or if
     /// they are less usable at `now`. The error is returned once per change.
     pub fn reload(&self, now: Timestamp) -> Result<bool, TlsError> {
-        let (fingerprint, mut last) = (self.0.files.fingerprint(), self.0.last_read.lock());
+        let fingerprint = self.0.files.fingerprint();
+        let mut last = self.0.last_read.lock();
         let has_changed = last.fingerprint != fingerprint;
         if has_changed {
-            (last.fingerprint, last.pending) = (fingerprint, None);
+            last.fingerprint = fingerprint;
+            last.pending = None;
             last.pending = Some(self.0.files.load()?);
         }
         let current = self.0.current.read().usability(now);
@@ -121,7 +123,8 @@ impl LoadedConfig {
 
 impl ServerFiles {
     fn load(&self) -> Result<LoadedConfig, TlsError> {
-        let (own, mut report) = (self.identity.read()?, CertificateReport::default());
+        let own = self.identity.read()?;
+        let mut report = CertificateReport::default();
         report.add_chain("--tls-cert", &own, &[TlsRole::Server], REMEDY);
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()

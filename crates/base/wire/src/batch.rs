@@ -140,7 +140,8 @@ impl Batch {
         self.header.base_offset = base.min(highest);
         self.header.last_offset = self.header.base_offset.saturating_add(span);
         self.header.leader_epoch = LeaderEpoch(wire_epoch(epoch).unsigned_abs());
-        let (base_offset, leader_epoch) = (self.header.base_offset.to_wire(), wire_epoch(epoch));
+        let base_offset = self.header.base_offset.to_wire();
+        let leader_epoch = wire_epoch(epoch);
         self.bytes = rewritten(self.bytes, |fields| {
             fields.base_offset = base_offset;
             fields.leader_epoch = leader_epoch;
@@ -171,8 +172,8 @@ impl Batch {
     /// Gives all records the time of the append instead of their own timestamps.
     #[must_use]
     pub fn appended_at(mut self, now: Timestamp) -> Self {
-        (self.header.timestamp_type, self.header.max_timestamp) =
-            (TimestampType::LogAppendTime, now);
+        self.header.timestamp_type = TimestampType::LogAppendTime;
+        self.header.max_timestamp = now;
         self.bytes = with_checksum(rewritten(self.bytes, |fields| {
             fields.attributes |= APPEND_TIME_BIT;
             fields.max_timestamp = now.as_millis();
@@ -186,14 +187,13 @@ impl Batch {
     pub fn without_producer(mut self) -> Self {
         let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);
         if head_of(&self.bytes).is_ok_and(|head| producer(Fields::read(head)) != (-1, -1, -1)) {
-            (self.header.producer, self.header.is_transactional) = (None, false);
+            self.header.producer = None;
+            self.header.is_transactional = false;
             self.bytes = with_checksum(rewritten(self.bytes, |fields| {
                 fields.attributes &= !TRANSACTIONAL_BIT;
-                (
-                    fields.producer_id,
-                    fields.producer_epoch,
-                    fields.base_sequence,
-                ) = (-1, -1, -1);
+                fields.producer_id = -1;
+                fields.producer_epoch = -1;
+                fields.base_sequence = -1;
             }));
         }
         self

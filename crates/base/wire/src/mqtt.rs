@@ -55,18 +55,20 @@ pub enum NameError {
 
 pub fn check_name(name: &str) -> Result<(), NameError> {
     check_stored_name(name)?;
-    match has_disallowed(name) {
-        true => Err(NameError::Disallowed),
-        false => Ok(()),
+    if has_disallowed(name) {
+        Err(NameError::Disallowed)
+    } else {
+        Ok(())
     }
 }
 
 /// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, which release 0.3.0 has stored in wills.
 pub fn check_stored_name(name: &str) -> Result<(), NameError> {
     check_text(name)?;
-    match name.bytes().any(|it| matches!(it, b'+' | b'#')) {
-        true => Err(NameError::WildcardInName),
-        false => Ok(()),
+    if name.bytes().any(|it| matches!(it, b'+' | b'#')) {
+        Err(NameError::WildcardInName)
+    } else {
+        Ok(())
     }
 }
 
@@ -123,7 +125,8 @@ impl Filter {
         if is_reserved(&self.0) != is_reserved(&other.0) {
             return false;
         }
-        let (mut ours, mut theirs) = (self.levels(), other.levels());
+        let mut ours = self.levels();
+        let mut theirs = other.levels();
         loop {
             match (ours.next(), theirs.next()) {
                 (Some(ALL_LEVELS), _) | (_, Some(ALL_LEVELS)) | (None, None) => return true,
@@ -187,7 +190,8 @@ fn covers(wide: &str, narrow: &str) -> bool {
     if is_reserved(wide) != is_reserved(narrow) {
         return false;
     }
-    let (mut wide, mut narrow) = (wide.split('/'), narrow.split('/'));
+    let mut wide = wide.split('/');
+    let mut narrow = narrow.split('/');
     loop {
         match (wide.next(), narrow.next()) {
             (Some(ALL_LEVELS), _) | (None, None) => return true,

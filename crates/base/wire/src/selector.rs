@@ -63,7 +63,8 @@ impl FromStr for TopicSelector {
 /// Matches a pattern. Each part between two stars takes its leftmost match, which leaves the most room for the rest.
 fn matches(pattern: &str, topic: &str) -> Option<()> {
     let mut parts = pattern.split('*');
-    let (first, last) = (parts.next()?, parts.next_back()?);
+    let first = parts.next()?;
+    let last = parts.next_back()?;
     let mut rest = topic.strip_prefix(first)?.strip_suffix(last)?;
     for part in parts {
         (_, rest) = rest.split_once(part)?;

@@ -75,9 +75,11 @@ impl Marker {
             return None;
         }
         let (_, record) = batch.records_in(batch.payload()).next()?.ok()?;
-        let (key, value) = (record.key?, record.value?);
+        let key = record.key?;
+        let value = record.value?;
         let mut value = value.get(..VALUE_BYTES).filter(|_| *key == KEY)?;
-        let (version, producer) = (value.get_u8(), ProducerId(value.get_u64()));
+        let version = value.get_u8();
+        let producer = ProducerId(value.get_u64());
         let outcome = Outcome::of(value.get_u8() == 1);
         let first = Offset::new(value.get_u64())?;
         (version >= VERSION).then_some(Self {

@@ -221,7 +221,8 @@ impl AccessControl {
         if issuer.settings.key_source == KeySource::Fixed {
             return;
         }
-        let (asked, name) = (Instant::now(), issuer.name.clone());
+        let asked = Instant::now();
+        let name = issuer.name.clone();
         let started = {
             let mut all = self.fetches.by_issuer.lock();
             Arc::clone(&all.entry(name.clone()).or_default().started)
@@ -257,7 +258,8 @@ impl AccessControl {
 
     /// After a failure, the next fetch tries again.
     async fn store_keys(self: Arc<Self>, before: Arc<Issuer>, keys: Keys) {
-        let (name, count) = (&before.name, keys.len());
+        let name = &before.name;
+        let count = keys.len();
         let command = Command::SwapIssuer {
             issuer: Arc::new(Issuer {
                 name: name.clone(),

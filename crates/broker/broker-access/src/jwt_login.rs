@@ -58,9 +58,10 @@ impl JwtSession {
             *issuer == self.issuer
                 || issuer.settings == self.issuer.settings && issuer.keys.contains(&self.key)
         };
-        match catalog.issuer(&self.issuer.name).is_some_and(accepts) {
-            true => Ok(()),
-            false => Err(LoginError::IssuerChanged),
+        if catalog.issuer(&self.issuer.name).is_some_and(accepts) {
+            Ok(())
+        } else {
+            Err(LoginError::IssuerChanged)
         }
     }
 }
@@ -115,7 +116,8 @@ impl JwtSessions {
 impl AccessControl {
     /// Verifies a token with the keys that this node has. Signatures cannot be guessed, so there is no throttle.
     pub(super) fn verify_jwt(&self, token: &str) -> Result<Principal, JwtError> {
-        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let catalog = self.node.catalog();
+        let now = self.node.time();
         let hash = sha256(token.as_bytes());
         let cached = self.jwt_sessions.read().get(&hash);
         if let Some(session) = cached.filter(|it| it.check(&catalog, now).is_ok()) {

@@ -69,15 +69,17 @@ impl KeyRights {
 
     /// In a companion, the header charges a name to another user's quota.
     fn check_user_header(&self) -> Result<(), PermissionError> {
-        match self.topic.as_str().ends_with(RETAINED_SUFFIX) {
-            true => Err(PermissionError::UserHeader),
-            false => Ok(()),
+        if self.topic.as_str().ends_with(RETAINED_SUFFIX) {
+            Err(PermissionError::UserHeader)
+        } else {
+            Ok(())
         }
     }
 
     fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {
         let target = Target::Records(&self.catalog, &self.topic, names);
-        let (user, topic) = (self.rights.user(), Resource::Topic(&self.topic));
+        let user = self.rights.user();
+        let topic = Resource::Topic(&self.topic);
         let decided = self.rights.decide(operation, target);
         decided.map_err(|why| AccessDenied::because(why, user, operation, topic))
     }

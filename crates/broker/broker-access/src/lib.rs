@@ -102,7 +102,8 @@ impl AccessControl {
     /// Returns whether the rules let a [`Subject`], given as text, read a topic. Needs no login.
     pub fn rules_allow_reading(&self, user: &str, topic: &model::TopicName) -> bool {
         let user = Subject::parse(user);
-        let (catalog, topic) = (self.node.catalog(), Resource::Topic(topic));
+        let catalog = self.node.catalog();
+        let topic = Resource::Topic(topic);
         decide(self.rules(&catalog), &catalog, user, Operation::Read, topic).is_ok()
     }
 
@@ -114,7 +115,8 @@ impl AccessControl {
         resource: Resource<'_>,
     ) -> bool {
         let catalog = self.node.catalog();
-        let (rules, target) = (self.rules(&catalog), Target::Resource(&catalog, resource));
+        let rules = self.rules(&catalog);
+        let target = Target::Resource(&catalog, resource);
         rules.has_denials(principal.subject())
             && self.has_all_rights(options, principal, &catalog) != Ok(true)
             && UserRights::new(rules, principal.subject())
@@ -132,7 +134,8 @@ impl AccessControl {
         if self.has_all_rights(options, principal, catalog)? {
             return Ok(());
         }
-        let (rules, user) = (self.rules(catalog), principal.subject());
+        let rules = self.rules(catalog);
+        let user = principal.subject();
         let (operation, resource) = match right {
             Right::Login => return Ok(()),
             Right::To(operation, resource) => (operation, resource),

@@ -98,7 +98,8 @@ impl AccessControl {
                 .inspect_err(|_| self.node.counts.logins_failed.add(1))?;
             return Ok(Principal::default());
         }
-        let (client, deadline) = (address(client), Instant::now() + THROTTLE_TIMEOUT);
+        let client = address(client);
+        let deadline = Instant::now() + THROTTLE_TIMEOUT;
         self.refresh_catalog().await;
         let proof = &*proof.resolved(&self.node.catalog());
         if let Some(token) = jwt_in(proof, &self.node.catalog()) {
@@ -126,7 +127,8 @@ impl AccessControl {
                 return Err(AccessError::TooManyLogins);
             }
         };
-        let (access, proof) = (Arc::clone(self), proof.clone());
+        let access = Arc::clone(self);
+        let proof = proof.clone();
         // The check runs to completion, so a client cannot avoid the throttle by disconnecting.
         let checked = unblock(move || {
             let _permit = permit;
@@ -271,7 +273,8 @@ impl AccessControl {
 
     pub(super) fn record_failure(&self, catalog: &Catalog, attempt: LoginAttempt<'_>, why: &str) {
         let LoginAttempt { client, proof, .. } = attempt;
-        let (now, name) = (self.node.now(), proof.user().unwrap_or_default());
+        let now = self.node.now();
+        let name = proof.user().unwrap_or_default();
         self.node.counts.logins_failed.add(1);
         let rejection = (self.logins.rejected.lock())
             .get_or_insert_with(|| RejectedLogins::new(&*self.node.entropy))

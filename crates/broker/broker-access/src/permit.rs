@@ -82,9 +82,10 @@ impl<'a> Permit<'a> {
         let refreshed = node.cluster.fresh().await;
         let catalog = node.catalog();
         claim.check(&catalog)?;
-        Ok(match catalog.has_users() {
-            true => refreshed.map(drop),
-            false => Ok(()),
+        Ok(if catalog.has_users() {
+            refreshed.map(drop)
+        } else {
+            Ok(())
         })
     }
 }

@@ -37,9 +37,10 @@ pub fn is_administrator(catalog: &Catalog, user: &str) -> bool {
 
 impl AccessControl {
     pub fn tenant_of(&self, principal: &Principal) -> Tenant {
-        match principal.is_owner() {
-            true => Tenant::default(),
-            false => self.node.tenants.of(principal.user()),
+        if principal.is_owner() {
+            Tenant::default()
+        } else {
+            self.node.tenants.of(principal.user())
         }
     }
 

@@ -77,11 +77,12 @@ fn apply(change: &ScramChange, account: &mut Account) -> Result<(), AccessError>
 fn refuse_without_users(name: &str, is_set: bool) -> AccessError {
     let why = "the first user turns logins on, and this one would have no rights, which locks everybody out; \
                add an administrator first, with `hark user add NAME --admin`";
-    match is_set {
-        true => ValidationError(why.to_owned()).into(),
-        false => AccessError::UnknownUser {
+    if is_set {
+        ValidationError(why.to_owned()).into()
+    } else {
+        AccessError::UnknownUser {
             name: name.to_owned(),
-        },
+        }
     }
 }
 

@@ -91,7 +91,8 @@ impl AccessControl {
         permit: Permit<'_>,
     ) -> Result<(TokenDescription, Secret), AccessError> {
         login::check_token_name(name)?;
-        let ((token, text), now) = (Token::generate(user, &*self.node.entropy), self.node.time());
+        let (token, text) = Token::generate(user, &*self.node.entropy);
+        let now = self.node.time();
         let entry = TokenEntry {
             name: name.to_owned(),
             hash: token.hash,
@@ -161,7 +162,8 @@ impl AccessControl {
     ) -> Result<Account, AccessError> {
         loop {
             let catalog = self.catalog_to_change(permit).await?;
-            let (before, name) = (catalog.user(name), name.to_owned());
+            let before = catalog.user(name);
+            let name = name.to_owned();
             let mut account = match (before, is_new) {
                 (None, true) => Account {
                     created: Some(self.node.time()),

@@ -92,7 +92,8 @@ impl ConfiguredTopic {
 
     /// Returns true if the cleanup policy includes `delete`, so that records may be removed from the start of the log.
     pub fn deletes_old_records(&self) -> bool {
-        let (limits, is_compacted) = (self.effective(), self.configuration.is_compacted);
+        let limits = self.effective();
+        let is_compacted = self.configuration.is_compacted;
         let policy = self.configuration.properties.get(CLEANUP_POLICY);
         // Another door may have turned compaction on or off since the policy was stored.
         let policy = policy.filter(|policy| policy.contains("compact") == is_compacted);

@@ -40,9 +40,10 @@ pub fn check_id(record: &Record) -> Result<bool, PublishError> {
         return Ok(false);
     };
     let size = first.value.as_ref().map_or(0, Bytes::len);
-    match (1..=ID_BYTES_MAX).contains(&size) && ids.next().is_none() {
-        true => Ok(true),
-        false => Err(PublishError::InvalidId),
+    if (1..=ID_BYTES_MAX).contains(&size) && ids.next().is_none() {
+        Ok(true)
+    } else {
+        Err(PublishError::InvalidId)
     }
 }
 

@@ -148,7 +148,8 @@ impl TopicSelection {
 impl TopicSet {
     /// Parses texts that each hold one name, pattern or exclusion.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, SelectionError> {
-        let (mut names, mut patterns) = (SortedSet::new(), SortedSet::new());
+        let mut names = SortedSet::new();
+        let mut patterns = SortedSet::new();
         let mut excluded = SortedSet::new();
         for (count, whole) in texts.into_iter().enumerate() {
             let text = whole.strip_prefix(EXCLUDE).unwrap_or(whole);

@@ -27,9 +27,10 @@ impl NodeSet {
     }
 
     pub(crate) fn union(&self, other: &Self) -> Self {
-        match self.iter().all(|id| other.binary_search(id).is_ok()) {
-            true => other.clone(),
-            false => self.iter().chain(other.iter()).copied().collect(),
+        if self.iter().all(|id| other.binary_search(id).is_ok()) {
+            other.clone()
+        } else {
+            self.iter().chain(other.iter()).copied().collect()
         }
     }
 
@@ -41,7 +42,9 @@ impl NodeSet {
 
 impl FromIterator<NodeId> for NodeSet {
     fn from_iter<I: IntoIterator<Item = NodeId>>(ids: I) -> Self {
-        let (mut ids, mut inline, mut len) = (ids.into_iter(), [NodeId(0); INLINE_MAX], 0_u8);
+        let mut ids = ids.into_iter();
+        let mut inline = [NodeId(0); INLINE_MAX];
+        let mut len = 0_u8;
         while let Some(id) = ids.next() {
             if inline.iter().take(len.into()).any(|known| *known == id) {
                 continue;

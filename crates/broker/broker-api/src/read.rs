@@ -240,7 +240,8 @@ impl ReadRequest {
 
 impl From<PollRequest> for ReadRequest {
     fn from(poll: PollRequest) -> Self {
-        let (start, partitions) = (poll.start, poll.partitions);
+        let start = poll.start;
+        let partitions = poll.partitions;
         Self {
             max_records: poll.max_records,
             ..Self::new(
@@ -292,9 +293,10 @@ impl PollResponse {
 
     /// Fails if the response has no records and some partition was unavailable.
     pub fn unless_unavailable(self) -> Result<Self, FetchError> {
-        match self.records.is_empty() && !self.unavailable.is_empty() {
-            true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-            false => Ok(self),
+        if self.records.is_empty() && !self.unavailable.is_empty() {
+            Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout))
+        } else {
+            Ok(self)
         }
     }
 

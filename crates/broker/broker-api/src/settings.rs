@@ -113,7 +113,8 @@ mod tests {
     #[test]
     fn new_topics_are_validated() {
         type Change = fn(&mut NewTopic);
-        let (invalid, factor) = (Err("invalid_setting"), Err("invalid_replication_factor"));
+        let invalid = Err("invalid_setting");
+        let factor = Err("invalid_replication_factor");
         let cases: &[(Change, Result<u32, &str>)] = &[
             (|_| {}, Ok(4)),
             (|t| t.partitions = Some(1), Ok(1)),

@@ -51,9 +51,10 @@ impl TimestampRules {
         } else {
             self.after_max
         };
-        match bound.is_some_and(|bound| distance > bound) {
-            true => Err(BatchError::TimestampOutOfBounds(timestamp.as_millis())),
-            false => Ok(()),
+        if bound.is_some_and(|bound| distance > bound) {
+            Err(BatchError::TimestampOutOfBounds(timestamp.as_millis()))
+        } else {
+            Ok(())
         }
     }
 }

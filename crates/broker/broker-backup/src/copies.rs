@@ -92,7 +92,8 @@ impl Backups {
     /// Returns false if it must be tried again.
     async fn settle(&self) -> bool {
         if !self.node.cluster.is_edge() && !self.is_confirmed().await {
-            let (node, at) = (self.node.id(), self.node.time());
+            let node = self.node.id();
+            let at = self.node.time();
             let present = self
                 .node
                 .catalog()

@@ -175,15 +175,18 @@ impl Backups {
 
     /// Brings the catalog up to date, if there is a majority. A run that began without one says so.
     async fn refresh(&self) -> Result<(), TopicError> {
-        match self.node.cluster.has_majority() {
-            true => self.topics.refresh().await,
-            false => Ok(()),
+        if self.node.cluster.has_majority() {
+            self.topics.refresh().await
+        } else {
+            Ok(())
         }
     }
 
     fn describe_cluster(&self) -> Result<Response, BackupError> {
         let catalog = self.node.catalog();
-        let (mut topics, mut restoring, mut restored) = (Vec::new(), Vec::new(), Vec::new());
+        let mut topics = Vec::new();
+        let mut restoring = Vec::new();
+        let mut restored = Vec::new();
         for topic in catalog.topics().filter(|it| !it.name.is_internal()) {
             match catalog.restoring(topic.id) {
                 Some(backup) => restoring.push((topic.name.clone(), backup.to_owned())),

@@ -98,9 +98,11 @@ impl Backups {
         skips_unavailable: bool,
     ) -> Result<TopicState, BackupError> {
         self.refresh().await?;
-        let (current, began) = (self.topics.topic(name)?, self.node.time());
+        let current = self.topics.topic(name)?;
+        let began = self.node.time();
         let mut topic = self.topics.to_saved(&current);
-        let (mut unreachable, mut unavailable) = (Vec::new(), Vec::new());
+        let mut unreachable = Vec::new();
+        let mut unavailable = Vec::new();
         for link in &mut topic.links {
             let open = self
                 .topics
@@ -123,9 +125,10 @@ impl Backups {
         unreachable.dedup();
         self.leave_out_emptied(current.id, &mut topic);
 
-        let deleted_at = match self.topics.has_retention(&current) {
-            true => self.node.catalog().records_deleted_at(current.id),
-            false => Some(began),
+        let deleted_at = if self.topics.has_retention(&current) {
+            self.node.catalog().records_deleted_at(current.id)
+        } else {
+            Some(began)
         };
         Ok(TopicState {
             topic,
@@ -173,7 +176,8 @@ impl Backups {
                 Ok(bounds) => {
                     for (index, bounds) in led.iter().zip(bounds) {
                         if let Some(log) = logs.get_mut(index.0 as usize) {
-                            (log.start, log.end) = (bounds.start, bounds.end);
+                            log.start = bounds.start;
+                            log.end = bounds.end;
                         }
                     }
                 }
@@ -201,7 +205,8 @@ impl Backups {
                 let end = end.min(self.topics.span(topic, held.index).limit());
                 let log = logs.get_mut(held.index.0 as usize);
                 if let Some(log) = log.filter(|it| it.end < end) {
-                    (log.start, log.end) = (held.extent.start.min(end), end);
+                    log.start = held.extent.start.min(end);
+                    log.end = end;
                     log.holders = vec![node];
                 }
             }
@@ -287,7 +292,8 @@ impl Backups {
         &self,
         read: ReadLogRequest,
     ) -> Result<Response, BackupError> {
-        let (mut best, mut failure) = (None::<(Offset, BatchPage)>, None);
+        let mut best = None::<(Offset, BatchPage)>;
+        let mut failure = None;
         for node in &read.holders {
             match self.at_node(*node, Request::Read(read.clone())).await {
                 Ok(Response::Batches(page)) if page.next <= read.from => {}
@@ -328,8 +334,10 @@ impl Backups {
         let limit = self.topics.span(&topic, index).limit();
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
-            let (start, end) = (replica.start(), replica.visible_end(isolation).min(limit));
-            let (id, from) = (replica.id, read.from.max(start));
+            let start = replica.start();
+            let end = replica.visible_end(isolation).min(limit);
+            let id = replica.id;
+            let from = read.from.max(start);
             let mut page = BatchPage {
                 start,
                 end,
@@ -359,7 +367,8 @@ impl Backups {
                     continue;
                 }
                 Err(ReadError::Damaged { resume_at, .. }) => {
-                    (page.next, page.is_damaged) = (resume_at, true);
+                    page.next = resume_at;
+                    page.is_damaged = true;
                 }
                 // Retention has moved the start.
                 Err(ReadError::OutOfRange { bounds, .. }) if bounds.start > from => {

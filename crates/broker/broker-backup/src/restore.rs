@@ -88,7 +88,8 @@ impl Backups {
         // First, so that an edge node that has joined already receives no credentials of other users.
         self.restore_confinements(access.confinements).await?;
         let catalog = self.node.catalog();
-        let (mut new, mut kept) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut kept = Vec::new();
         for user in access.users {
             match catalog.user(&user.name) {
                 None => new.push(user),

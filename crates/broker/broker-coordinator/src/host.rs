@@ -121,7 +121,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         if let Some(coordinator) = self.serving(index).await {
             return Ok(coordinator);
         }
-        let (mut started, mut changes) = (self.started.watcher(), self.node.cluster.changes());
+        let mut started = self.started.watcher();
+        let mut changes = self.node.cluster.changes();
         let until = Instant::now() + timeout;
         loop {
             started.mark_seen();
@@ -197,16 +198,19 @@ impl<C: Coordinator> CoordinatorHost<C> {
         service: Arc<dyn CoordinatedService<C>>,
         mut stopped: RevisionWatcher,
     ) {
-        let (mut applied, shutdown) = (self.topics.applied.watcher(), RevisionCounter::default());
-        let (mut served, mut tasks) = (SortedSet::new(), JoinSet::new());
+        let mut applied = self.topics.applied.watcher();
+        let shutdown = RevisionCounter::default();
+        let mut served = SortedSet::new();
+        let mut tasks = JoinSet::new();
         loop {
             applied.mark_seen();
             let topic = self.topics.any_by_id(self.topic.id);
             let indexes = topic.iter().flat_map(|topic| topic.indexes());
             for index in indexes.chain([LOCAL_PARTITION]) {
                 if self.is_assigned(index) && served.insert(index) {
-                    let (host, service, shutdown) =
-                        (self.clone(), service.clone(), shutdown.clone());
+                    let host = self.clone();
+                    let service = service.clone();
+                    let shutdown = shutdown.clone();
                     tasks.spawn(async move {
                         host.serve(&service, index, &shutdown).await;
                         index
@@ -310,7 +314,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
     }
 
     fn open_log(&self, index: PartitionIndex) -> Option<StateLog> {
-        let (node, replication) = (self.node.clone(), self.replication.clone());
+        let node = self.node.clone();
+        let replication = self.replication.clone();
         if index == LOCAL_PARTITION {
             return Some(StateLog::local(node, replication, self.topic.local_log?));
         }

@@ -60,7 +60,8 @@ impl StateLog {
         replication: Arc<Replication>,
         replica: Arc<Replica>,
     ) -> Self {
-        let (id, epoch) = (replica.id, replica.leader_epoch());
+        let id = replica.id;
+        let epoch = replica.leader_epoch();
         Self {
             leader: Some((replica, epoch)),
             ..Self::local(node, replication, id)
@@ -126,11 +127,13 @@ impl StateLog {
     ) -> Result<ReplayedState<S>, String> {
         let bounds = self.node.store.bounds(self.id);
         let bounds = bounds.map_err(|error| error.to_string())?;
-        let (mut next, mut bytes) = (bounds.start, 0);
+        let mut next = bounds.start;
+        let mut bytes = 0;
         while next < bounds.end {
             let chunk = self.read_chunk(next..bounds.end).await;
             let chunk = chunk.map_err(|error| error.to_string())?;
-            (next, bytes) = (chunk.next, bytes + chunk.bytes);
+            next = chunk.next;
+            bytes += chunk.bytes;
             let applied = unblock(move || {
                 let mut records = chunk.records.into_iter();
                 let applied = records.try_for_each(|(at, record)| apply(&mut state, at, record));
@@ -200,7 +203,8 @@ impl StateLog {
     }
 
     pub async fn delete_before(&self, start: Offset) -> Result<(), String> {
-        let (id, leader) = (self.id, self.leader.clone());
+        let id = self.id;
+        let leader = self.leader.clone();
         let delete = move |store: &dyn Store| {
             let deleted = store.delete_before(id, start);
             deleted.map(|bounds| {
@@ -220,7 +224,8 @@ impl LogChunk {
         log: PartitionId,
         offsets: Range<Offset>,
     ) -> Result<Self, ReadError> {
-        let (start, mut chunk) = (offsets.start, Self::default());
+        let start = offsets.start;
+        let mut chunk = Self::default();
         let mut batches =
             LogReader::new(store, log, offsets, BatchVisibility::Published).limit_reads(1);
         for batch in batches.by_ref() {

@@ -148,11 +148,12 @@ impl StateTopic {
             return Ok(());
         };
         let no_majority = Err(TopicError::Unavailable(Outage::NoMajority));
-        let raised = match node.can_propose() {
-            true => timeout(VERSION_TIMEOUT, remote.require_version(version))
+        let raised = if node.can_propose() {
+            timeout(VERSION_TIMEOUT, remote.require_version(version))
                 .await
-                .unwrap_or(no_majority),
-            false => no_majority,
+                .unwrap_or(no_majority)
+        } else {
+            no_majority
         };
         if node.catalog().nodes_older_than(version).next().is_some() {
             raised?;
@@ -175,7 +176,8 @@ impl StateTopic {
     ) -> Result<bool, ProposeError> {
         let name = self.name.parse();
         let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
-        let (new, places) = (NewTopic::named(name), (self.partitions, places));
+        let new = NewTopic::named(name);
+        let places = (self.partitions, places);
         let command = creation(self.id, new, places, node.time(), sole_leader);
         match node.cluster.propose(command).await {
             Ok(_) => Ok(true),

@@ -34,7 +34,8 @@ pub enum RequiredDisks {
 
 impl Gossip {
     pub fn check_disks(&self, topic: &GossipTopic, wanted: u16) -> Result<(), PublishError> {
-        let (mut nodes, catalog) = (self.storing_nodes(topic), self.node.catalog());
+        let mut nodes = self.storing_nodes(topic);
+        let catalog = self.node.catalog();
         nodes.retain(|node| !catalog.is_edge(*node));
         nodes.insert(self.node.id());
         if usize::from(wanted) <= nodes.len() {
@@ -62,8 +63,10 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(log.topic) else {
             return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
-        let (mut confirmed, mut failed) = (SortedSet::new(), SortedSet::new());
-        let (mut asked, mut pending) = (SortedSet::new(), FuturesUnordered::new());
+        let mut confirmed = SortedSet::new();
+        let mut failed = SortedSet::new();
+        let mut asked = SortedSet::new();
+        let mut pending = FuturesUnordered::new();
         loop {
             // Chosen again in each round, because nodes may fail or become unhealthy during the wait.
             let mut others = self.nodes_to_await(&topic, disks);
@@ -81,7 +84,8 @@ impl Gossip {
                 if missing == 0 {
                     return Ok(nodes);
                 }
-                let (disks, wanted) = (nodes.copies(), nodes.len() + missing);
+                let disks = nodes.copies();
+                let wanted = nodes.len() + missing;
                 let why = Outage::NotSpread { disks, wanted };
                 return Err(PublishError::OutcomeUnknown(why));
             }
@@ -108,7 +112,8 @@ impl Gossip {
     fn nodes_to_await(&self, topic: &GossipTopic, disks: RequiredDisks) -> Vec<NodeId> {
         let mut others = Vec::from(self.others_nearest_first(topic));
         if disks == RequiredDisks::All {
-            let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
+            let substitutes = self.substitutes(topic);
+            let sick = self.node.sick_nodes();
             others.retain(|node| !substitutes.contains(node));
             if others.iter().any(|node| !sick.contains(node)) {
                 others.retain(|node| !sick.contains(node));
@@ -158,7 +163,8 @@ impl Gossip {
     /// Returns the other live hubs that store a topic, beginning with this node's direct push targets.
     /// Substitutes and sick nodes come last.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
-        let (me, members) = (Peer::from(self.node.id()), self.members(topic));
+        let me = Peer::from(self.node.id());
+        let members = self.members(topic);
         let levels = 1..=members.levels(me);
         let children = levels.filter_map(|level| members.subcube(me, level).next());
         let mut others: Vec<Peer> = match self.parent_of(topic.id).map(Peer::from) {
@@ -168,7 +174,8 @@ impl Gossip {
         let rest: Vec<Peer> = members.iter().filter(|it| !others.contains(it)).collect();
         others.extend(rest.into_iter().filter(|peer| *peer != me));
         let mut others = Vec::from_iter(others.into_iter().filter_map(Peer::node));
-        let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
+        let substitutes = self.substitutes(topic);
+        let sick = self.node.sick_nodes();
         others.order_by_key(|node| (sick.contains(node), substitutes.contains(node)));
         others.into()
     }

@@ -42,7 +42,8 @@ impl Gossip {
 
     /// Returns the nodes to which publishes can be forwarded, the most promising first.
     pub fn forwarding_targets(&self, topic: &GossipTopic) -> Vec<NodeId> {
-        let (mut nodes, failures) = (self.active_peers(topic), self.unreliable_peers());
+        let mut nodes = self.active_peers(topic);
+        let failures = self.unreliable_peers();
         nodes.order_by_key(|node| failures.get(node));
         nodes
     }
@@ -52,14 +53,16 @@ impl Gossip {
     }
 
     fn unreliable_peers(&self) -> SortedMap<NodeId, model::Instant> {
-        let (mut failures, now) = (self.failed_forwards.lock(), self.node.now());
+        let mut failures = self.failed_forwards.lock();
+        let now = self.node.now();
         failures.retain(|_, at| now.since(*at) < FAILURE_MEMORY);
         failures.clone()
     }
 
     /// Returns whether this node is drained or removed while another node remains active.
     pub fn is_leaving_cluster(&self) -> bool {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let is_drained = match catalog.node(me) {
             Some(node) => node.state == NodeState::Draining,
             None => catalog.is_removed(me),
@@ -69,7 +72,8 @@ impl Gossip {
 
     /// Returns the other active, live nodes, beginning with those that store the topic.
     pub fn active_peers(&self, topic: &GossipTopic) -> Vec<NodeId> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let mut nodes: Vec<NodeId> = self.others_nearest_first(topic).into();
         let rest = active_nodes(&catalog).filter(|id| !nodes.contains(id));
         let rest: Vec<NodeId> = rest.collect();
@@ -140,13 +144,13 @@ impl Gossip {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            return match is_up {
-                true => Err(NodeError::HandsOn(id)),
-                // Require proof of exit: an unreachable node may have restarted and accepted more records.
-                false if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await => {
-                    Ok(())
-                }
-                false => Err(NodeError::Silent(id)),
+            return if is_up {
+                Err(NodeError::HandsOn(id))
+            } else if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await {
+                // Only with proof of exit: an unreachable node may have restarted and accepted more records.
+                Ok(())
+            } else {
+                Err(NodeError::Silent(id))
             };
         }
     }

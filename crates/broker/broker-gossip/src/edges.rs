@@ -41,9 +41,10 @@ pub(crate) struct Edges {
 
 /// Checks that an edge node may exchange the logs of a topic.
 pub(crate) fn check_topic(edge: EdgeRights<'_>, topic: TopicId) -> Result<(), EdgeRefusal> {
-    match topic == SUBSCRIPTIONS_ID || topic == PROGRESS_ID {
-        true => Ok(()),
-        false => edge.check_topic_id(topic),
+    if topic == SUBSCRIPTIONS_ID || topic == PROGRESS_ID {
+        Ok(())
+    } else {
+        edge.check_topic_id(topic)
     }
 }
 
@@ -101,13 +102,12 @@ impl Gossip {
             Output::Push { to, parts } => {
                 let Some(node) = to.node() else { return };
                 let topics = Vec::from_iter(parts.iter().map(|part| part.log.topic));
-                let replies = match self.node.is_up(node) {
-                    true => {
-                        let speed = self.node.cluster.link_speed(node);
-                        self.push(node, parts, speed, |part| self.reply_without_records(part))
-                            .await
-                    }
-                    false => None,
+                let replies = if self.node.is_up(node) {
+                    let speed = self.node.cluster.link_speed(node);
+                    self.push(node, parts, speed, |part| self.reply_without_records(part))
+                        .await
+                } else {
+                    None
                 };
                 if replies.is_none() {
                     topics
@@ -148,7 +148,8 @@ impl Gossip {
                 self.stop_feed(topic.id, edge);
                 return Some(topic);
             };
-            let (last_known, now) = (&self.topics.last_known, self.node.time());
+            let last_known = &self.topics.last_known;
+            let now = self.node.time();
             last_known.update(topic.id, edge, |it| it.note_heads(&theirs, true, now));
             self.start_feed(edge, &topic, None, theirs);
             Some(topic)

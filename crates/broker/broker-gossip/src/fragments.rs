@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn the_receiver_decides_where_a_transfer_continues() {
-        let (batch, log) = (batch_of(1, 10_000), partition(1, 0));
+        let batch = batch_of(1, 10_000);
+        let log = partition(1, 0);
         let mut receiver = Reassembly::default();
         let mut send = |from: u64, position: u32| {
             let fragment = BatchFragment::of(&batch, offset(from), position, 4_000);

@@ -105,7 +105,8 @@ impl Gossip {
     /// store a topic also store its predecessors.
     pub fn storing_nodes(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
         let nodes_of = |it| self.with_subscribers(it, self.topics.replicas_and_substitutes(it));
-        let (mut nodes, current) = (nodes_of(topic), self.current_of(topic));
+        let mut nodes = nodes_of(topic);
+        let current = self.current_of(topic);
         nodes.extend(current.iter().flat_map(nodes_of));
         nodes
     }
@@ -133,7 +134,8 @@ impl Gossip {
     }
 
     fn with_subscribers(&self, topic: &GossipTopic, replicas: Vec<NodeId>) -> SortedSet<NodeId> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         if self.is_stored_everywhere(topic) {
             return nodes().map(|node| node.id).collect();
@@ -188,10 +190,11 @@ impl Gossip {
         }
         self.read_announcements(&log).await;
         let was_handed_off = self.interests.is_handed_off();
-        let is_handed_off = match self.is_leaving_cluster() {
-            true => was_handed_off || self.is_fully_replicated().await,
+        let is_handed_off = if self.is_leaving_cluster() {
+            was_handed_off || self.is_fully_replicated().await
+        } else {
             // Publishes go to other nodes until this one has its logs back.
-            false => was_handed_off && self.may_lack_own_logs.load(Ordering::SeqCst),
+            was_handed_off && self.may_lack_own_logs.load(Ordering::SeqCst)
         };
         if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {
             tracing::debug!(%error, "could not announce this node's subscriptions; retrying");
@@ -242,7 +245,8 @@ impl Gossip {
     /// Reads the last record of each `__subscriptions` log that has grown.
     async fn read_announcements(&self, topic: &GossipTopic) {
         for log in topic.replicas() {
-            let (index, end) = (log.id.index, log.end());
+            let index = log.id.index;
+            let end = log.end();
             if self.interests.announced.lock().get(&index).map(|it| it.end) == Some(end) {
                 continue;
             }
@@ -311,7 +315,8 @@ impl Gossip {
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
     fn subscribed(&self) -> impl Iterator<Item = (GossipTopic, Reason)> {
-        let (topics, now) = (self.topics.gossip_topics().into_iter(), self.node.now());
+        let topics = self.topics.gossip_topics().into_iter();
+        let now = self.node.now();
         topics
             .filter(|topic| topic.name.holds_user_records())
             .filter_map(move |topic| {

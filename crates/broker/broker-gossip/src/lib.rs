@@ -322,11 +322,14 @@ impl Gossip {
         let now = self.node.now();
         let mut machine = self.machine.lock();
         let is_new = !machine.knows(topic.id);
-        let (replicas, topic) = (topic.replicas(), topic.id);
+        let replicas = topic.replicas();
+        let topic = topic.id;
         machine.handle(now, Input::Members { topic, members });
         if is_new {
             for replica in replicas {
-                let (log, end, arrival) = (replica.id, replica.synced_end(), RecordSource::Found);
+                let log = replica.id;
+                let end = replica.synced_end();
+                let arrival = RecordSource::Found;
                 machine.handle(now, Input::Stored { log, end, arrival });
             }
         }
@@ -346,7 +349,8 @@ impl Gossip {
     /// queue behind the first.
     fn report_slow_links(&self) {
         let machine = self.machine.lock();
-        let (delayed, slow) = (machine.delayed_peers(self.node.now()), machine.slow_peers());
+        let delayed = machine.delayed_peers(self.node.now());
+        let slow = machine.slow_peers();
         drop(machine);
         for node in slow.into_iter().filter_map(Peer::node) {
             self.report_link_speed(node);
@@ -360,7 +364,8 @@ impl Gossip {
 
     fn report_link_speed(&self, node: NodeId) -> LinkSpeed {
         let speed = self.node.cluster.link_speed(node);
-        let (peer, is_slow) = (node.into(), speed.is_slow);
+        let peer = node.into();
+        let is_slow = speed.is_slow;
         self.feed_machine(Input::LinkSpeed { peer, is_slow });
         speed
     }

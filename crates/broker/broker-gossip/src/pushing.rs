@@ -46,7 +46,8 @@ impl Gossip {
         let found = self.read_parts(&due, speed).await;
 
         let mut replies = vec![PushReply::Unsent; parts.len()];
-        let (mut whole, mut split) = (Vec::new(), None);
+        let mut whole = Vec::new();
+        let mut split = None;
         for ((found, part), place) in found.into_iter().zip(&due).zip(places) {
             match found {
                 PushPart::Batches(batches) => whole.push((place, batches)),
@@ -169,7 +170,8 @@ impl Gossip {
             return PushReply::Refuses;
         };
         self.note_replicated(log, end);
-        let (last_known, now) = (&self.topics.last_known, self.node.time());
+        let last_known = &self.topics.last_known;
+        let now = self.node.time();
         last_known.update(log.topic, node, |it| it.note_end(log.index, end, now));
         PushReply::Has(end)
     }

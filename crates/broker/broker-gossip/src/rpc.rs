@@ -199,9 +199,12 @@ impl RpcHandler for Gossip {
 
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
         // A push or an attachment has many topics, so its handler checks each.
-        let check_own = |part: &PushedBatches| match edge.is_own_log(part.log.index) {
-            true => Ok(()),
-            false => Err(EdgeRefusal::HubOnly),
+        let check_own = |part: &PushedBatches| {
+            if edge.is_own_log(part.log.index) {
+                Ok(())
+            } else {
+                Err(EdgeRefusal::HubOnly)
+            }
         };
         match request {
             Request::Push { parts } => parts.iter().try_for_each(check_own),

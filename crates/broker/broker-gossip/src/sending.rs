@@ -44,9 +44,10 @@ impl Gossip {
             }
             Output::Probe(_) => {
                 let max_wait = PROBE_TIMEOUT + self.node.round_trip(node) * 2;
-                match self.node.cluster.answers(node, max_wait).await {
-                    true => Input::Heard(peer),
-                    false => Input::Silent(peer),
+                if self.node.cluster.answers(node, max_wait).await {
+                    Input::Heard(peer)
+                } else {
+                    Input::Silent(peer)
                 }
             }
         };

@@ -26,7 +26,8 @@ impl Gossip {
         let mut ends = Vec::with_capacity(parts.len());
         let is_edge_link = self.node.is_edge_link(from);
         for part in parts {
-            let (id, scope) = (part.log, part.scope);
+            let id = part.log;
+            let scope = part.scope;
             if self.is_edge && self.parent_of(id.topic) != Some(from) {
                 ends.push(None);
                 continue;
@@ -36,7 +37,8 @@ impl Gossip {
             let sent_end = last.map_or(part.start, |it| it.header().next_offset());
             let end = match self.store_pushed_part(from, part).await {
                 Ok(end) if is_edge_link => {
-                    let (from, log) = (from.into(), id);
+                    let from = from.into();
+                    let log = id;
                     // The local log may be longer than the sender's.
                     self.update_feeds(feeds::Input::Received {
                         from,
@@ -174,7 +176,8 @@ impl Gossip {
 
         if restarts {
             // The first batch may begin with deleted records.
-            let (log, start) = (Arc::clone(log), start.max(end).min(log.synced_end()));
+            let start = start.max(end).min(log.synced_end());
+            let log = Arc::clone(log);
             self.node
                 .try_on_disk(move |store| log.delete_before(store, start))
                 .await?;
@@ -257,7 +260,8 @@ impl Gossip {
                 self.note_replicated(topic.partition_id(*index), *end);
             }
             if topic.is_listed() {
-                let (last_known, now) = (&self.topics.last_known, self.node.time());
+                let last_known = &self.topics.last_known;
+                let now = self.node.time();
                 last_known.update(topic.id, from, |it| it.note_heads(heads, is_all, now));
             }
             self.compare_heads(from, &topic, heads, is_all)
@@ -275,13 +279,14 @@ impl Gossip {
     ) -> Response {
         let topic = self.topics.any_by_id(id.topic);
         let log = topic.as_ref().and_then(|topic| topic.replica(id.index));
-        let (Some(topic), Some(log)) = (topic, log) else {
+        let Some((topic, log)) = topic.zip(log) else {
             let unknown = TopicRef::Partition(Box::new(id));
             return Response::FetchFailed(FetchError::UnknownTopic(unknown));
         };
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;
-        let (start, end) = (log.start(), log.synced_end());
+        let start = log.start();
+        let end = log.synced_end();
         self.note_replicated(id, from.min(end));
         let is_on_its_way = !self.admit_pull(id, caller);
         let read = self.node.on_disk(move |store| {

@@ -59,7 +59,8 @@ impl Gossip {
             return Ok(Arc::clone(signer));
         }
         let seed = self.node.random_bytes();
-        let (dir, file) = (self.signing.dir.clone(), Arc::clone(&self.signing.file));
+        let dir = self.signing.dir.clone();
+        let file = Arc::clone(&self.signing.file);
         let opened = unblock(move || {
             let _one_at_a_time = file.lock();
             Signer::open(&dir, seed)
@@ -70,7 +71,8 @@ impl Gossip {
     }
 
     async fn register_key(&self) -> Result<(), String> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         if !catalog.has_signed() {
             return Ok(());
         }
@@ -94,7 +96,8 @@ impl Gossip {
         replica: &Replica,
         mut batches: Vec<Batch>,
     ) -> Result<Vec<Batch>, String> {
-        let (log, catalog) = (replica.id, self.node.catalog());
+        let log = replica.id;
+        let catalog = self.node.catalog();
         if batches.is_empty() || !replica.is_origin_log() || !catalog.is_signed(log.topic) {
             return Ok(batches);
         }

@@ -97,7 +97,8 @@ impl Gossip {
             // An earlier release kept no account. The messages before the log's start can no longer be counted.
             let end = saved.unwrap_or(end).max(start);
             let mut progress = topic.gossip.own_log_progress.lock();
-            (progress.replicated_end, progress.saved_end) = (end, saved.unwrap_or_default());
+            progress.replicated_end = end;
+            progress.saved_end = saved.unwrap_or_default();
         }
         Ok(())
     }

@@ -136,7 +136,8 @@ impl Groups {
         if is_early {
             poll.start = ReadStart::Earliest;
         }
-        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
+        let group = poll.group.clone();
+        let consumer = poll.consumer.clone();
         let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
         let auto_commit = poll.auto_commit;
         let begun = self.node.time();
@@ -160,11 +161,13 @@ impl Groups {
                 // Leaving makes a waiting poll fail, but after its commit. A later commit must be kept too.
                 let may_have_failed = !known.is_leaving && known.visit.committed == Some(begun);
                 if let Some(before) = before.filter(|_| may_have_failed) {
-                    (known.visit.committed, known.has_records) = (before, true);
+                    known.visit.committed = before;
+                    known.has_records = true;
                 }
             });
         })?;
-        let (now, has_records) = (self.node.time(), !polled.polled.records.is_empty());
+        let now = self.node.time();
+        let has_records = !polled.polled.records.is_empty();
         self.visits.update(&group, &consumer, true, |known| {
             let visit = &mut known.visit;
             visit.heard = now;
@@ -190,7 +193,8 @@ impl Groups {
         if commit.cursor.awaits_topic() {
             return Ok(());
         }
-        let (group, consumer) = (commit.group.clone(), commit.consumer.clone());
+        let group = commit.group.clone();
+        let consumer = commit.consumer.clone();
         let request = GroupRequest::Commit(commit);
         self.call_group(request).await?.done()?;
         self.note_commit(&group, consumer.as_deref());
@@ -294,7 +298,8 @@ impl Groups {
     /// Adds each member's address and last request time.
     async fn add_visits(&self, group: &mut GroupDescription) {
         let reports = self.activity_everywhere(&group.name).await;
-        let (mut newest, mut shared) = (HashMap::<String, ActivityReport>::new(), HashSet::new());
+        let mut newest = HashMap::<String, ActivityReport>::new();
+        let mut shared = HashSet::new();
         for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.
             let mut named = HashSet::new();

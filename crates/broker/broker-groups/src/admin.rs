@@ -74,7 +74,8 @@ impl Groups {
             names.map(move |name| (name, groups))
         });
         let names = names.filter(|(name, _)| after.is_none_or(|after| name.as_str() > after));
-        let (mut found, mut size) = (Vec::new(), 0_usize);
+        let mut found = Vec::new();
+        let mut size = 0_usize;
         for (name, groups) in SortedMap::from_iter(names) {
             if size > bytes_max {
                 return (found, true);

@@ -64,7 +64,8 @@ impl Groups {
         let positions = Vec::from_iter(positions.map(|(id, at)| (self.topics.replica(id), at)));
         let node = Arc::clone(&self.node);
         let read = self.node.on_disk(move |store| {
-            let (until, mut found) = (node.now().after(READ_TIME_MAX), Vec::new());
+            let until = node.now().after(READ_TIME_MAX);
+            let mut found = Vec::new();
             for (replica, at) in positions {
                 if found.len() >= POSITIONS_MIN && node.now() > until {
                     break;

@@ -26,12 +26,14 @@ impl Groups {
         index: PartitionIndex,
         after: Option<&str>,
     ) -> Result<(Vec<SavedGroup>, bool), GroupError> {
-        let (coordinator, catalog) = (self.local_coordinator(index).await?, self.node.catalog());
+        let coordinator = self.local_coordinator(index).await?;
+        let catalog = self.node.catalog();
         // Only the gossiped progress knows a group that began at a fallback coordinator.
         let mut names = SortedSet::from_iter(self.progress.names());
         names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
         names.extend(coordinator.names());
-        let (mut page, mut entries) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut entries = 0;
         let mut names = names
             .into_iter()
             .filter(|name| Some(name.as_str()) > after)
@@ -51,9 +53,10 @@ impl Groups {
             });
         }
         // A coordinator that has stopped looks empty.
-        match broker_coordinator::Coordinator::is_current(&*coordinator) {
-            true => Ok((page, names.peek().is_some())),
-            false => Err(stopping()),
+        if broker_coordinator::Coordinator::is_current(&*coordinator) {
+            Ok((page, names.peek().is_some()))
+        } else {
+            Err(stopping())
         }
     }
 

@@ -128,7 +128,8 @@ impl Groups {
     }
 
     async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::SyncRequest) -> Served {
-        let (group, fence) = (sync.group.clone(), sync.fence.clone());
+        let group = sync.group.clone();
+        let fence = sync.fence.clone();
         let answer = coordinator.call(Request::Sync(sync)).await;
         let GroupReply::Synced(synced) = answer.ok_or_else(stopping)?? else {
             return Err(unexpected_answer());
@@ -234,7 +235,8 @@ impl Coordinator {
                 return Err(Error::RebalanceInProgress.into());
             }
             sleep(HANDOVER_CHECK_INTERVAL).await;
-            let (group, fence) = (group.clone(), fence.clone());
+            let group = group.clone();
+            let fence = fence.clone();
             self.ask_now(Request::Heartbeat { group, fence })?;
         }
         Ok(())

@@ -52,9 +52,12 @@ impl CoordinatorClock {
 
     /// Returns the time to sleep before `deadline` can be due.
     pub(super) fn until(&self, deadline: Instant) -> Duration {
-        self.update(|state| match state.waited >= WRITE_TOLERANCE {
-            true => deadline.since(state.now).max(STALLED_SLEEP_MIN),
-            false => deadline.since(state.now),
+        self.update(|state| {
+            if state.waited >= WRITE_TOLERANCE {
+                deadline.since(state.now).max(STALLED_SLEEP_MIN)
+            } else {
+                deadline.since(state.now)
+            }
         })
     }
 

@@ -197,7 +197,8 @@ impl Groups {
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {
-        let (gossiped, fence) = (self.in_gossip_topics(&positions), slot.fence(membership));
+        let gossiped = self.in_gossip_topics(&positions);
+        let fence = slot.fence(membership);
         let committed = coordinator.commit(request, &slot.group, Some(fence), positions);
         let Err(error) = committed.await else {
             self.progress.advance(&slot.group, &gossiped);

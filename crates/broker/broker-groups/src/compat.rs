@@ -49,7 +49,8 @@ pub fn migrate_legacy_groups(
 /// Returns the newest record of each key.
 fn read_legacy_log(store: &dyn Store) -> Result<SortedMap<Bytes, StateRecord>, String> {
     let bounds = store.bounds(legacy_log()).map_err(|it| it.to_string())?;
-    let (mut latest, mut next) = (SortedMap::new(), bounds.start);
+    let mut latest = SortedMap::new();
+    let mut next = bounds.start;
     while next < bounds.end {
         next = match LogChunk::read(store, legacy_log(), next..bounds.end) {
             Ok(chunk) => {

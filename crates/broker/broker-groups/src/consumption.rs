@@ -90,8 +90,10 @@ impl Groups {
         let may_read = |user: &str, topic: &_| self.access.rules_allow_reading(user, topic);
         let readers = coordinator.with_machine(|it| it.readers_of(&wanted, &may_read));
         for (group, topic) in readers {
-            let (Some(chain), Some(consumption)) = (chains.get(&topic), found.get_mut(&topic))
-            else {
+            let Some(chain) = chains.get(&topic) else {
+                continue;
+            };
+            let Some(consumption) = found.get_mut(&topic) else {
                 continue;
             };
             let commits = coordinator.commits(&group, Some(chain.log_ids()));

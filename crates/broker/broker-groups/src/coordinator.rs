@@ -176,9 +176,10 @@ impl Coordinator {
         );
         let is_queue =
             |name| self.queues.get(&name).is_some() || self.progress.queue(&name).is_some();
-        match is_allowed || !request.group().parse().is_ok_and(is_queue) {
-            true => Ok(()),
-            false => Err(QueueError::IsQueue),
+        if is_allowed || !request.group().parse().is_ok_and(is_queue) {
+            Ok(())
+        } else {
+            Err(QueueError::IsQueue)
         }
     }
 
@@ -333,7 +334,8 @@ impl Coordinator {
 
 impl Machine {
     pub(super) fn encode(&self, record: &StateRecord, node: &Node) -> Record {
-        let (groups, group) = (&self.coordinator, record.group());
+        let groups = &self.coordinator;
+        let group = record.group();
         let members = record.members().into_iter();
         with_holders(
             with_tenant(encode(record), groups.tenant_of(group).name()),

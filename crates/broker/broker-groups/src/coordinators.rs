@@ -38,7 +38,8 @@ impl CoordinatedService<Coordinator> for Groups {
                 ),
                 |(it, node, usage), _, record| it.apply(&record, node, &usage.holders),
             );
-            let (replayed, index) = (replayed.await?, log.index());
+            let replayed = replayed.await?;
+            let index = log.index();
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
             let inventory = self.topics.applied.inventory.lock().await;
             let log = Log::new(Some(log), replayed.bytes, self.new_clock());
@@ -145,7 +146,8 @@ impl Groups {
         inventory: &StoreInventory,
         log: Log,
     ) -> Arc<Coordinator> {
-        let (mut records, queues) = (loaders.groups, loaders.queues);
+        let mut records = loaders.groups;
+        let queues = loaders.queues;
         let seed = u64::from_ne_bytes(self.node.random_bytes());
         let options = Options {
             initial_rebalance_delay: self.node.options.initial_rebalance_delay,
@@ -159,7 +161,8 @@ impl Groups {
             }
         }
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
-        let (now, topics) = (log.clock.now(), self.known_topics(inventory));
+        let now = log.clock.now();
+        let topics = self.known_topics(inventory);
         let is_deleted = |topic| catalog.is_deleted(topic);
         let mut coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
         for (group, tenant) in &loaders.tenants {
@@ -171,7 +174,8 @@ impl Groups {
         coordinator.set_waiting_topics(self.waiting_topics());
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
-        let (node, progress) = (Arc::clone(&self.node), Arc::clone(&self.progress));
+        let node = Arc::clone(&self.node);
+        let progress = Arc::clone(&self.progress);
         let usage = Usage::new(
             Arc::clone(&self.queues.usage),
             Arc::clone(&node.budget.groups),

@@ -23,9 +23,10 @@ impl Groups {
             let seems_abandoned = group.members.is_empty()
                 && group.queue.is_none()
                 && group.lagging().next().is_some();
-            match seems_abandoned {
-                true => self.last_outside_commit(&group.name).await,
-                false => None,
+            if seems_abandoned {
+                self.last_outside_commit(&group.name).await
+            } else {
+                None
             }
         }));
         let (timestamps, mut stalls, outside_commits) = tokio::join!(

@@ -106,7 +106,8 @@ impl DuplicateNames {
     }
 
     pub(super) fn of(&self, group: &GroupName) -> Vec<InstanceId> {
-        let (now, polls) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let polls = self.0.lock();
         let shared = polls.iter().filter(|(_, polls)| polls.is_shared(now));
         let of_group = shared.filter(|((of, ..), _)| of == group);
         of_group
@@ -217,7 +218,8 @@ mod tests {
 
     /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
     async fn poll(shared: &DuplicateNames, topic: &str, time: u64, limit: u64) {
-        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let group = "g".parse().unwrap();
+        let consumer = "one".parse().unwrap();
         let reader = (group, consumer, topic.parse().unwrap());
         let answer = async {
             sleep(Duration::from_millis(time)).await;

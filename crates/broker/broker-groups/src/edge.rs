@@ -148,9 +148,10 @@ fn check_cursors(edge: EdgeRights<'_>, cursors: &[Cursor]) -> Verdict {
 }
 
 fn check_cursor(edge: EdgeRights<'_>, cursor: &Cursor) -> Verdict {
-    match cursor.positions().is_empty() {
-        true => Ok(()),
-        false => edge.check_topic_id(cursor.topic()),
+    if cursor.positions().is_empty() {
+        Ok(())
+    } else {
+        edge.check_topic_id(cursor.topic())
     }
 }
 

@@ -33,9 +33,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 impl Groups {
     /// Returns the fallback coordinator's node if the request is about gossip topics and its group needs one.
     pub(crate) fn fallback_for(&self, request: &GroupRequest) -> Option<NodeId> {
-        match self.is_about_gossip(request) {
-            true => self.fallback_node(request.group()),
-            false => None,
+        if self.is_about_gossip(request) {
+            self.fallback_node(request.group())
+        } else {
+            None
         }
     }
 
@@ -88,7 +89,8 @@ impl Groups {
         if !is_needed(&*self.node.cluster, Some(group)) {
             return None;
         }
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let mut hubs = catalog.hubs().map(|node| node.id);
         hubs.find(|id| self.node.is_up(*id)).or(Some(me))
     }
@@ -126,7 +128,8 @@ impl Groups {
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
         );
-        let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
+        let cluster = Arc::clone(&self.node.cluster);
+        let groups_too = Arc::clone(&groups);
         let host = Arc::clone(&self.coordinators);
         tasks::spawn(async move {
             tokio::select! {

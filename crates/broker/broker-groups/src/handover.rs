@@ -194,9 +194,10 @@ impl Coordinator {
             let delivery = Delivery {
                 records: if has_records { batch.count } else { 0 },
                 offsets,
-                cursor: match batch.ends_with_any_commit {
-                    true => &any,
-                    false => &*cursor,
+                cursor: if batch.ends_with_any_commit {
+                    &any
+                } else {
+                    &*cursor
                 },
             };
             deliveries.deliver(now, claim, grant, delivery)

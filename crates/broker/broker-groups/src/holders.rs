@@ -39,7 +39,8 @@ impl Groups {
         let users = Arc::new(users.clone());
         for coordinator in self.coordinators.all() {
             for leave in coordinator.with_machine(|it| it.leaves_of(&users)) {
-                let (group, now) = (leave.group.clone(), self.node.now());
+                let group = leave.group.clone();
+                let now = self.node.now();
                 for consumer in leave.members.iter().filter_map(|it| it.instance.as_ref()) {
                     coordinator.retire(&coordinator.slots.known(&group, consumer, now));
                 }
@@ -89,7 +90,8 @@ pub(crate) fn with_holders<'a>(
     users: impl Iterator<Item = Option<&'a Arc<str>>>,
     catalog: &Catalog,
 ) -> Record {
-    let (mut text, mut last) = (String::new(), None);
+    let mut text = String::new();
+    let mut last = None;
     for user in users {
         if user != std::mem::replace(&mut last, user) {
             text.push_str(&user.map_or_else(|| NO_USER.into(), |it| stamp(catalog, it)));

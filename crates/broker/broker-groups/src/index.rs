@@ -27,7 +27,8 @@ impl GroupIndex {
 
     fn add_silent(&mut self, node: NodeId, why: &Outage) {
         if self.silent.iter().all(|it| it.node != Some(node)) {
-            let (node, reason) = (Some(node), why.to_string());
+            let node = Some(node);
+            let reason = why.to_string();
             self.silent.push(UnreachableCoordinator { node, reason });
         }
     }
@@ -55,7 +56,8 @@ impl Groups {
         names: &[String],
         matches: impl Fn(&GroupDescription) -> bool,
     ) -> Vec<GroupDescription> {
-        let (mut groups, mut by_node) = (Vec::new(), SortedMap::<NodeId, Vec<String>>::new());
+        let mut groups = Vec::new();
+        let mut by_node = SortedMap::<NodeId, Vec<String>>::new();
         for (name, node) in names.iter().filter_map(|it| index.groups.remove_entry(it)) {
             by_node.entry(node).or_default().push(name);
         }
@@ -87,7 +89,8 @@ impl Groups {
                     more,
                     is_loading,
                 }) => {
-                    let (known, names) = (index.groups.len(), names.into_iter());
+                    let known = index.groups.len();
+                    let names = names.into_iter();
                     let entries = names.map(|name| (name, node));
                     index.groups.extend(entries);
                     if is_loading {

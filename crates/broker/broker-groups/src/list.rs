@@ -58,7 +58,8 @@ impl Groups {
         let mut all: Vec<GroupDescription> = Vec::new();
         loop {
             let after = all.last().map(|group| group.name.clone());
-            let (request, limit) = (Request::Groups { after }, self.remote.request_timeout(node));
+            let request = Request::Groups { after };
+            let limit = self.remote.request_timeout(node);
             let error = match self.remote.request(node, revision, request, limit).await {
                 Ok(Response::Groups { groups, more }) => {
                     let more = more && !groups.is_empty();

@@ -189,7 +189,9 @@ impl Coordinator {
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         let joining = Arc::clone(&slot.joining).lock_owned().await;
-        let (this, slot, topics) = (Arc::clone(self), Arc::clone(slot), topics());
+        let this = Arc::clone(self);
+        let slot = Arc::clone(slot);
+        let topics = topics();
         let join = on_behalf_of(current_tenant(), async move {
             let _joining = joining;
             this.join(&slot, topics, session_timeout).await
@@ -266,9 +268,10 @@ pub(super) fn name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
 /// Parses a name that will be stored and listed, and so must not contain a secret.
 pub(super) fn new_name<N: std::str::FromStr>(text: &str) -> Result<N, GroupError> {
     let name = name(text)?;
-    match redact::group_name_contains_credential(text) {
-        true => Err(GroupError::InvalidName),
-        false => Ok(name),
+    if redact::group_name_contains_credential(text) {
+        Err(GroupError::InvalidName)
+    } else {
+        Ok(name)
     }
 }
 

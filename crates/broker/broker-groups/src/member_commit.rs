@@ -88,7 +88,8 @@ impl Groups {
             Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
                 Some(current) => {
                     // The request counts as a heartbeat even if nothing is left to commit.
-                    let (group, fence) = (slot.group.clone(), slot.fence(&current));
+                    let group = slot.group.clone();
+                    let fence = slot.fence(&current);
                     coordinator.call_now(Request::Heartbeat { group, fence });
                     // Retry without rewinding: another member may have committed further during the rebalance.
                     commit(&current, false).await

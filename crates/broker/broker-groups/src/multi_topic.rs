@@ -38,7 +38,8 @@ impl Groups {
         may_read: ReadAuthorizer<'_>,
     ) -> Result<MultiPollResponse, GroupError> {
         let patterns = patterns.filter(|_| !poll.never_commits && self.may_send_patterns());
-        let (begun, until) = (self.node.time(), deadline(poll.wait));
+        let begun = self.node.time();
+        let until = deadline(poll.wait);
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
         let (mut read, mut matched) = loop {
             let mut matches = self.topics.matches(&poll.topics, may_read);
@@ -53,10 +54,12 @@ impl Groups {
             let answer = tokio::select! {
                 biased;
                 answer = call => answer?.topics_polled()?,
-                () = matches.changed() => match self.node.is_closed() {
-                    true => return Err(stopping()),
-                    false => continue,
-                },
+                () = matches.changed() => {
+                    if self.node.is_closed() {
+                        return Err(stopping());
+                    }
+                    continue;
+                }
             };
             match answer {
                 TopicsPollResponse::Read(read) => break (read, matches.topics),
@@ -102,9 +105,10 @@ impl Groups {
             self.call_group(request).await?.done()?;
             self.note_commit(&commit.group, commit.consumer.as_deref());
         }
-        match has_denied {
-            true => Err(AccessDenied::Right(PermissionError::CursorTopic).into()),
-            false => Ok(()),
+        if has_denied {
+            Err(AccessDenied::Right(PermissionError::CursorTopic).into())
+        } else {
+            Ok(())
         }
     }
 
@@ -163,7 +167,8 @@ impl Groups {
         poll: &MultiGroupPollRequest,
         may_read: ReadAuthorizer<'_>,
     ) -> Result<TopicsPollRequest, FetchError> {
-        let (mut done, mut after) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut after = Vec::new();
         if let Some(cursor) = &poll.done {
             (done, _) = self.split(cursor, may_read).await?;
         }

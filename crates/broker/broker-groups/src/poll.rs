@@ -88,7 +88,8 @@ impl Groups {
     ) -> Result<GroupPollResponse, GroupError> {
         let until = deadline(request.wait);
         loop {
-            let (known, topic) = (self.node.catalog(), self.topics.by_name(&request.topic));
+            let known = self.node.catalog();
+            let topic = self.topics.by_name(&request.topic);
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let answer = {
                 let answer = pin!(self.poll_topic(coordinator, request, options, until, memory));
@@ -104,7 +105,8 @@ impl Groups {
                     if self.topics.would_create(&request.topic) && is_gone() =>
                 {
                     // The topic was deleted, so its cursors are void.
-                    (request.done, options.after) = (None, None);
+                    request.done = None;
+                    options.after = None;
                     request.start = ReadStart::Earliest;
                 }
                 Err(GroupError::Fetch(error)) => {
@@ -113,7 +115,8 @@ impl Groups {
                 }
                 // A member that never commits has finished closed logs, and continues in the next ones.
                 Ok((GroupPollResponse { polled, .. }, true)) => {
-                    (request.done, options.after) = (None, Some(polled.cursor));
+                    request.done = None;
+                    options.after = Some(polled.cursor);
                 }
                 answer => return answer.map(|(response, _)| response),
             }
@@ -302,7 +305,8 @@ impl Groups {
         memory: &mut ResponseMemory,
     ) -> Result<PollOutcome, GroupError> {
         let mut is_current = poll.several.is_some_and(|it| it.request.is_repeated);
-        let (mut may_wait, epoch) = (!is_current, poll.slot.subscription_epoch());
+        let mut may_wait = !is_current;
+        let epoch = poll.slot.subscription_epoch();
         while poll.slot.subscription_epoch() == epoch {
             let joined = self.join_and_plan(poll, std::mem::take(&mut is_current));
             let plan = match Box::pin(joined).await? {

@@ -211,7 +211,10 @@ impl Progress {
             let key = record.key.as_deref();
             let group = key.and_then(|key| str::from_utf8(key).ok()?.parse::<GroupName>().ok());
             let logs = record.value.as_deref().and_then(record::decode);
-            let (Some(group), Some(mut logs)) = (group, logs) else {
+            let Some(group) = group else {
+                continue;
+            };
+            let Some(mut logs) = logs else {
                 continue;
             };
             logs.retain(|log, _| confined.is_none_or(|it| it.check_topic_id(log.topic).is_ok()));
@@ -312,7 +315,8 @@ impl ProgressExchange {
             if offsets.is_empty() {
                 continue;
             }
-            let (progress, end) = (Arc::clone(&self.progress), offsets.end);
+            let progress = Arc::clone(&self.progress);
+            let end = offsets.end;
             let catalog = self.node.catalog();
             let writer = catalog.confined_writer(Slot(index.0));
             let learn = move |batch: &Batch| {

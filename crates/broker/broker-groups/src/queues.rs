@@ -131,7 +131,10 @@ impl QueueTable {
 
     fn starting_with(&self, prefix: &str) -> Vec<Arc<QueueHost>> {
         let hosts = self.hosts.read();
-        let (Some(hosts), Ok(first)) = (hosts.as_ref(), prefix.parse::<GroupName>()) else {
+        let Some(hosts) = hosts.as_ref() else {
+            return Vec::new();
+        };
+        let Ok(first) = prefix.parse::<GroupName>() else {
             return Vec::new();
         };
         let named = hosts.range(first..).map(|(_, host)| host);
@@ -203,7 +206,8 @@ impl QueueTable {
         if let Some(existing) = hosts.get(&name).filter(|it| !it.is_stopped()) {
             return Some(Arc::clone(existing));
         }
-        let (services, log) = (Arc::clone(&self.services), Arc::clone(&self.log));
+        let services = Arc::clone(&self.services);
+        let log = Arc::clone(&self.log);
         let host = Arc::new(QueueHost::new(name.clone(), queue, tenant, services, log));
         hosts.insert(name, Arc::clone(&host));
         let _ = self.added.send(Arc::clone(&host));

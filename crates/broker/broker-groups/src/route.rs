@@ -101,7 +101,8 @@ impl Groups {
         if location.node != self.node.id() {
             return Box::pin(self.call_remote_coordinator(location, request.clone())).await;
         }
-        let (index, memory) = (location.partition.index, &mut ResponseMemory::default());
+        let index = location.partition.index;
+        let memory = &mut ResponseMemory::default();
         Ok(self.serve_group(index, request.clone(), memory).await)
     }
 
@@ -308,7 +309,8 @@ impl Groups {
     }
 
     fn fallback_location(&self, node: NodeId) -> CoordinatorLocation {
-        let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
+        let index = FALLBACK_PARTITION;
+        let epoch = LeaderEpoch(0);
         CoordinatorLocation {
             node,
             partition: PartitionEpoch { index, epoch },
@@ -329,7 +331,8 @@ impl Groups {
         location: CoordinatorLocation,
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
-        let (node, coordinator) = (location.node, location.partition);
+        let node = location.node;
+        let coordinator = location.partition;
         let max_wait =
             request.wait() + COORDINATOR_TIMEOUT.min(self.remote.request_timeout(node) * 2);
         let request = match self.remote.user_for(node) {

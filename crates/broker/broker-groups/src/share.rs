@@ -50,9 +50,10 @@ impl Groups {
             (catalog.nodes_older_than(VERSION_OF_LEASED_BATCHES)).all(|it| it.is_edge());
         drop(catalog);
         let max_with_batch = std::mem::take(&mut fetch.max_with_batch);
-        let request = match has_batches {
-            true => ShareRequest::FetchBatches(fetch, id, gateway, max_with_batch),
-            false => ShareRequest::Fetch(fetch, id, gateway),
+        let request = if has_batches {
+            ShareRequest::FetchBatches(fetch, id, gateway, max_with_batch)
+        } else {
+            ShareRequest::Fetch(fetch, id, gateway)
         };
         match self.call_share(request).await? {
             ShareResponse::Fetched(fetched) => Ok(fetched),

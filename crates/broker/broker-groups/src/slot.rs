@@ -113,7 +113,8 @@ impl ConsumerSlots {
     /// Returns the stored slot of a consumer, and creates it if necessary. If the consumer has left since its request
     /// found `known`, returns that instead, so that the request cannot rejoin.
     pub(super) fn stored(&self, known: &Arc<ConsumerSlot>, now: Instant) -> Arc<ConsumerSlot> {
-        let (group, consumer) = (&known.group, &known.consumer);
+        let group = &known.group;
+        let consumer = &known.consumer;
         let mut groups = self.groups.lock();
         if known.has_left() {
             return Arc::clone(known);
@@ -200,14 +201,16 @@ impl ConsumerSlots {
             return Vec::new();
         }
         let groups = self.groups.lock();
-        let (mut ended, mut live_weight) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut live_weight = 0;
         for slot in groups.values().flat_map(|it| it.consumers.values()) {
             let state = slot.state.lock();
             let session = state.membership.as_ref().map(|it| it.session_timeout);
             let is_unused = Arc::strong_count(slot) == 1;
-            match is_unused && now.since(state.last_active) >= session.unwrap_or_default() {
-                true => ended.push((state.last_active, state.weight(), Arc::clone(slot))),
-                false => live_weight += state.weight(),
+            if is_unused && now.since(state.last_active) >= session.unwrap_or_default() {
+                ended.push((state.last_active, state.weight(), Arc::clone(slot)));
+            } else {
+                live_weight += state.weight();
             }
         }
         ended.order_by(|a, b| a.0.cmp(&b.0));
@@ -368,7 +371,8 @@ mod tests {
     /// A late rejection of an old membership must not drop a newer one that another request has cached.
     #[test]
     fn a_late_rejection_keeps_a_newer_membership() {
-        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let group = "g".parse().unwrap();
+        let consumer = "one".parse().unwrap();
         let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
         let membership = |generation| Membership {
             member: "member".parse().unwrap(),
@@ -387,7 +391,8 @@ mod tests {
 
     #[test]
     fn a_slot_forgets_the_missing_topics_that_its_consumer_has_given_up() {
-        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let group = "g".parse().unwrap();
+        let consumer = "one".parse().unwrap();
         let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
         let [kept, dropped] = ["a", "b"].map(|it| it.parse::<TopicName>().unwrap());
         slot.mark_subscribed_early(&kept);

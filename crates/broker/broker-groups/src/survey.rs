@@ -33,7 +33,8 @@ impl Groups {
         if node == self.node.id() {
             return Ok(self.serve_survey(request).await);
         }
-        let (revision, request) = (self.node.catalog().revision(), Request::Survey(request));
+        let revision = self.node.catalog().revision();
+        let request = Request::Survey(request);
         let timeout = SURVEY_TIMEOUT + self.node.cluster.failure_grace();
         let timeout = timeout.min(self.remote.request_timeout(node));
         let response = self.remote.request(node, revision, request, timeout);
@@ -87,7 +88,8 @@ impl Groups {
         topic: Option<&TopicName>,
         after: Option<&str>,
     ) -> SurveyResponse {
-        let (matches, mut found) = (name_matcher(contains), SortedMap::new());
+        let matches = name_matcher(contains);
+        let mut found = SortedMap::new();
         let is_loading = self.late_coordinators().is_some();
         let coordinators = self.coordinators.all();
         for coordinator in &coordinators {
@@ -110,7 +112,8 @@ impl Groups {
     }
 
     fn local_descriptions(&self, names: &[String]) -> SurveyResponse {
-        let (mut groups, mut size) = (Vec::<GroupDescription>::new(), 0);
+        let mut groups = Vec::<GroupDescription>::new();
+        let mut size = 0;
         for name in names {
             if size > FETCH_BYTES_MAX {
                 return SurveyResponse::Groups { groups, more: true };

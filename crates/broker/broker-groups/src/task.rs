@@ -57,9 +57,10 @@ impl Coordinator {
 
     async fn report(&self, write: SubmittedWrite) {
         let ticket = write.ticket;
-        let input = match self.log.is_committed(write.batches).await {
-            true => Input::Persisted { ticket },
-            false => Input::PersistFailed { ticket },
+        let input = if self.log.is_committed(write.batches).await {
+            Input::Persisted { ticket }
+        } else {
+            Input::PersistFailed { ticket }
         };
         let mut machine = self.machine.lock();
         machine.in_flight -= 1;

@@ -244,9 +244,10 @@ impl Groups {
 impl Coordinator {
     /// Returns the partitions whose commit an open transaction may change.
     pub(crate) fn unstable_partitions(&self, group: &GroupName) -> SortedSet<PartitionId> {
-        match self.may_have_staged.load(Ordering::SeqCst) {
-            true => self.machine.lock().coordinator.unstable_partitions(group),
-            false => SortedSet::new(),
+        if self.may_have_staged.load(Ordering::SeqCst) {
+            self.machine.lock().coordinator.unstable_partitions(group)
+        } else {
+            SortedSet::new()
         }
     }
 }

@@ -33,7 +33,8 @@ pub(crate) struct Usage {
 
 impl Groups {
     pub fn budgets(&self) -> [BudgetUsage; 3] {
-        let (usage, tenants) = (&self.queues.usage, &*self.node.tenants);
+        let usage = &self.queues.usage;
+        let tenants = &*self.node.tenants;
         let pool = &self.node.budget.groups;
         [
             usage

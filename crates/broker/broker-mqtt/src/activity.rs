@@ -162,9 +162,10 @@ impl Mqtt {
     pub fn report_refusal(&self, refusal: RefusalEvent<'_>) {
         let refusal = RefusalEvent {
             // A shutdown or a takeover can interrupt a request.
-            reason: match refusal.reason.is_refusal() {
-                true => refusal.reason,
-                false => Reason::Unavailable,
+            reason: if refusal.reason.is_refusal() {
+                refusal.reason
+            } else {
+                Reason::Unavailable
             },
             client: refusal.client.map(excerpt),
             user: refusal.user.map(excerpt),

@@ -91,7 +91,8 @@ impl Mqtt {
                 self.precedence(&SessionSummary::of(&client, &it.session), it.is_local)
             });
             let session = latest.ok_or_else(|| missing(outage))?.session;
-            let (until, mut lags) = (Instant::now() + REQUEST_TIMEOUT, Vec::new());
+            let until = Instant::now() + REQUEST_TIMEOUT;
+            let mut lags = Vec::new();
             for (topic, cursor) in &session.progress.cursors {
                 let lag = timeout_at(until, self.lag_of(topic, cursor)).await;
                 lags.push((topic.clone(), lag.ok().flatten()));
@@ -138,7 +139,8 @@ impl Mqtt {
 
     /// Returns the copies in this node's local log and in the cluster, and the reason if one of them did not respond.
     async fn copies_of(&self, client: &ClientId) -> (Vec<SessionCopy>, Option<Outage>) {
-        let (mut copies, mut outage) = (Vec::new(), None);
+        let mut copies = Vec::new();
+        let mut outage = None;
         for index in [LOCAL_PARTITION, partition_of(client)] {
             let is_local = index == LOCAL_PARTITION;
             let request = Request::Export(client.clone());
@@ -176,9 +178,10 @@ impl Mqtt {
         if !self.has_log(index) {
             return Ok(Reply::Missing);
         }
-        let (limit, why) = match index == LOCAL_PARTITION || self.node.cluster.has_majority() {
-            true => (REQUEST_TIMEOUT, Outage::LeaderTimeout),
-            false => (CUT_OFF_TIMEOUT, Outage::NoMajority),
+        let (limit, why) = if index == LOCAL_PARTITION || self.node.cluster.has_majority() {
+            (REQUEST_TIMEOUT, Outage::LeaderTimeout)
+        } else {
+            (CUT_OFF_TIMEOUT, Outage::NoMajority)
         };
         let replied = timeout(limit, self.call(index, request)).await;
         replied.map_err(|_| why)?

@@ -139,10 +139,8 @@ impl Mqtt {
     ) -> Result<Box<StoredSession>, Refusal> {
         let began = Instant::now();
         let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
-        let (home, failover) = (
-            registration.handle.home,
-            Failover::lasting(FAILOVER_TIMEOUT),
-        );
+        let home = registration.handle.home;
+        let failover = Failover::lasting(FAILOVER_TIMEOUT);
         let mut asked = self.epoch_of(home);
         loop {
             let handle = &*registration.handle;
@@ -247,7 +245,8 @@ impl Mqtt {
 
     /// Returns the ends of the topics that a session reads. After the end of a claim, those include the default topic.
     async fn ends_of_session(&self, stored: &StoredSession) -> StartCursors {
-        let (cursors, routes) = (&stored.progress.cursors, self.routes());
+        let cursors = &stored.progress.cursors;
+        let routes = self.routes();
         let falls_back = cursors.iter().all(|it| it.0 != routes.default)
             && cursors.iter().any(|it| self.topics.has_no_topic(&it.1));
         let names = cursors.iter().map(|it| &it.0);
@@ -275,11 +274,12 @@ impl Mqtt {
 
 /// Keeps a connect from taking a session after its client has gone, because that client may have connected again.
 pub(crate) fn check_awaited(is_abandoned: &AtomicBool) -> Result<(), Refusal> {
-    match is_abandoned.load(SeqCst) {
-        true => Err(unavailable(
+    if is_abandoned.load(SeqCst) {
+        Err(unavailable(
             "the client has closed the connection before CONNACK",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -84,11 +84,13 @@ impl MqttConnection {
         (options, stops_at_refusal): (Options, bool),
         ends: StartCursors,
     ) -> Self {
-        let (service, handle) = (&registration.service, &registration.handle);
+        let service = &registration.service;
+        let handle = &registration.handle;
         let slot = service.node.own_slot().map_or(u32::MAX, |it| it.0);
-        let home = match handle.is_local() {
-            true => Home::Node(Slot(slot)),
-            false => Home::Cluster,
+        let home = if handle.is_local() {
+            Home::Node(Slot(slot))
+        } else {
+            Home::Cluster
         };
         let tenant = service.access.tenant_of(&caller.principal);
         let will = stored.header.will.as_ref().filter(|it| it.message.retain);
@@ -183,7 +185,8 @@ impl MqttConnection {
         }
         let driven = self.run(cx);
         if driven.is_err() {
-            (self.state, self.jobs) = (State::Failed, Jobs::default());
+            self.state = State::Failed;
+            self.jobs = Jobs::default();
         }
         driven
     }

@@ -389,7 +389,8 @@ impl LogOwner for Coordinator {
 
     fn rewrite(&self) {
         let machine = self.machine.lock();
-        let (table, tracker) = (machine.coordinator.table(), &machine.tracker);
+        let table = machine.coordinator.table();
+        let tracker = &machine.tracker;
         let records = table.live_records();
         let mut values = records.map(|it| self.encode(&it, tracker.restate(&it)));
         self.log.rewrite(&mut values);

@@ -74,9 +74,10 @@ impl Mqtt {
         }
         let routes = self.routes();
         let mut claims = routes.claims.iter();
-        match claims.any(|(topic, _)| edge.check_topic(topic).is_ok()) {
-            true => Ok(()),
-            false => edge.check_topic(&routes.default),
+        if claims.any(|(topic, _)| edge.check_topic(topic).is_ok()) {
+            Ok(())
+        } else {
+            edge.check_topic(&routes.default)
         }
     }
 

@@ -163,9 +163,10 @@ impl Mqtt {
 
     /// Creates the topic. Makes it a gossip topic if `mqtt` is one, so that an isolated node can publish in it.
     async fn align_events_topic(&self) -> Result<(), TopicError> {
-        let mode = match self.works_alone() {
-            true => Mode::Gossip,
-            false => Mode::Leader,
+        let mode = if self.works_alone() {
+            Mode::Gossip
+        } else {
+            Mode::Leader
         };
         let Some(name) = events_topic(&self.node) else {
             return self.create_events_topic(mode).await;

@@ -77,7 +77,8 @@ impl Feed {
                 wanted.await;
                 continue;
             }
-            let (until, mut seen) = (Instant::now() + ARRIVAL_WAIT_MAX, 0);
+            let until = Instant::now() + ARRIVAL_WAIT_MAX;
+            let mut seen = 0;
             while std::mem::replace(&mut seen, count()) < seen && Instant::now() < until {
                 sleep(ARRIVAL_GAP).await;
             }
@@ -222,7 +223,8 @@ impl Mqtt {
 
     /// Reads on while its subscribers have room, so that each gets its scattered messages together. Returns their wakers.
     async fn read_ahead(&self, feed: &Feed, kind: CatchUpStrategy, mut from: Cursor) -> Vec<Waker> {
-        let (until, mut wakers) = (Instant::now() + READ_AHEAD_MAX, Vec::new());
+        let until = Instant::now() + READ_AHEAD_MAX;
+        let mut wakers = Vec::new();
         loop {
             let polled = self.read_chunk(feed, &from, CATCH_UP_WAIT).await;
             // A failed read counts as a turn too.
@@ -266,7 +268,9 @@ impl Mqtt {
             sleep(RETRY_INTERVAL).await;
         }
         for gap in &polled.gaps {
-            let (partition, from, to) = (gap.partition, gap.from, gap.to);
+            let partition = gap.partition;
+            let from = gap.from;
+            let to = gap.to;
             tracing::warn!(%topic, %partition, %from, %to, "records were deleted or damaged before an MQTT session had read them");
             self.counts.missed.fetch_add(to.since(from), Relaxed);
         }
@@ -291,9 +295,10 @@ impl Mqtt {
         let poll = |from: &Cursor| {
             self.read.poll(ReadRequest {
                 max_records: CHUNK_RECORDS_MAX,
-                order: match is_merged {
-                    true => ReadOrder::StoredTime,
-                    false => ReadOrder::Partition,
+                order: if is_merged {
+                    ReadOrder::StoredTime
+                } else {
+                    ReadOrder::Partition
                 },
                 ..request(topic, from, wait)
             })

@@ -39,7 +39,8 @@ impl Mqtt {
 
     /// Sends at least one heartbeat, which shows that the node has restarted. A node without connections then falls silent.
     async fn send_heartbeats_to(&self, index: PartitionIndex, idle_at: Instant) {
-        let (mut is_known_idle, mut mismatches) = (index == LOCAL_PARTITION, 0);
+        let mut is_known_idle = index == LOCAL_PARTITION;
+        let mut mismatches = 0;
         let mut in_contact_at = Instant::now();
         let mut heard_at = idle_at;
         loop {
@@ -56,7 +57,8 @@ impl Mqtt {
             }
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
-                let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));
+                let owner = self.owner();
+                let digest = digest(open.iter().map(|it| it.id.number));
                 let request = Request::Heartbeat { owner, digest };
                 let reply = self.call_once(index, request).await;
                 if reply.is_ok()
@@ -97,9 +99,10 @@ impl Mqtt {
         };
         let is_unknown = |it: &&Arc<Handle>| unknown.binary_search(&it.id.number).is_ok();
         for handle in established.iter().filter(is_unknown) {
-            match handle.home == index {
-                true => handle.evict(Eviction::Outdated),
-                false => self.mirror.mark(&handle.client, None),
+            if handle.home == index {
+                handle.evict(Eviction::Outdated);
+            } else {
+                self.mirror.mark(&handle.client, None);
             }
         }
     }

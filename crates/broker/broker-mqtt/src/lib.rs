@@ -150,7 +150,8 @@ impl Mqtt {
         read: Arc<ReadService>,
         groups: Arc<Groups>,
     ) -> Arc<Self> {
-        let (node, topics) = (read.node.clone(), read.topics.clone());
+        let node = read.node.clone();
+        let topics = read.topics.clone();
         let meter = MemoryMeter::new(node.options.memory.deliveries);
         Arc::new(Self {
             boot: OnceLock::new(),

@@ -162,7 +162,8 @@ impl Mqtt {
         merged.rounds.push((publish.records.len(), reply));
         if merged.rounds.len() == 1 {
             let merging = Arc::clone(&self.linger.merging);
-            let (service, topic) = (Arc::clone(&self.publish), publish.topic.clone());
+            let service = Arc::clone(&self.publish);
+            let topic = publish.topic.clone();
             tasks::spawn(async move {
                 sleep(MERGE_DELAY).await;
                 let merged = merging.lock().remove(&topic).unwrap_or_default();

@@ -138,7 +138,8 @@ impl Mqtt {
         }
         let mut sorted = positions.to_vec();
         sorted.order();
-        let (mut found, mut bytes) = (SortedMap::new(), 0);
+        let mut found = SortedMap::new();
+        let mut bytes = 0;
         for first in positions {
             if bytes >= LOOKUP_BYTES_MAX {
                 break;
@@ -159,9 +160,10 @@ impl Mqtt {
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
                     let entry = SharedMessage::of(first.link, record, &meter);
                     // Another user's subscriber must not keep the overdraft.
-                    let entry = match meter.is_overdraft() {
-                        true => entry,
-                        false => entry.map(|it| self.large_messages.share(it)),
+                    let entry = if meter.is_overdraft() {
+                        entry
+                    } else {
+                        entry.map(|it| self.large_messages.share(it))
                     };
                     bytes += entry.as_ref().map_or(0, |it| it.size());
                     found.insert(at, entry);

@@ -380,22 +380,23 @@ fn on_uploaded(handle: &Handle, has_will: bool) {
 
 /// Lets the next node keep the ids of a copy's open publishes, if its connection can change them no more.
 fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
-    *state = match is_closed && *state != PacketIdState::Unknown {
-        true => PacketIdState::Inherited,
-        false => PacketIdState::Unknown,
+    *state = if is_closed && *state != PacketIdState::Unknown {
+        PacketIdState::Inherited
+    } else {
+        PacketIdState::Unknown
     };
 }
 
 /// Changes the copy of an offline session so that the cluster leaves its will to this node, unless this node fails to publish it.
 fn defer_will(header: &mut SessionHeader, is_copied: bool, time: Timestamp) {
-    match header.is_will_due(time) {
-        true if is_copied => header.offline_since = None,
-        true => header.will = None,
-        false => {
-            if let Some(will) = &mut header.will {
-                let delay = &mut Arc::make_mut(will).delay_seconds;
-                *delay = delay.saturating_add(WILL_GRACE_SECONDS);
-            }
+    if header.is_will_due(time) {
+        if is_copied {
+            header.offline_since = None;
+        } else {
+            header.will = None;
         }
+    } else if let Some(will) = &mut header.will {
+        let delay = &mut Arc::make_mut(will).delay_seconds;
+        *delay = delay.saturating_add(WILL_GRACE_SECONDS);
     }
 }

@@ -154,7 +154,8 @@ impl Registration {
 
     pub(crate) fn with_new_id(&self) -> Self {
         let Self { service, handle } = self;
-        let (client, user) = (handle.client.clone(), handle.user.as_deref());
+        let client = handle.client.clone();
+        let user = handle.user.as_deref();
         Self::new(service, client, user, handle.endpoint)
     }
 }

@@ -87,7 +87,8 @@ impl KeyTable for RetainedTable {
         };
         let mut skipped = 0;
         for record in &read.polled.records {
-            let (tenant, open) = (node.tenants.of_record(&record.record), self.memory.room());
+            let tenant = node.tenants.of_record(&record.record);
+            let open = self.memory.room();
             let room =
                 tenant.byte_room(Quota::RetainedNames, budget_of(&node.budget.sessions, open));
             if !self.index.apply(source, record, tenant, room.max(open)) {

@@ -178,17 +178,22 @@ fn admit<'a>(
     outcomes: &mut [Outcome],
 ) -> Vec<Replacement<'a>> {
     let tenant = &publisher.tenant;
-    let (mut names, mut bytes, mut admitted) = (0, 0, Vec::new());
+    let mut names = 0;
+    let mut bytes = 0;
+    let mut admitted = Vec::new();
     for pending in messages.iter().filter(|it| it.publication.message.retain) {
-        let (message, previous) = (&pending.publication.message, value_of(index, pending));
+        let message = &pending.publication.message;
+        let previous = value_of(index, pending);
         let is_new = !message.payload.is_empty() && previous.is_none();
-        let cost = match is_new && !index.contains(&message.name) {
-            true => RetainedIndex::cost_of(&message.name),
-            false => 0,
+        let cost = if is_new && !index.contains(&message.name) {
+            RetainedIndex::cost_of(&message.name)
+        } else {
+            0
         };
-        let fits = match is_new {
-            true => tenant.check(Quota::RetainedNames, names + 1, bytes + cost, memory),
-            false => Ok(()),
+        let fits = if is_new {
+            tenant.check(Quota::RetainedNames, names + 1, bytes + cost, memory)
+        } else {
+            Ok(())
         };
         let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
         let max = topic.max_message_bytes();

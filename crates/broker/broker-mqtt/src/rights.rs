@@ -175,9 +175,10 @@ impl Rights {
         let is_own_state = bridge_of(name).is_some_and(|it| it.as_bytes() == client)
             && matches!(&*message.payload, b"0" | b"1")
             && message.properties.is_none();
-        match is_own_state && self.may_report_state(topic, name) {
-            true => Ok(()),
-            false => self.check_write(topic, name),
+        if is_own_state && self.may_report_state(topic, name) {
+            Ok(())
+        } else {
+            self.check_write(topic, name)
         }
     }
 

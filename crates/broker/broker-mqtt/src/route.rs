@@ -54,7 +54,8 @@ impl Mqtt {
 
     /// Creates a coordinator's log unless it exists, which ends the possibility of a rollback.
     pub(crate) async fn prepare(&self, index: PartitionIndex) -> Result<(), Outage> {
-        let (node, remote) = (&*self.node, &self.remote);
+        let node = &*self.node;
+        let remote = &self.remote;
         if self.has_log(index) {
             return Ok(());
         }

@@ -88,12 +88,14 @@ impl Mqtt {
         publisher: &Publisher,
         round: &[Publication],
     ) -> Result<Vec<Outcome>, Refusal> {
-        let _turn = match self.node.options.mqtt_linger.is_zero() {
-            true => None,
-            false => Some(Box::pin(self.wait_for_lingering(&publisher.client, round)).await),
+        let _turn = if self.node.options.mqtt_linger.is_zero() {
+            None
+        } else {
+            Some(Box::pin(self.wait_for_lingering(&publisher.client, round)).await)
         };
         let time = self.node.time();
-        let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
+        let mut outcomes = vec![Ok(()); round.len()];
+        let mut stopped = None;
         let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
         for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {
             let message = &publication.message;

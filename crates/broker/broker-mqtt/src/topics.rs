@@ -63,9 +63,11 @@ impl RouteCache {
 
 impl Mqtt {
     pub(crate) fn routes(&self) -> Arc<Routes> {
-        let (catalog, mut cached) = (self.node.catalog(), self.routes.0.lock());
+        let catalog = self.node.catalog();
+        let mut cached = self.routes.0.lock();
         if !cached.0.shares_mqtt_claims_with(&catalog) {
-            let (default, claims) = (cached.1.default.clone(), catalog.mqtt_claims());
+            let default = cached.1.default.clone();
+            let claims = catalog.mqtt_claims();
             *cached = (catalog, Arc::new(Routes { default, claims }));
         }
         Arc::clone(&cached.1)
@@ -145,7 +147,8 @@ impl Mqtt {
 
     /// Has all connections check their rights and routes after a change.
     pub(crate) async fn follow_catalog(&self) {
-        let (mut seen, mut applied) = (self.node.catalog(), self.topics.applied.watcher());
+        let mut seen = self.node.catalog();
+        let mut applied = self.topics.applied.watcher();
         loop {
             applied.changed().await;
             let catalog = self.node.catalog();

@@ -44,7 +44,8 @@ impl Mqtt {
         due: &DueWill,
         attempts: &Semaphore,
     ) {
-        let (began, is_local) = (Instant::now(), coordinator.index() == LOCAL_PARTITION);
+        let began = Instant::now();
+        let is_local = coordinator.index() == LOCAL_PARTITION;
         let is_foreign = due.connection.owner != self.owner();
         while is_foreign && began.elapsed() < self.rejoin_timeout(is_local) {
             sleep(RETRY_INTERVAL).await;
@@ -75,9 +76,10 @@ impl Mqtt {
                 sleep(RETRY_INTERVAL).await;
             }
             // After a restart, this node may coordinate the cluster's copy of a session that it has deleted.
-            let tombstone = match is_local {
-                true => None,
-                false => self.tombstone_of(&due.client).await.unwrap_or_default(),
+            let tombstone = if is_local {
+                None
+            } else {
+                self.tombstone_of(&due.client).await.unwrap_or_default()
             };
             let Some(header) = coordinator.header_of(&due.client).filter(|header| {
                 header.connection == due.connection
@@ -98,10 +100,13 @@ impl Mqtt {
     fn rejoin_timeout(&self, is_local: bool) -> Duration {
         // A catalog that lists this boot has every change from before it.
         let is_current = self.node.registration.check_boot().is_ok();
-        match self.node.cluster.has_majority() {
-            true if !is_current => CATCH_UP_TIMEOUT,
-            false if !is_current || is_local => REJOIN_TIMEOUT,
-            _ => Duration::ZERO,
+        let has_majority = self.node.cluster.has_majority();
+        if has_majority && !is_current {
+            CATCH_UP_TIMEOUT
+        } else if !has_majority && (!is_current || is_local) {
+            REJOIN_TIMEOUT
+        } else {
+            Duration::ZERO
         }
     }
 
@@ -180,9 +185,10 @@ impl Mqtt {
             return self.append_will(due, header, None).await;
         };
         let is_dated = !companion.needs_leaders();
-        let checked_at = match is_dated {
-            true => None,
-            false => Some(self.end_of(&companion.name).await?),
+        let checked_at = if is_dated {
+            None
+        } else {
+            Some(self.end_of(&companion.name).await?)
         };
         let state = self.retained_index(&companion).await?;
         let latest = state.index.latest(&message.name);
@@ -315,9 +321,10 @@ impl Mqtt {
             return Ok(true);
         }
 
-        let was_stored_here = match companion.needs_leaders() {
-            true => self.node.catalog().nodes().nth(1).is_none(),
-            false => self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0),
+        let was_stored_here = if companion.needs_leaders() {
+            self.node.catalog().nodes().nth(1).is_none()
+        } else {
+            self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0)
         };
         let open_until = match due.last_heard {
             Some(heard) => header.offline_since.min(Some(heard)),
@@ -389,7 +396,8 @@ impl Mqtt {
         let due_at = header
             .will_due_at()
             .filter(|it| it.after(ID_WINDOW / 2) < self.node.time())?;
-        let (routes, start) = (self.routes(), ReadStart::Time(due_at.before(ID_WINDOW / 2)));
+        let routes = self.routes();
+        let start = ReadStart::Time(due_at.before(ID_WINDOW / 2));
         let topic = routes.topic_of(&due.will.message.name);
         let found = self.read.resolve(topic, start, ReadMode::Passive, None);
         found.await.ok().map(Arc::new)

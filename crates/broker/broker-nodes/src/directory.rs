@@ -133,7 +133,8 @@ impl NodeDirectory {
     }
 
     pub fn registered(&self) -> Vec<Arc<NodeProfile>> {
-        let (catalog, profiles) = (self.node.catalog(), self.profiles.lock());
+        let catalog = self.node.catalog();
+        let profiles = self.profiles.lock();
         let registered = catalog.nodes().filter_map(|node| profiles.get(&node.id));
         registered.cloned().collect()
     }

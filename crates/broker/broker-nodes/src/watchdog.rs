@@ -68,7 +68,8 @@ struct HealthExchange {
 fn describe_space(disk: Option<DiskSpace>) -> String {
     const MIB: u64 = 1 << 20;
     disk.map_or_else(String::new, |disk| {
-        let (free, used) = (disk.free_bytes / MIB, disk.used_bytes / MIB);
+        let free = disk.free_bytes / MIB;
+        let used = disk.used_bytes / MIB;
         format!(" ({free} MiB are free, {used} MiB used)")
     })
 }
@@ -142,7 +143,8 @@ impl Watchdog {
     }
 
     fn list_sick_nodes(&self, own: StoreCondition) {
-        let (before, others) = (self.node.sick_nodes(), self.unhealthy_nodes());
+        let before = self.node.sick_nodes();
+        let others = self.unhealthy_nodes();
         for (node, condition) in others.iter().filter(|(node, _)| !before.contains(node)) {
             let condition = condition.as_str();
             tracing::warn!(condition, "node {node} reports a problem with its disk");
@@ -236,7 +238,8 @@ impl Watchdog {
     }
 
     fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
-        let (catalog, now) = (self.node.catalog(), self.node.now());
+        let catalog = self.node.catalog();
+        let now = self.node.now();
         let every = self.report_interval(self.node.id());
         let others = self.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {

@@ -184,7 +184,8 @@ mod tests {
     }
 
     fn marker(at: Offset) -> Batch {
-        let (offsets, epoch) = (at..at.saturating_add(1), LeaderEpoch(0));
+        let offsets = at..at.saturating_add(1);
+        let epoch = LeaderEpoch(0);
         CompactedRange { offsets, epoch }.to_batch().unwrap()
     }
 
@@ -203,7 +204,8 @@ mod tests {
             ("rfr", 0..3, Stored, any, "0f", 1),
         ];
         for (log, range, visibility, reads, expected, position) in cases {
-            let (store, offsets) = (Letters(log), offset(range.start)..offset(range.end));
+            let store = Letters(log);
+            let offsets = offset(range.start)..offset(range.end);
             let mut reader = LogReader::new(&store, LOG, offsets, visibility).limit_reads(reads);
             let items = reader.by_ref().map(|item| match item {
                 Ok(batch) => batch.header().base_offset.to_string(),

@@ -319,7 +319,8 @@ insert.execute(params![topic.id.as_bytes(), index])?;
                  SELECT ?1, ?2, ?3, ?4 WHERE EXISTS (SELECT 1 FROM topics WHERE id = ?1)",
             )?;
             for one in saved {
-                let (PartitionId { topic, index }, up_to) = (one.partition, one.up_to.to_wire());
+                let PartitionId { topic, index } = one.partition;
+                let up_to = one.up_to.to_wire();
                 insert.execute(params![topic.as_bytes(), index.0, up_to, one.table])?;
             }
             Ok(())

@@ -139,7 +139,8 @@ impl Partition {
     }
 
     pub fn describe(&self) -> PartitionDescription {
-        let (agreed, led) = (self.agreed(), self.complete_replica());
+        let agreed = self.agreed();
+        let led = self.complete_replica();
         let skipped = |it: &Arc<Replica>| it.count_without_messages(&(it.start()..it.end()));
         PartitionDescription {
             index: self.index,

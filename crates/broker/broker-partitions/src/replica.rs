@@ -315,7 +315,8 @@ impl Replica {
         if self.leader_epoch() != agreed.leader_epoch {
             self.role.resigns.store(false, Ordering::Release);
         }
-        let (epoch, has_others) = (agreed.leader_epoch.0, agreed.replicas.len() > 1);
+        let epoch = agreed.leader_epoch.0;
+        let has_others = agreed.replicas.len() > 1;
         self.role.leader_epoch.store(epoch, Ordering::Release);
         self.role.is_replicated.store(has_others, Ordering::Relaxed);
         let mut outcomes = self.outcomes.lock();
@@ -340,7 +341,8 @@ impl Replica {
 
     /// Stops accepting appends, so that the next leader can catch up on all accepted batches.
     pub fn resign(&self) {
-        let (_log, _outcome) = (self.log.lock(), self.outcomes.lock());
+        let _log = self.log.lock();
+        let _outcome = self.outcomes.lock();
         self.role.resigns.store(true, Ordering::Release);
         self.role.serves.store(false, Ordering::Release);
         self.context.waiters.changes.advance();

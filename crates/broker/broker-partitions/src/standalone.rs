@@ -147,7 +147,8 @@ impl Cluster for StandaloneCluster {
 
 fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalog, OpenError> {
     let mut catalog = Catalog::default();
-    let (mut storage, mut boot) = ([0; 16], [0; 16]);
+    let mut storage = [0; 16];
+    let mut boot = [0; 16];
     entropy.fill(&mut storage);
     entropy.fill(&mut boot);
     let registration = Registration {

@@ -42,9 +42,10 @@ fn check(owner: &DatabaseOwner, start: &PeerIdentity) -> Result<(), OpenError> {
         return Ok(());
     }
     let is_stale = owner.storage == start.storage || owner.boot.is_none();
-    Err(OpenError::Foreign(match is_stale {
-        true => DatabaseMismatch::Stale,
-        false => DatabaseMismatch::OtherDirectory,
+    Err(OpenError::Foreign(if is_stale {
+        DatabaseMismatch::Stale
+    } else {
+        DatabaseMismatch::OtherDirectory
     }))
 }
 

@@ -65,7 +65,8 @@ impl StoredTopic {
         store: &dyn Store,
         mut take: impl FnMut(Delivered) -> Result<(), E>,
     ) -> Result<Vec<UnreadablePartition>, E> {
-        let (mut unreadable, mut seen) = (Vec::new(), SortedSet::new());
+        let mut unreadable = Vec::new();
+        let mut seen = SortedSet::new();
         for id in self.0.held_ids() {
             let mut reading = PartitionScan {
                 id,

@@ -126,7 +126,8 @@ impl TransactionTable {
             self.open_runs += open.batches.0.len();
             self.firsts.insert(open.first);
         } else if let Some(marker) = Marker::read(batch) {
-            let (at, ended) = (header.base_offset, self.open.remove(&marker.producer));
+            let at = header.base_offset;
+            let ended = self.open.remove(&marker.producer);
             self.ending.push_back(Ending { at, marker, ended });
         } else if let Some(CompactedRange { offsets, .. }) = CompactedRange::read(batch) {
             // The store may return a gap that begins before a replay does.

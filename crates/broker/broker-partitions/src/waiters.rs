@@ -229,9 +229,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn other_tasks_run_while_a_thousand_readers_are_woken() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
-        let (count, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        let count = Arc::new(AtomicUsize::new(0));
+        let mut followers = JoinSet::new();
         for _ in 0..FOLLOWERS {
-            let (waiters, count) = (Arc::clone(&waiters), Arc::clone(&count));
+            let waiters = Arc::clone(&waiters);
+            let count = Arc::clone(&count);
             followers.spawn(async move {
                 Waiter::in_topics([&waiters]).notified().await;
                 count.fetch_add(1, Ordering::SeqCst);
@@ -265,9 +267,11 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn notifications_during_a_wake_up_reach_every_reader() {
         let waiters = Arc::new(Waiters::new(Handle::current(), Arc::default()));
-        let (sent, mut followers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        let sent = Arc::new(AtomicUsize::new(0));
+        let mut followers = JoinSet::new();
         for _ in 0..100 {
-            let (waiters, sent) = (Arc::clone(&waiters), Arc::clone(&sent));
+            let waiters = Arc::clone(&waiters);
+            let sent = Arc::clone(&sent);
             followers.spawn(async move {
                 loop {
                     let waiter = waiters.wait_for([PartitionIndex(0)]);

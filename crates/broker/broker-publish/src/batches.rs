@@ -37,9 +37,10 @@ impl Entry {
         let of_batch = outcomes.get(self.batch)?.as_ref().ok()?.clone();
         Some(Receipt {
             offset: of_batch.offset.saturating_add(self.index.into()),
-            timestamp: match of_batch.duplicate || uses_append_time {
-                true => of_batch.timestamp,
-                false => self.timestamp,
+            timestamp: if of_batch.duplicate || uses_append_time {
+                of_batch.timestamp
+            } else {
+                self.timestamp
             },
             ..of_batch
         })
@@ -63,12 +64,16 @@ pub(super) fn pack<'a>(
     now: Timestamp,
     is_deduplicated: impl Fn(&Record) -> bool,
 ) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
-    let (max, mut spread) = (checked.bytes_max, checked.topic.spread());
+    let max = checked.bytes_max;
+    let mut spread = checked.topic.spread();
     let mut entries = Vec::with_capacity(records.len());
-    let (mut open, mut full, mut alone) = (SortedMap::new(), Vec::new(), Vec::new());
+    let mut open = SortedMap::new();
+    let mut full = Vec::new();
+    let mut alone = Vec::new();
     for (requested, record) in records {
         let partition = checked.choose(requested, record, &mut spread)?;
-        let (size, number) = (size_at_most(record), open.len() + full.len() + alone.len());
+        let size = size_at_most(record);
+        let number = open.len() + full.len() + alone.len();
         let timestamp = record.timestamp.unwrap_or(now);
         if is_deduplicated(record) {
             // Close the partition's open batch, so that later records cannot overtake this one.

@@ -134,13 +134,15 @@ pub fn participant(
 
 /// Returns the partition of `link` for a partition of the chain, and whether that is its own.
 fn log_of(link: &Topic, partition: PartitionIndex) -> (PartitionIndex, bool) {
-    match link.needs_leaders() {
-        true if partition.0 < link.partition_count() => (partition, true),
-        true => (
+    if !link.needs_leaders() {
+        (PartitionIndex(0), false)
+    } else if partition.0 < link.partition_count() {
+        (partition, true)
+    } else {
+        (
             PartitionIndex(partition.0 % link.partition_count().max(1)),
             false,
-        ),
-        false => (PartitionIndex(0), false),
+        )
     }
 }
 

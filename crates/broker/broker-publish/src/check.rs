@@ -159,7 +159,8 @@ impl<'a> CheckedPublish<'a> {
         record: &Record,
         spread: &mut RoundRobinPartitioner,
     ) -> Result<PartitionIndex, PublishError> {
-        let (topic, key) = (self.topic, record.key.as_ref().or_else(|| id_of(record)));
+        let topic = self.topic;
+        let key = record.key.as_ref().or_else(|| id_of(record));
         Ok(match (&self.route, requested, key) {
             (Route::OtherNode(_), ..) => PartitionIndex(0),
             (_, Some(index), _) => self.partition(index)?.index,
@@ -181,10 +182,12 @@ impl<'a> CheckedPublish<'a> {
 }
 
 pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishError> {
-    let (size, max) = (batch.bytes().len(), topic.max_message_bytes());
-    match size > max {
-        true => Err(PublishError::TooLarge { size, max }),
-        false => Ok(()),
+    let size = batch.bytes().len();
+    let max = topic.max_message_bytes();
+    if size > max {
+        Err(PublishError::TooLarge { size, max })
+    } else {
+        Ok(())
     }
 }
 

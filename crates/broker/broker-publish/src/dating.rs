@@ -84,7 +84,8 @@ fn date(record: &mut Record, keys: &FutureKeys, now: Timestamp) -> bool {
 fn rebuilt(batch: &Batch, keys: &FutureKeys, now: Timestamp) -> Option<Batch> {
     let records = || Some(compress::records(batch).ok()?.map_while(Result::ok));
     records()?.position(|(_, mut it)| date(&mut it, keys, now))?;
-    let (header, mut builder) = (batch.header(), BatchBuilder::new(now));
+    let header = batch.header();
+    let mut builder = BatchBuilder::new(now);
     for (_, mut record) in records()? {
         date(&mut record, keys, now);
         builder.push(&record).ok()?;

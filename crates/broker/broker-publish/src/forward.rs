@@ -31,7 +31,8 @@ impl PublishService {
         options: AppendOptions,
     ) -> Result<ForwardedBatch<'a>, PublishError> {
         let _append_lock = partition.lock_appends().await;
-        let (me, leader) = (self.node.id(), partition.agreed().leader);
+        let me = self.node.id();
+        let leader = partition.agreed().leader;
         // This node is the leader, but failed to create its replica.
         if leader == Some(me)
             && let Some(why) = self.topics.applied.failure(topic.id)

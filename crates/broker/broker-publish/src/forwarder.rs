@@ -280,9 +280,10 @@ impl Forwarder {
         if limit.is_zero() {
             return Err(RpcError::Unavailable(Outage::DeadlinePassed));
         }
-        let grace = match batches.iter().all(is_idempotent) {
-            true => DEPOSED_GRACE_MIN,
-            false => DEPOSED_GRACE,
+        let grace = if batches.iter().all(is_idempotent) {
+            DEPOSED_GRACE_MIN
+        } else {
+            DEPOSED_GRACE
         };
         let count = batches.len();
         let request = Request::Append {

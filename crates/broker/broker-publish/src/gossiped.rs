@@ -34,7 +34,8 @@ impl PublishService {
         if checked.may_have_later(now) {
             batch = Box::pin(self.date_batch(topic, batch, now)).await;
         }
-        let (own, mut header) = (checked.partition(index)?.index, batch.header());
+        let own = checked.partition(index)?.index;
+        let mut header = batch.header();
         let is_other = |log: &Arc<Replica>| log.id.index != own;
         let known = header.producer.and_then(|_| {
             let mut others = topic.replicas().filter(is_other);

@@ -82,7 +82,8 @@ enum AcceptedBatch<'a> {
 
 impl PublishService {
     pub fn new(read: Arc<ReadService>) -> Arc<Self> {
-        let (node, remote) = (Arc::clone(&read.node), read.remote.clone());
+        let node = Arc::clone(&read.node);
+        let remote = read.remote.clone();
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
             lanes: Lanes::default(),
@@ -126,10 +127,11 @@ impl PublishService {
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_superseded = topic.is_closed();
         let again = (is_superseded || topic.has_copies()).then(|| batch.clone());
-        let appended = match is_superseded {
+        let appended = if is_superseded {
             // Its leaders may be gone, and the successor does not depend on them.
-            true => Err(PublishError::Superseded),
-            false => self.append_in(&topic, index, batch, acks, None).await,
+            Err(PublishError::Superseded)
+        } else {
+            self.append_in(&topic, index, batch, acks, None).await
         };
         match (appended, again) {
             (Err(PublishError::Superseded), Some(again)) => match expected {
@@ -180,7 +182,8 @@ impl PublishService {
         batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
         let CheckedPublish { topic, options, .. } = *checked;
-        let (partition, header) = (checked.partition(index)?, batch.header());
+        let partition = checked.partition(index)?;
+        let header = batch.header();
         partition.sequencer.wait(&header).await;
         let accepted = self.accept(topic, partition, batch, options).await?;
         partition.sequencer.pass(&header);
@@ -240,9 +243,10 @@ impl PublishService {
         acks: Acks,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let is_origin = replica.is_origin_log();
-        match is_origin {
-            true => self.node.registration.check_not_replaced()?,
-            false => self.check_replicas(replica, acks)?,
+        if is_origin {
+            self.node.registration.check_not_replaced()?;
+        } else {
+            self.check_replicas(replica, acks)?;
         }
         replica.until_epoch_is_usable().await;
         // This may write to `hark.db`. Do it before reserving memory that other partitions need too.

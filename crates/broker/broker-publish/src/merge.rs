@@ -86,7 +86,8 @@ impl PublishService {
     ) -> Result<(AppendOutcome, Entry), PublishError> {
         let index = checked.choose(publish.partition, record, &mut topic.spread())?;
         let key = (topic.partition_id(index), checked.options.acks == Acks::All);
-        let (timestamp, max) = (record.timestamp.unwrap_or(now), bytes_max(topic));
+        let timestamp = record.timestamp.unwrap_or(now);
+        let max = bytes_max(topic);
         let record = Record {
             timestamp: Some(timestamp),
             ..record.clone()

@@ -62,12 +62,11 @@ impl PublishService {
                 self.stamp(&topic, principal.user(), &mut publish.records);
             }
             let max = topic.max_message_bytes();
-            match has_ids {
-                true => {
-                    self.publish_with_ids(&topic, publish, acks, max, permit)
-                        .await
-                }
-                false => self.publish_to(&topic, publish, acks, max, permit).await,
+            if has_ids {
+                self.publish_with_ids(&topic, publish, acks, max, permit)
+                    .await
+            } else {
+                self.publish_to(&topic, publish, acks, max, permit).await
             }
         })
     }
@@ -110,7 +109,8 @@ impl PublishService {
             _ => 1,
         });
         if acks == Acks::None {
-            let (receipts, refusal) = (Vec::new(), refusal.cloned());
+            let receipts = Vec::new();
+            let refusal = refusal.cloned();
             return Ok(PublishOutcome { receipts, refusal });
         }
         let uses_append_time = topic.timestamp_rules().uses_append_time;

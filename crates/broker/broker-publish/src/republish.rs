@@ -49,16 +49,16 @@ impl PublishService {
         seed: u64,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        let (catalog, source) = (self.node.catalog(), range.log.topic);
+        let catalog = self.node.catalog();
+        let source = range.log.topic;
         // After a change by an earlier release, the successor cannot be read before the source has republished.
         let can_read = catalog.succession(source).is_none() || catalog.is_continued(source);
         let compares_values = catalog.is_compacted(target.id) && can_read;
-        let mut count = match compares_values {
-            true => {
-                self.republish_values(std::slice::from_ref(&range), target)
-                    .await?
-            }
-            false => 0,
+        let mut count = if compares_values {
+            self.republish_values(std::slice::from_ref(&range), target)
+                .await?
+        } else {
+            0
         };
 
         let mut last_with_ids = Vec::new();
@@ -142,7 +142,8 @@ impl PublishService {
         &self,
         range: &mut StoredRange,
     ) -> Result<Option<Vec<Delivered>>, PublishError> {
-        let (partition, start) = (range.log.index, range.offsets.start);
+        let partition = range.log.index;
+        let start = range.offsets.start;
         let Some(batches) = self.next_batches(range).await? else {
             return Ok(None);
         };
@@ -222,7 +223,8 @@ impl Batcher {
             (None, Some(key)) => wire::partition_for_key(key, count),
             (None, None) => PartitionIndex((offset.get() % u64::from(count)) as u32),
         };
-        let (id, new) = (self.id, || BatchBuilder::new(Timestamp::default()));
+        let id = self.id;
+        let new = || BatchBuilder::new(Timestamp::default());
         let (next, builder) = self
             .partitions
             .entry(index)

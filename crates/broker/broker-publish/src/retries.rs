@@ -74,7 +74,8 @@ impl PublishService {
         place: &Placement<'_>,
     ) -> Lookup {
         self.topics.until_open(topic).await;
-        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let catalog = self.node.catalog();
+        let now = self.node.time();
         for id in catalog.before(topic.id).into_iter().rev() {
             let succession = catalog.succession(id);
             let Some(succession) = succession.filter(|it| now < it.since.after(LOOKUP_PERIOD))
@@ -185,7 +186,8 @@ impl PublishService {
             };
             let budget = &self.node.budget;
             let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
-            let (revision, append) = (catalog.revision(), (batch.clone(), Acks::Usual));
+            let revision = catalog.revision();
+            let append = (batch.clone(), Acks::Usual);
             let asked = self.append_at(node, revision, link.id, append, LOOKUP_TIMEOUT);
             if let Some(original) = found(asked.await)? {
                 return Ok(Some(original));

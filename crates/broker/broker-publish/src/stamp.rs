@@ -85,7 +85,8 @@ impl Stamp {
             return Ok(batch);
         }
         let undecodable = |why: String| PublishError::Undecodable { why };
-        let (mut builder, mut is_changed) = (BatchBuilder::new(header.max_timestamp), false);
+        let mut builder = BatchBuilder::new(header.max_timestamp);
+        let mut is_changed = false;
         for item in compress::records(&batch).map_err(|it| undecodable(it.to_string()))? {
             let (_, mut record) = item.map_err(|it| undecodable(it.to_string()))?;
             is_changed |= self.apply(&mut record);

@@ -30,9 +30,10 @@ impl PublishService {
             self.topics.refresh().await?;
         }
         let topic = self.topics.find_topic(name).await?;
-        match topic.id == id {
-            true => Ok(topic),
-            false => Err(TopicError::Replaced(name.into())),
+        if topic.id == id {
+            Ok(topic)
+        } else {
+            Err(TopicError::Replaced(name.into()))
         }
     }
 

@@ -71,7 +71,8 @@ impl TopicSwitcher {
 
     async fn close_superseded(&self, since: &mut SortedMap<TopicId, Instant>) -> WaitingFor {
         let catalog = self.node.catalog();
-        let (mut awaited, before) = (WaitingFor::Nothing, std::mem::take(since));
+        let mut awaited = WaitingFor::Nothing;
+        let before = std::mem::take(since);
         let closing = catalog.successions().filter(|(_, it)| !it.is_complete());
         // A restore closes its predecessors itself.
         for (id, after) in closing.filter(|(id, _)| catalog.restoring(*id).is_none()) {
@@ -91,7 +92,8 @@ impl TopicSwitcher {
 
     /// Proposes the final offsets of the partitions that this node writes, as far as they are known.
     async fn close_own(&self, topic: &Arc<Topic>, after: &SuccessorLink) -> WaitingFor {
-        let (mut ends, mut awaited) = (Vec::new(), WaitingFor::Nothing);
+        let mut ends = Vec::new();
+        let mut awaited = WaitingFor::Nothing;
         for index in after.open_partitions() {
             let end = match topic.as_gossip() {
                 Some(topic) => self.end_of_own_log(&topic, index).await,
@@ -164,9 +166,10 @@ impl TopicSwitcher {
             topic: topic.id,
             ends: ends.to_vec(),
         };
-        let commands: Vec<_> = match is_continued {
-            true => ends.chunks(FINAL_OFFSETS_MAX).map(together).collect(),
-            false => ends.iter().map(one_by_one).collect(),
+        let commands: Vec<_> = if is_continued {
+            ends.chunks(FINAL_OFFSETS_MAX).map(together).collect()
+        } else {
+            ends.iter().map(one_by_one).collect()
         };
         for command in commands {
             if let Err(error) = self.node.propose_within(PROPOSE_TIMEOUT, command).await {

@@ -55,7 +55,8 @@ impl PublishService {
         while let Some(records) = self.read_next(&mut range).await? {
             let mut rest = records.as_slice();
             while let Some(part) = next_part(range.log, &mut rest, &stored, batch_bytes)? {
-                let (topic, revision) = (target.id, target.agreed().changed);
+                let topic = target.id;
+                let revision = target.agreed().changed;
                 let request = Request::Upload { topic, part };
                 let uploaded = self.remote.request(hub, revision, request, CALL_TIMEOUT);
                 stored = match uploaded.await {
@@ -132,7 +133,8 @@ fn next_part(
     let Some(first) = records.first().map(|it| it.offset) else {
         return Ok(None);
     };
-    let (mut builder, mut end) = (BatchBuilder::new(Timestamp::default()), first);
+    let mut builder = BatchBuilder::new(Timestamp::default());
+    let mut end = first;
     for Delivered { offset, record, .. } in *records {
         let is_full = builder.record_count() > 0 && builder.size() + record.size() > bytes_max;
         if is_full

@@ -106,7 +106,8 @@ impl ReadAhead {
             return;
         }
         let places = Vec::from_iter(reads.iter().map(|it| (it.id, it.from)));
-        let (this, node) = (Arc::clone(self), Arc::clone(node));
+        let this = Arc::clone(self);
+        let node = Arc::clone(node);
         tasks::spawn(async move {
             let all = node.on_disk(move |store| {
                 for read in reads {
@@ -148,9 +149,10 @@ impl NextRead {
             let read = store.read(self.id, self.from, self.bytes_max);
             let mut batches = read.unwrap_or_default();
             batches.retain(|it| it.header().last_offset < self.committed);
-            match bytes_of(&batches) <= self.bytes_max {
-                true => batches,
-                false => Vec::new(),
+            if bytes_of(&batches) <= self.bytes_max {
+                batches
+            } else {
+                Vec::new()
             }
         })
     }

@@ -75,7 +75,8 @@ impl ReadService {
             chain.reverse();
         }
         let mut page = Page::new(request);
-        let (mut visits, mut is_stopped) = (Vec::new(), false);
+        let mut visits = Vec::new();
+        let mut is_stopped = false;
         for (topic, before) in unfinished(&chain, cursor) {
             if is_stopped {
                 visits.extend(before.cloned().map(Visit::postponed));

@@ -188,7 +188,8 @@ mod tests {
         let mut next = vec![0; logs.len()];
         let mut delivered = Vec::new();
         loop {
-            let (mut found, mut positions) = (DecodedRecords::default(), Vec::new());
+            let mut found = DecodedRecords::default();
+            let mut positions = Vec::new();
             for ((partition, log), from) in (0..).zip(logs).zip(&next) {
                 let read = log.iter().enumerate().skip(*from).take(share);
                 let records = read.map(|(at, time)| record(partition, at as u64, *time));
@@ -282,7 +283,8 @@ mod tests {
         // The time between the starts of two logs: interleaved, overlapping, and one after the other.
         for stagger in [0, 100, LENGTH] {
             let read = |found: &mut DecodedRecords, at: &mut Position, count: usize| {
-                let (log, from) = (at.partition.0, at.next.get());
+                let log = at.partition.0;
+                let from = at.next.get();
                 let to = LENGTH.min(from + count as u64);
                 let time = |offset| (u64::from(log) * stagger + offset) as i64;
                 (found.records).extend((from..to).map(|it| record(log, it, time(it))));
@@ -294,7 +296,8 @@ mod tests {
                 next: Offset::ZERO,
                 has_more: true,
             }));
-            let (mut cost, mut delivered) = (0, Vec::new());
+            let mut cost = 0;
+            let mut delivered = Vec::new();
             while delivered.len() < LOGS as usize * LENGTH as usize {
                 let mut found = DecodedRecords::default();
                 for position in &mut positions {

@@ -111,7 +111,8 @@ impl ScanOutput for Decoder {
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     ) {
-        let (before, mut held) = (self.size(), 0);
+        let before = self.size();
+        let mut held = 0;
         for decoded in batches.iter().map(Borrow::borrow) {
             let header = decoded.batch().header();
             let is_next = self.has_share() && header.base_offset < span.end;
@@ -148,7 +149,8 @@ impl ScanOutput for Decoder {
         else {
             return false;
         };
-        let (before, held) = (self.size(), partial_batch.records.payload_len());
+        let before = self.size();
+        let held = partial_batch.records.payload_len();
         self.decode_records(
             span,
             partial_batch,
@@ -256,7 +258,8 @@ impl Decoder {
 
     pub(super) fn preferring_runs(mut self, prefers_runs: bool, batch_records_max: usize) -> Self {
         if self.order == ReadOrder::Partition {
-            (self.prefers_runs, self.batch_records_max) = (prefers_runs, batch_records_max);
+            self.prefers_runs = prefers_runs;
+            self.batch_records_max = batch_records_max;
         }
         self
     }
@@ -285,7 +288,8 @@ impl Decoder {
             }
         };
         let expanded = decoded.bytes_beside(&records);
-        let (first, count) = (self.found.records.len(), header.record_count as usize);
+        let first = self.found.records.len();
+        let count = header.record_count as usize;
         let is_whole = span.next <= header.base_offset
             && (WHOLE_RECORDS_MIN..=self.batch_records_max).contains(&count)
             && records.payload_len() <= WHOLE_BYTES_MAX;
@@ -362,7 +366,9 @@ impl Decoder {
     }
 
     fn skip_undecodable(&mut self, span: &mut ScanRange<'_>, last: Offset, why: &str) {
-        let (partition, from, to) = (span.partition, span.next, last.saturating_add(1));
+        let partition = span.partition;
+        let from = span.next;
+        let to = last.saturating_add(1);
         tracing::warn!(%partition, start = %from, end = %to, why, "skipped records that cannot be decoded");
         self.gap(span, to, GapReason::Damaged);
     }

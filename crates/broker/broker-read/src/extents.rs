@@ -23,7 +23,8 @@ impl ReadService {
     ) -> LogExtents {
         offsets.order();
         offsets.dedup();
-        let (mut local, mut remote) = (Vec::new(), Vec::new());
+        let mut local = Vec::new();
+        let mut remote = Vec::new();
         for (index, _) in offsets.chunk_by(|a, b| a.0 == b.0).filter_map(<[_]>::first) {
             match topic.complete_replica(*index) {
                 Some(replica) => local.push(replica),

@@ -226,10 +226,12 @@ impl Fetches {
         fetch: impl Future<Output = FetchResult> + Send + 'static,
     ) {
         let has_failed = partitions.iter().any(|it| self.failed.contains_key(it));
-        let pause = match has_failed {
-            true => PAUSE,
-            false if self.was_empty && self.topic.is_closed() => SUPERSEDED_PAUSE,
-            false => Duration::ZERO,
+        let pause = if has_failed {
+            PAUSE
+        } else if self.was_empty && self.topic.is_closed() {
+            SUPERSEDED_PAUSE
+        } else {
+            Duration::ZERO
         };
         let fetch = Box::pin(fetch);
         self.in_flight.push(Box::pin(async move {
@@ -242,7 +244,8 @@ impl Fetches {
 /// Runs a fetch. If the partitions have moved, retries with their new leaders, which must all respond.
 async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
     let isolation = fetch.isolation;
-    let (topic, size) = (fetch.topic, fetch.size);
+    let topic = fetch.topic;
+    let size = fetch.size;
     let mut positions = Vec::from_iter(fetch.positions.iter().map(|(it, at)| (it.index, *at)));
     match calls.fetch(fetch).await {
         Err(RpcError::Moved(_)) => calls.remote.refresh().await,

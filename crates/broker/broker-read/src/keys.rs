@@ -59,7 +59,8 @@ impl ReadService {
     }
 
     fn key_index(&self, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
-        let (mut registry, now) = (self.keys.0.lock(), Instant::now());
+        let mut registry = self.keys.0.lock();
+        let now = Instant::now();
         let entry = registry.indexes.entry(topic.name.clone());
         let (index, used_at) = entry.or_insert_with(|| (new_index(&self.node, topic), now));
         *used_at = now;

@@ -205,12 +205,11 @@ impl ReadService {
             end: mut before,
         } = offsets;
         loop {
-            let sought = match topic.is_local(index) {
-                true => self.seek_local(topic, index, key, from..before).await?,
-                false => {
-                    let partition = topic.partition_id(index);
-                    rpc::search_key(&self.remote, partition, key, before).await?
-                }
+            let sought = if topic.is_local(index) {
+                self.seek_local(topic, index, key, from..before).await?
+            } else {
+                let partition = topic.partition_id(index);
+                rpc::search_key(&self.remote, partition, key, before).await?
             };
             match sought.before {
                 Some(next) if sought.found.is_none() && next > from => before = next,
@@ -243,7 +242,8 @@ impl ReadService {
         read: impl Fn(&dyn seglog::Store, &Topic) -> Result<T, FetchError> + Clone + Send + 'static,
     ) -> Result<T, FetchError> {
         loop {
-            let (topic_read, read) = (Arc::clone(topic), read.clone());
+            let topic_read = Arc::clone(topic);
+            let read = read.clone();
             match self
                 .node
                 .on_disk(move |store| read(store, &topic_read))

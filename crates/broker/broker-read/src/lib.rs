@@ -122,7 +122,8 @@ impl ReadService {
                 BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
             };
             let interrupt = pin!(shared.is_due.wait().map(|()| ()));
-            let (until, known) = (deadline(request.wait), self.node.catalog());
+            let until = deadline(request.wait);
+            let known = self.node.catalog();
             let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
                 return Ok(BatchesResponse::before_topic());
             };

@@ -126,7 +126,8 @@ impl ReadService {
                 check_cursor(topic, cursor)?;
             }
             let mut found = SortedMap::new();
-            let (mut local, mut remote) = (Vec::new(), Vec::new());
+            let mut local = Vec::new();
+            let mut remote = Vec::new();
             for index in partitions {
                 match (partition_in(topic, *index)?.complete_replica(), start) {
                     (Some(_), _) => local.push(*index),
@@ -173,7 +174,8 @@ impl ReadService {
         if partitions.is_empty() {
             return Ok(Vec::new());
         }
-        let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
+        let topic = Arc::clone(topic);
+        let partitions = partitions.to_vec();
         self.node
             .on_disk(move |store| {
                 let find =
@@ -240,7 +242,9 @@ fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Op
 
 /// Resolves a start position in a local replica. The caller handles timestamps and past ends, which need the disk.
 fn position_in(local: &Replica, from: &ReadStart) -> Position {
-    let (partition, start, end) = (local.id.index, local.start(), local.stable_end());
+    let partition = local.id.index;
+    let start = local.start();
+    let end = local.stable_end();
     match *from {
         ReadStart::Offset(wanted) if time_of_past_end(wanted).is_some() => Ok(wanted),
         // The origin logs of one topic have unrelated offset ranges.

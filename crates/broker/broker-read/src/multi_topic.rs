@@ -66,9 +66,10 @@ impl ReadService {
                 let (lanes, mut outages) = Box::pin(planned).await?;
                 let mut topics = Vec::new();
                 if poll.max_records > 0 {
-                    let until = match outages.is_empty() {
-                        true => until,
-                        false => until.min(Instant::now() + RESOLVE_RETRY_INTERVAL),
+                    let until = if outages.is_empty() {
+                        until
+                    } else {
+                        until.min(Instant::now() + RESOLVE_RETRY_INTERVAL)
                     };
                     let changed = matches.changed();
                     let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
@@ -78,7 +79,8 @@ impl ReadService {
                     let state = (&mut cursor, &mut backoff);
                     Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read)))
                         .await;
-                    (topics, outages) = (round.found, outages.merged(found.outages));
+                    topics = round.found;
+                    outages = outages.merged(found.outages);
                 }
                 let is_over =
                     poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
@@ -166,7 +168,8 @@ impl ReadService {
         mode: ReadMode,
         is_first: bool,
     ) -> Result<(Vec<TopicPositions>, UnavailablePartitions), GroupError> {
-        let (before, mut reading) = (cursor.topics.len(), SortedMap::<TopicName, _>::new());
+        let before = cursor.topics.len();
+        let mut reading = SortedMap::<TopicName, _>::new();
         cursor.topics.retain(|key, _| {
             let topic = self
                 .topics
@@ -235,7 +238,8 @@ impl ReadService {
             && let Some(lane) = lanes.get(at)
             && let Some(before) = cursor.of_topic(lane.topic.id)
         {
-            let (topic, start) = (&lane.topic, ReadStart::Cursor(before.clone()));
+            let topic = &lane.topic;
+            let start = ReadStart::Cursor(before.clone());
             let mut request = ReadRequest {
                 max_records,
                 order: poll.order,

@@ -56,10 +56,8 @@ impl ReadService {
             }
             *next = resolved(*next, start, end).max(start);
         }
-        let (max_bytes, output) = (
-            ReadAllowance::new(size.max_bytes),
-            BatchCollector::new(1, Arc::default()),
-        );
+        let max_bytes = ReadAllowance::new(size.max_bytes);
+        let output = BatchCollector::new(1, Arc::default());
         let mut scan = Scan::new(
             Arc::clone(&topic),
             positions,
@@ -90,9 +88,10 @@ impl ReadService {
                 None => part.batches,
             },
         });
-        match must_decode {
-            true => self.node.on_disk(move |_| parts.collect()).await,
-            false => Ok(parts.collect()),
+        if must_decode {
+            self.node.on_disk(move |_| parts.collect()).await
+        } else {
+            Ok(parts.collect())
         }
     }
 }
@@ -111,7 +110,8 @@ fn is_worth_trimming(part: &PartitionBatches, records: u32) -> bool {
 
 /// Returns batches with the first `records` records from offset `from`.
 fn trim(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
-    let (mut all, mut left) = (Vec::new(), records);
+    let mut all = Vec::new();
+    let mut left = records;
     for batch in batches {
         let header = batch.header();
         if left == 0 {
@@ -124,9 +124,10 @@ fn trim(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
             all.push(batch.clone());
             continue;
         }
-        let part = match header.base_offset >= from && header.record_count <= left {
-            true => None,
-            false => part_of(batch, from, left),
+        let part = if header.base_offset >= from && header.record_count <= left {
+            None
+        } else {
+            part_of(batch, from, left)
         };
         let part = part.unwrap_or_else(|| batch.clone());
         left = left.saturating_sub(part.header().record_count);

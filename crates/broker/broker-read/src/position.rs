@@ -128,10 +128,8 @@ impl ReadService {
         reset: &GroupReset,
         commits: &Commits,
     ) -> Result<Positions, FetchError> {
-        let (name, chosen) = (
-            &reset.topic,
-            reset.partition.as_ref().map(std::slice::from_ref),
-        );
+        let name = &reset.topic;
+        let chosen = reset.partition.as_ref().map(std::slice::from_ref);
         let mode = ReadMode::Subscribing;
         let first = self.link_to_read(name, &reset.start, chosen, mode).await?;
         let chain = self.topics.chain(&self.topic_to_read(name, mode).await?);
@@ -142,11 +140,13 @@ impl ReadService {
         let has_commit = |link: &Arc<Topic>| commits.keys().any(|id| id.topic == link.id);
         let passed = chain.links().iter().position(has_commit).unwrap_or(0);
         // Links before the one that contains `start` count as fully read, and later ones as unread.
-        let (mut start_in_next, mut positions) = (&ReadStart::Latest, Vec::new());
+        let mut start_in_next = &ReadStart::Latest;
+        let mut positions = Vec::new();
         for (at, link) in chain.links().iter().enumerate() {
             let mut start = start_in_next;
             if link.id == first.id {
-                (start, start_in_next) = (&reset.start, &ReadStart::Earliest);
+                start = &reset.start;
+                start_in_next = &ReadStart::Earliest;
             }
             let is_moved = |index: &PartitionIndex| reset.partition.is_none_or(|it| it == *index);
             let (moved, others): (Vec<_>, Vec<_>) = link.indexes().partition(is_moved);

@@ -47,9 +47,10 @@ impl<O: ScanOutput> ActiveRead<O> {
         Box::new(Self {
             partitions: scan.topic.partition_count(),
             scan,
-            first_response_wait: match can_receive_later {
-                true => FIRST_RESPONSE_WAIT,
-                false => FIRST_RESPONSE_WAIT_MAX,
+            first_response_wait: if can_receive_later {
+                FIRST_RESPONSE_WAIT
+            } else {
+                FIRST_RESPONSE_WAIT_MAX
             },
             deadline,
             fetches: None,

@@ -25,10 +25,11 @@ impl ReadService {
         let _ = self.topics.until_applied().await;
         let gone = || FetchError::UnknownTopic(TopicRef::from(&finished.name));
         let next = self.topics.by_id(next).ok_or_else(gone)?;
-        match finished.places_keys() && next.places_keys() {
-            true => request.positions.rewind(),
+        if finished.places_keys() && next.places_keys() {
+            request.positions.rewind();
+        } else {
             // Partition numbers do not carry over to or from a gossip topic.
-            false => request.positions = ReadStart::Earliest.into(),
+            request.positions = ReadStart::Earliest.into();
         }
         Ok(self.with_subscription(next, request.mode).await)
     }
@@ -72,7 +73,8 @@ impl ReadService {
         }
         let found = &mut scan.output.found;
         found.bytes = polled.records.iter().map(|it| it.record.size()).sum();
-        (found.records, found.gaps) = (polled.records, polled.gaps);
+        found.records = polled.records;
+        found.gaps = polled.gaps;
         Ok(true)
     }
 

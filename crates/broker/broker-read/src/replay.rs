@@ -47,9 +47,10 @@ impl ReadService {
         from: &[(PartitionIndex, Offset)],
         note: &mut (dyn FnMut(&Record) + Send),
     ) -> Result<(), FetchError> {
-        let partitions: Vec<PartitionIndex> = match link.places_keys() && !from.is_empty() {
-            true => from.iter().map(|(index, _)| *index).collect(),
-            false => link.indexes().collect(),
+        let partitions: Vec<PartitionIndex> = if link.places_keys() && !from.is_empty() {
+            from.iter().map(|(index, _)| *index).collect()
+        } else {
+            link.indexes().collect()
         };
         // A message that waits behind an open transaction is published too.
         let ends = self.high_watermarks(link, &partitions).await?;
@@ -88,9 +89,10 @@ impl ReadService {
                 cursor.set(*index, *offset);
             }
             if cursor == before {
-                return match link.needs_leaders() {
-                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                    false => Ok(()),
+                return if link.needs_leaders() {
+                    Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout))
+                } else {
+                    Ok(())
                 };
             }
         }

@@ -150,9 +150,11 @@ impl<O: ScanOutput> Scan<O> {
         reader: &mut AheadReader<'_>,
         node: &Node,
     ) -> Result<ScanOutcome, FetchError> {
-        let (before, ready) = (self.positions.clone(), self.ready());
+        let before = self.positions.clone();
+        let ready = self.ready();
         let mut damaged = Vec::new();
-        (self.skipped, self.ended_in_skipped) = (0, false);
+        self.skipped = 0;
+        self.ended_in_skipped = false;
         if self.output.is_empty() && self.topic.duplicates().is_some() {
             self.received.clone_from(&before);
         }
@@ -226,9 +228,10 @@ impl<O: ScanOutput> Scan<O> {
     }
 
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
-        match self.reads_followers {
-            true => self.topic.in_sync_replica(index),
-            false => self.topic.complete_replica(index),
+        if self.reads_followers {
+            self.topic.in_sync_replica(index)
+        } else {
+            self.topic.complete_replica(index)
         }
     }
 
@@ -247,9 +250,10 @@ impl<O: ScanOutput> Scan<O> {
 
     pub(super) fn waiter(&self) -> Waiter {
         let indexes = self.positions.iter().map(|(index, _)| *index);
-        match indexes.clone().eq(self.topic.indexes()) {
-            true => Waiter::in_topics([&self.topic.waiters]),
-            false => self.topic.waiters.wait_for(indexes),
+        if indexes.clone().eq(self.topic.indexes()) {
+            Waiter::in_topics([&self.topic.waiters])
+        } else {
+            self.topic.waiters.wait_for(indexes)
         }
     }
 
@@ -298,7 +302,8 @@ impl<O: ScanOutput> Scan<O> {
             return Ok(());
         }
 
-        let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
+        let local = self.local(partition);
+        let fetched = self.fetched.get(&partition);
         let bounds = local
             .as_ref()
             .map(|it| (it.start(), it.visible_end(self.isolation)));
@@ -327,7 +332,8 @@ impl<O: ScanOutput> Scan<O> {
             || fetched.is_some_and(|it| it.batches.is_ok()),
             |it| self.may_lag(it, span.next),
         );
-        let (output, wanted) = (&mut self.output, span.next);
+        let output = &mut self.output;
+        let wanted = span.next;
         if output.wanted(&span).is_none() || may_lag && wanted > end {
             return Ok(());
         }
@@ -348,7 +354,8 @@ impl<O: ScanOutput> Scan<O> {
             (None, Some(part)) if output.wanted(&span).is_some() => span.read_fetched(output, part),
             (None, _) => Ok(()),
         };
-        let (next, skipped) = (span.next, span.skipped);
+        let next = span.next;
+        let skipped = span.skipped;
         debug_assert!(next >= wanted.min(end), "a cursor moved back");
         let is_cut_short = match local {
             Some(_) => skipped >= SKIPPED_BYTES_MAX,
@@ -397,7 +404,8 @@ impl ScanRange<'_> {
     }
 
     pub(super) const fn gap(&mut self, to: Offset, reason: GapReason) -> Gap {
-        let (partition, from) = (self.partition, std::mem::replace(&mut self.next, to));
+        let partition = self.partition;
+        let from = std::mem::replace(&mut self.next, to);
         Gap {
             partition,
             from,
@@ -417,7 +425,8 @@ impl ScanRange<'_> {
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
         {
-            let (before, tail) = (self.next, replica.cache.tail.from(self.next));
+            let before = self.next;
+            let tail = replica.cache.tail.from(self.next);
             let must_be_ready = O::POLICY.decompresses && reader.store.is_none();
             if must_be_ready && !tail.iter().all(|it| it.is_ready()) {
                 return Err(Stop::NeedsStore);
@@ -483,7 +492,8 @@ impl ScanRange<'_> {
                 output.gap(self, start, GapReason::Deleted);
             }
             FetchError::Damaged { at, resume_at, .. } if self.next < resume_at => {
-                let (topic, index) = (&self.topic.name, self.partition);
+                let topic = &self.topic.name;
+                let index = self.partition;
                 tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
                 output.gap(self, resume_at, GapReason::Damaged);
             }

@@ -64,13 +64,15 @@ impl SharedCalls {
 
     /// Returns the batches at the positions. Without a wait, the response reflects everything that was committed before.
     pub(crate) fn fetch(self: &Arc<Self>, fetch: LeaderFetch) -> BoxFuture<'static, FetchResult> {
-        let (key, wait) = (fetch.key(), fetch.wait);
+        let key = fetch.key();
+        let wait = fetch.wait;
         // An earlier call may resolve "latest" to an earlier offset.
         let is_own = !wait.is_zero() && fetch.positions.iter().any(|(_, at)| is_unresolved(*at));
         let call = || Arc::clone(self).fetch_after_recent(fetch).boxed();
-        match is_own {
-            true => call(),
-            false => self.fetches.join(key, wait, call).boxed(),
+        if is_own {
+            call()
+        } else {
+            self.fetches.join(key, wait, call).boxed()
         }
     }
 
@@ -100,7 +102,9 @@ impl SharedCalls {
 
     /// Asks the leader only for the batches that follow the recent ones.
     async fn fetch_after_recent(self: Arc<Self>, mut fetch: LeaderFetch) -> FetchResult {
-        let (topic, size, isolation) = (fetch.topic, fetch.size, fetch.isolation);
+        let topic = fetch.topic;
+        let size = fetch.size;
+        let isolation = fetch.isolation;
         let log = |partition: PartitionEpoch| LogKey {
             topic,
             index: partition.index,

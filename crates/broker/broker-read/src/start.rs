@@ -30,15 +30,17 @@ impl ReadService {
                 let topic = match topic {
                     Some(topic) => topic,
                     None => {
-                        let (name, partitions) = (&request.topic, partitions.as_deref());
+                        let name = &request.topic;
+                        let partitions = partitions.as_deref();
                         self.link_to_read(name, start, partitions, request.mode)
                             .await?
                     }
                 };
                 let partitions = partitions_asked(&topic, partitions.as_deref())?;
-                let mut positions = match O::POLICY.reports_positions {
-                    true => self.located(&topic, &partitions, start).await?,
-                    false => self.positions(&topic, &partitions, start).await?,
+                let mut positions = if O::POLICY.reports_positions {
+                    self.located(&topic, &partitions, start).await?
+                } else {
+                    self.positions(&topic, &partitions, start).await?
                 };
                 if positions.len() < partitions.len() {
                     positions.extend(partitions.iter().map(|index| (*index, UNRESOLVED_START)));
@@ -53,9 +55,10 @@ impl ReadService {
                         output.fail(slot, error)?;
                     }
                 }
-                match O::POLICY.reports_positions {
-                    true => (topic, positions.clone(), ReadPurpose::Exact),
-                    false => (topic, each_once(positions.clone()), ReadPurpose::Cursor),
+                if O::POLICY.reports_positions {
+                    (topic, positions.clone(), ReadPurpose::Exact)
+                } else {
+                    (topic, each_once(positions.clone()), ReadPurpose::Cursor)
                 }
             }
         };
@@ -113,9 +116,10 @@ impl ReadService {
     ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
         Box::pin(async move {
             let cursor = self.resolve(name, start, mode, None).await?;
-            match cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
-                true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                false => Ok(cursor),
+            if cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+                Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout))
+            } else {
+                Ok(cursor)
             }
         })
     }

@@ -90,7 +90,9 @@ impl ScanOutput for BatchCollector {
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     ) {
-        let (from, end, left) = (span.next, span.end, self.bytes_left());
+        let from = span.next;
+        let end = span.end;
+        let left = self.bytes_left();
         let batches = batches.iter().map(|it| it.borrow().batch());
         let mut read = 0;
         for batch in batches.take_while(|it| it.header().base_offset < end) {

@@ -97,9 +97,10 @@ impl ReadService {
 
     /// Returns the partitions of one link of `topic`. A gossip topic leaves out those that it cannot reach.
     fn partitions_to_read(&self, topic: &Topic, link: &Topic) -> Vec<PartitionIndex> {
-        let away = match topic.needs_leaders() {
-            true => Vec::new(),
-            false => self.away(link, link.indexes()),
+        let away = if topic.needs_leaders() {
+            Vec::new()
+        } else {
+            self.away(link, link.indexes())
         };
         let away = SortedSet::from_iter(away.iter().map(|it| it.partition));
         link.indexes().filter(|it| !away.contains(it)).collect()

@@ -85,9 +85,12 @@ impl RpcClient {
         let has_moved = moved.await.ok()?.is_ok();
         sleep(GRACE + round_trip).await;
         let why = Outage::FailedOver(to);
-        has_moved.then(|| match request.is_repeatable() {
-            true => RpcError::Moved(why),
-            false => RpcError::Unknown(why),
+        has_moved.then(|| {
+            if request.is_repeatable() {
+                RpcError::Moved(why)
+            } else {
+                RpcError::Unknown(why)
+            }
         })
     }
 
@@ -98,7 +101,8 @@ impl RpcClient {
             Destination::Leader(topic, partitions) => Some((topic, partitions)),
             // The pseudo partition of a fallback coordinator is not in the catalog.
             Destination::Coordinator(topic, led) => {
-                let (catalog, index) = (self.cluster.catalog(), led.index);
+                let catalog = self.cluster.catalog();
+                let index = led.index;
                 let state = catalog.partition(PartitionId { topic, index });
                 state.map(|_| (topic, vec![led]))
             }

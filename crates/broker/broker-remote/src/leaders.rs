@@ -30,7 +30,8 @@ type BuildRequest<'a> = dyn Fn(Vec<PartitionEpoch>) -> Box<dyn ErasedRequest> + 
 
 impl RpcClient {
     pub fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> PartitionsByLeader {
-        let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
+        let catalog = self.cluster.catalog();
+        let me = self.cluster.me();
         let mut leaders = PartitionsByLeader {
             revision: catalog.revision(),
             ..PartitionsByLeader::default()
@@ -131,7 +132,8 @@ impl RpcClient {
         let leaders = self.leaders(topic, partitions);
         let revision = leaders.revision;
         let calls = leaders.others.into_iter().map(|(node, led)| async move {
-            let (indexes, mut request) = (PartitionEpoch::indexes(&led), build(led));
+            let indexes = PartitionEpoch::indexes(&led);
+            let mut request = build(led);
             let limit = self
                 .request_timeout(node)
                 .min(limit.map_or(Duration::MAX, |it| it + self.cluster.failure_grace()));

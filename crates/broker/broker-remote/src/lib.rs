@@ -201,9 +201,10 @@ impl RpcClient {
             let sent = Instant::now();
             self.counts.calls.sent.add(1);
             let body = request.encode(revision);
-            let call = match request.is_bulk() && self.has_bulk_lane(to) {
-                true => self.cluster.call_in_bulk(to, body, timeout),
-                false => self.cluster.call(to, body, timeout),
+            let call = if request.is_bulk() && self.has_bulk_lane(to) {
+                self.cluster.call_in_bulk(to, body, timeout)
+            } else {
+                self.cluster.call(to, body, timeout)
             };
             let called = tokio::select! {
                 biased;
@@ -227,9 +228,10 @@ impl RpcClient {
         called.map_err(|error| {
             let may_have_arrived = error.may_have_arrived();
             let why = Outage::Call(to, Box::new(error));
-            match may_have_arrived {
-                true => RpcError::Unknown(why),
-                false => RpcError::Unavailable(why),
+            if may_have_arrived {
+                RpcError::Unknown(why)
+            } else {
+                RpcError::Unavailable(why)
             }
         })
     }

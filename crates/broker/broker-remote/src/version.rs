@@ -97,11 +97,12 @@ impl RpcHandler for RpcClient {
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let Request::CheckVersion { version } = request;
-        Box::pin(std::future::ready(match version <= NEWEST_VERSION {
-            true => Ok(Response::Done),
-            false => Err(Rejection::Refused(format!(
+        Box::pin(std::future::ready(if version <= NEWEST_VERSION {
+            Ok(Response::Done)
+        } else {
+            Err(Rejection::Refused(format!(
                 "it does not know version {version}"
-            ))),
+            )))
         }))
     }
 }
@@ -109,9 +110,10 @@ impl RpcHandler for RpcClient {
 impl RpcClient {
     /// Raises the cluster version to `version` if it is lower. Call it before the first use of a feature.
     pub async fn require_version(&self, version: u8) -> Result<(), TopicError> {
-        match self.cluster.catalog().version() >= version {
-            true => Ok(()),
-            false => self.raise_version(version).await,
+        if self.cluster.catalog().version() >= version {
+            Ok(())
+        } else {
+            self.raise_version(version).await
         }
     }
 

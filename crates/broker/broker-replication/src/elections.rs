@@ -20,7 +20,8 @@ impl Replication {
                 by_leader.entry(leader).or_default().push(*index);
             }
         }
-        let (revision, topic) = (topic.agreed().changed, topic.id);
+        let revision = topic.agreed().changed;
+        let topic = topic.id;
         let calls = by_leader.into_iter().map(async |(leader, partitions)| {
             if leader == self.node.id() {
                 self.hand_over(topic, &partitions).await;
@@ -40,7 +41,8 @@ impl Replication {
             return;
         };
         let leaving = partitions.iter().filter_map(|index| {
-            let (replica, agreed) = (topic.led(*index)?, topic.partition(*index)?.agreed());
+            let replica = topic.led(*index)?;
+            let agreed = topic.partition(*index)?.agreed();
             let next = agreed
                 .preferred_leader()
                 .filter(|it| *it != self.node.id() && agreed.isr.contains(it))?;

@@ -22,9 +22,10 @@ impl Replication {
         let spent = &self.topics.shared.spent_epochs;
         let mut due = Vec::new();
         loop {
-            match due.is_empty() {
-                true => spent.added.notified().await,
-                false => until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await,
+            if due.is_empty() {
+                spent.added.notified().await;
+            } else {
+                until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await;
             }
             due.extend(spent.take());
             // Only a catalog that lists this boot has every epoch that an earlier boot may have used.
@@ -38,7 +39,8 @@ impl Replication {
 
     /// Removes the replicas that need no new epoch, and proposes one for the others. Returns false if a proposal fails.
     async fn propose_epochs(&self, due: &mut Vec<Weak<Replica>>) -> bool {
-        let (catalog, mut renewals) = (self.node.catalog(), Vec::new());
+        let catalog = self.node.catalog();
+        let mut renewals = Vec::new();
         due.retain(|replica| {
             let renewal = replica.upgrade().and_then(|replica| {
                 let state = catalog.partition(replica.id)?;
@@ -61,7 +63,8 @@ impl Replication {
 
     /// Returns the changes that begin a new epoch. Returns none while no other in-sync replica can take over.
     fn renewal(&self, replica: &Replica, state: &PartitionState) -> Vec<PartitionChange> {
-        let (me, isr) = (self.node.id(), state.isr.clone());
+        let me = self.node.id();
+        let isr = state.isr.clone();
         if isr != [me] {
             // Records that were acknowledged by this node alone must reach the next leader first.
             if !replica.is_written() || !replica.is_drained() {

@@ -157,14 +157,16 @@ impl Replication {
         mut changed: SortedSet<usize>,
     ) -> Result<(), String> {
         let Session { leader, list, .. } = session;
-        let (mut begins, mut backlogs) = (true, SortedMap::new());
+        let mut begins = true;
+        let mut backlogs = SortedMap::new();
         let mut reported_starts = SortedMap::new();
         loop {
             let extents = self.extents_of(&list.all(), &changed).await?;
             reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
-            let (replicas, changed_replicas) = match std::mem::take(&mut begins) {
-                true => (listed(&list.all(), &extents), Vec::new()),
-                false => (Vec::new(), moved(&extents)),
+            let (replicas, changed_replicas) = if std::mem::take(&mut begins) {
+                (listed(&list.all(), &extents), Vec::new())
+            } else {
+                (Vec::new(), moved(&extents))
             };
             // Checked for each fetch, because a rolling upgrade may end during the session.
             if lane == FetchLane::All && self.remote.has_bulk_lane(leader) {
@@ -289,7 +291,8 @@ impl Replication {
         part: ReplicaUpdate,
     ) -> Result<Option<oneshot::Receiver<bool>>, String> {
         let replica = Arc::clone(&copy.replica);
-        let (start, epoch) = (part.start, copy.epoch);
+        let start = part.start;
+        let epoch = copy.epoch;
         match part.next {
             FollowerAction::Batches(batches) => {
                 let catches_up = lane == FetchLane::CatchUp;

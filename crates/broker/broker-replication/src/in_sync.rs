@@ -52,8 +52,10 @@ struct Watched {
 
 impl Replication {
     pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let (mut pause, mut slow_leaders) = (Duration::ZERO, SlowLeaders::default());
-        let (mut tasks, mut checks) = (JoinSet::new(), SortedMap::<NodeId, AbortHandle>::new());
+        let mut pause = Duration::ZERO;
+        let mut slow_leaders = SlowLeaders::default();
+        let mut tasks = JoinSet::new();
+        let mut checks = SortedMap::<NodeId, AbortHandle>::new();
         let mut watched = Watched::default();
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
@@ -83,7 +85,8 @@ impl Replication {
     }
 
     fn pending_actions(&self, watched: &mut Watched) -> PendingActions {
-        let (now, catalog) = (self.node.now(), self.node.catalog());
+        let now = self.node.now();
+        let catalog = self.node.catalog();
         let silence = SILENCE + self.node.farthest();
         let grace = self.node.cluster.failure_grace();
         let mut due = PendingActions {
@@ -148,7 +151,9 @@ impl Replication {
         if are_all_due {
             partitions.extend(self.led_replicas().map(|(_, it, _)| it.id));
         }
-        let (me, catalog, mut found) = (self.node.id(), self.node.catalog(), Vec::new());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
+        let mut found = Vec::new();
         let is_mine = |state: &PartitionState| has_followers_of(me, state);
         partitions.retain(|id| {
             let topic = self.topics.any_by_id(id.topic);
@@ -203,9 +208,10 @@ impl Replication {
         let is_draining = catalog
             .node(me)
             .is_some_and(|node| node.state == NodeState::Draining);
-        let delay = match is_surplus || is_draining {
-            true => Duration::ZERO,
-            false => self.node.options.preferred_leader_delay,
+        let delay = if is_surplus || is_draining {
+            Duration::ZERO
+        } else {
+            self.node.options.preferred_leader_delay
         };
         (replica.steady_for(self.node.now()) >= delay).then_some(next)
     }

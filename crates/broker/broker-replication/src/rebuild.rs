@@ -56,7 +56,8 @@ fn room_of(health: Option<NodeHealth>) -> RebuildSpace {
 impl Replication {
     /// Keeps track of the lost nodes and, on the controller, adds their substitutes. Runs until shutdown.
     pub async fn rebuild_replicas(self: Arc<Self>) {
-        let (mut ticks, mut withdrawn) = (every(CHECK_INTERVAL), SortedSet::new());
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut withdrawn = SortedSet::new();
         loop {
             ticks.tick().await;
             let lost = self.update_lost_nodes();
@@ -89,7 +90,8 @@ impl Replication {
     }
 
     fn update_lost_nodes(&self) -> Arc<SortedSet<NodeId>> {
-        let (catalog, rebuild) = (self.node.catalog(), &self.node.rebuild);
+        let catalog = self.node.catalog();
+        let rebuild = &self.node.rebuild;
         let down = catalog
             .hubs()
             .filter(|hub| hub.fenced && !self.node.is_up(hub.id));

@@ -71,7 +71,8 @@ impl Replication {
     }
 
     fn other_holders(&self, id: PartitionId) -> Vec<NodeId> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let Some(topic) = self.topics.gossip_by_id(id.topic) else {
             let isr = catalog.partition(id).map(|state| state.isr.as_slice());
             let others = isr.unwrap_or_default().iter().copied();
@@ -127,7 +128,8 @@ impl Replication {
         log: &Replica,
         lost: Range<Offset>,
     ) -> Result<(), String> {
-        let (id, mut next) = (log.id, lost.start);
+        let id = log.id;
+        let mut next = lost.start;
         while next < lost.end {
             let batches = self.batches_elsewhere(others, log, next..lost.end).await?;
             next = batches.last().map_or(lost.end, Batch::next_offset);
@@ -211,7 +213,8 @@ impl Replication {
             .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
             .await;
         let read = self.node.on_disk(move |store| {
-            let (_pin, end) = (replica.pin_outcomes(), replica.stable_end());
+            let _pin = replica.pin_outcomes();
+            let end = replica.stable_end();
             let read = store.read(replica.id, wanted.start, REPAIR_BYTES);
             let batches = read.map(|mut batches| {
                 batches.retain(|batch| batch.header().base_offset < wanted.end);

@@ -183,13 +183,16 @@ impl RpcHandler for Replication {
                     session,
                     first,
                     replicas,
-                } => match self
-                    .followers
-                    .extend((caller, kind), session, first, replicas)
-                {
-                    true => Response::Updates(Vec::new()),
-                    false => Response::UnknownSession,
-                },
+                } => {
+                    if self
+                        .followers
+                        .extend((caller, kind), session, first, replicas)
+                    {
+                        Response::Updates(Vec::new())
+                    } else {
+                        Response::UnknownSession
+                    }
+                }
                 Request::Repair {
                     topic,
                     partition,

@@ -50,7 +50,9 @@ impl Replication {
     }
 
     async fn scrub(&self, log: &Replica, pacer: &ByteRateLimiter) {
-        let (id, mut next, end) = (log.id, log.start(), log.end().min(log.synced_end()));
+        let id = log.id;
+        let mut next = log.start();
+        let end = log.end().min(log.synced_end());
         let bytes_max = READ_BYTES.min(pacer.transfer_bytes());
         while next < end {
             let from = next.max(log.start());

@@ -113,9 +113,10 @@ impl Replication {
                 let needs_bulk_fetch = copies.wake_bulk_lane(&follower.has_bulk);
                 if !parts.is_empty() || needs_bulk_fetch || is_late || self.node.is_closed() {
                     parts.extend(copies.commits());
-                    return match needs_bulk_fetch {
-                        true => Response::FetchBulk(parts),
-                        false => Response::Updates(parts),
+                    return if needs_bulk_fetch {
+                        Response::FetchBulk(parts)
+                    } else {
+                        Response::Updates(parts)
                     };
                 }
                 copies.are_all_asleep()
@@ -180,7 +181,8 @@ impl Replication {
             return Vec::new();
         }
         memory.take(&self.node.budget, fetch.max_bytes).await;
-        let (mut parts, mut to_read) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut to_read = Vec::new();
         let mut left = fetch.max_bytes;
         for place in updates {
             let mut copies = follower.copies.lock();
@@ -225,7 +227,8 @@ impl Replication {
             }
             found
         });
-        let (now, found) = (self.node.now(), read.await.unwrap_or_default());
+        let now = self.node.now();
+        let found = read.await.unwrap_or_default();
         let mut copies = follower.copies.lock();
         for (place, read) in found {
             let Some(entry) = copies.all.get_mut(place) else {

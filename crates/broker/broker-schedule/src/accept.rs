@@ -104,7 +104,8 @@ impl Scheduler {
             deliver_at,
             record,
         };
-        let (record, max) = (to_publish(&message), topic.max_message_bytes());
+        let record = to_publish(&message);
+        let max = topic.max_message_bytes();
         let max = max.min(MESSAGE_BYTES_MAX);
         let mut batch = BatchBuilder::with_capacity(deliver_at, record.size() + 64, max);
         batch.push(&record).map_err(|error| unfit(error, max))?;
@@ -120,13 +121,16 @@ impl Scheduler {
         let Some(partition) = requested else {
             return Ok(None);
         };
-        match topic.places_keys() {
-            true if topic.partition(partition).is_some() => Ok(requested),
-            false if partition.0 == 0 || requested == self.node.own_slot() => Ok(None),
-            _ => Err(PublishError::Partition {
+        let is_local = partition.0 == 0 || requested == self.node.own_slot();
+        if topic.places_keys() && topic.partition(partition).is_some() {
+            Ok(requested)
+        } else if !topic.places_keys() && is_local {
+            Ok(None)
+        } else {
+            Err(PublishError::Partition {
                 topic: topic.name.to_string(),
                 partition,
-            }),
+            })
         }
     }
 
@@ -137,10 +141,13 @@ impl Scheduler {
         messages: Vec<ScheduledMessage>,
         is_local: bool,
     ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
-        let (target, of) = (self.target_of(topic), messages.len());
-        let (mut receipts, mut rest) = (Vec::with_capacity(of), messages.into_iter().peekable());
+        let target = self.target_of(topic);
+        let of = messages.len();
+        let mut receipts = Vec::with_capacity(of);
+        let mut rest = messages.into_iter().peekable();
         while rest.peek().is_some() {
-            let (mut part, mut bytes) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut bytes = 0;
             while let Some(message) =
                 rest.next_if(|it| bytes == 0 || bytes + it.size() <= REQUEST_BYTES)
             {

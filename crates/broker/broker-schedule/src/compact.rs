@@ -22,7 +22,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Shard {
     pub(super) async fn compact(&self) -> Infallible {
-        let (mut start, mut progress) = (self.start, self.progress.watcher());
+        let mut start = self.start;
+        let mut progress = self.progress.watcher();
         loop {
             progress.mark_seen();
             if self.end_if_wasteful(start, SLACK_BYTES).is_none() {
@@ -54,9 +55,10 @@ impl Shard {
             copied.await.map_err(|error| error.to_string())?;
             *start = chunk.next;
             let mut state = self.state.lock();
-            state.log_bytes = match *start >= state.next {
-                true => 0,
-                false => state.log_bytes.saturating_sub(chunk.bytes),
+            state.log_bytes = if *start >= state.next {
+                0
+            } else {
+                state.log_bytes.saturating_sub(chunk.bytes)
             };
         }
         let _no_reads = self.deleting.write().await;

@@ -81,7 +81,8 @@ impl Scheduler {
         publish: Arc<PublishService>,
         read: Arc<ReadService>,
     ) -> Arc<Self> {
-        let (node, topics) = (read.node.clone(), read.topics.clone());
+        let node = read.node.clone();
+        let topics = read.topics.clone();
         let shards = CoordinatorHost::new(&SCHEDULED, node, topics, read.replication.clone());
         let scheduler = Arc::new(Self {
             node: read.node.clone(),

@@ -73,9 +73,12 @@ impl Log {
         max_bytes: u64,
         keep: fn(StoredMessage) -> T,
     ) -> Result<Vec<(Offset, T)>, ReadError> {
-        let (id, offsets) = (self.stored.id(), Arc::new(offsets));
+        let id = self.stored.id();
+        let offsets = Arc::new(offsets);
         let read = move |store: &dyn Store| {
-            let (mut found, mut bytes, mut batch) = (Vec::new(), 0, Vec::new());
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            let mut batch = Vec::new();
             for offset in offsets.iter() {
                 if bytes >= max_bytes {
                     break;

@@ -46,7 +46,8 @@ impl Scheduler {
         let after = after.map(|text| parse_place(text).ok_or(ScheduleError::InvalidPage));
         let after = after.transpose()?;
         let topic = self.topics.find_topic(name).await?;
-        let (target, topic) = (&self.target_of(&topic), &*topic);
+        let target = &self.target_of(&topic);
+        let topic = &*topic;
         let holders = self.nodes_holding(topic).into_iter().chain([None]);
         let pages = stream::iter(holders).map(|holder| async move {
             let from = after.map_or_else(SchedulePosition::default, |(position, last)| {
@@ -60,7 +61,8 @@ impl Scheduler {
             (holder, self.ask(holder, topic, target, operation).await)
         });
         let mut pages = pages.run_in_order(CONCURRENT_CALLS_MAX);
-        let (mut merge, mut is_incomplete) = (Merge::default(), false);
+        let mut merge = Merge::default();
+        let mut is_incomplete = false;
         while let Some((holder, page)) = pages.next().await {
             match page {
                 Ok(page) => merge.add(holder, page, max),
@@ -81,7 +83,8 @@ impl Scheduler {
         if id.len() > ID_BYTES_MAX {
             return Err(ScheduleError::Unknown);
         }
-        let (target, topic) = (&self.target_of(&topic), &*topic);
+        let target = &self.target_of(&topic);
+        let topic = &*topic;
         let ask = |holder| {
             let id = id.to_owned();
             self.ask(holder, topic, target, ScheduleOperation::Cancel { id })
@@ -144,9 +147,10 @@ impl Scheduler {
             return of_empty_log(&operation);
         }
         // A gossip topic must stay usable during a partition.
-        let retry_for = match topic.needs_leaders() {
-            true => FAILOVER_TIMEOUT,
-            false => Duration::ZERO,
+        let retry_for = if topic.needs_leaders() {
+            FAILOVER_TIMEOUT
+        } else {
+            Duration::ZERO
         };
         self.call_leader(target, &operation, retry_for).await
     }

@@ -54,8 +54,10 @@ pub(super) struct RoundMemory {
 
 impl Scheduler {
     pub(super) async fn release_due(&self, shard: &Shard) -> Infallible {
-        let (mut tasks, mut progress) = (FuturesUnordered::new(), shard.progress.watcher());
-        let (mut applied, mut checked_revision) = (self.topics.applied.watcher(), None);
+        let mut tasks = FuturesUnordered::new();
+        let mut progress = shard.progress.watcher();
+        let mut applied = self.topics.applied.watcher();
+        let mut checked_revision = None;
         loop {
             progress.mark_seen();
             applied.mark_seen();
@@ -144,9 +146,10 @@ impl Scheduler {
         if self.release_round(shard, target, &topic).await? {
             return Ok(true);
         }
-        match self.must_transfer(shard, target, &topic) {
-            true => self.transfer_round(shard, target, &topic).await,
-            false => Ok(false),
+        if self.must_transfer(shard, target, &topic) {
+            self.transfer_round(shard, target, &topic).await
+        } else {
+            Ok(false)
         }
     }
 
@@ -192,7 +195,8 @@ impl Scheduler {
             // A message may have been cancelled since it was read.
             messages.retain(|it| index.offset_at(target.id, it.position()).is_some());
             let positions = messages.iter().map(StoredMessage::position).collect();
-            let (target, release) = (target.clone(), Release { positions, ends });
+            let target = target.clone();
+            let release = Release { positions, ends };
             vec![Entry::Release { target, release }]
         });
         begun.await?;
@@ -292,7 +296,8 @@ impl Scheduler {
             return Ok(false);
         }
         let messages = stored.iter().map(|it| it.message.clone()).collect();
-        let (to, is_local) = (self.target_of(topic), self.stays_local(topic));
+        let to = self.target_of(topic);
+        let is_local = self.stays_local(topic);
         self.store(&to, messages, is_local, true).await?;
         remove(shard, target, &stored).await?;
         Ok(true)
@@ -337,9 +342,10 @@ impl Scheduler {
 
 impl RoundMemory {
     async fn reserve(&self, bytes: u64, is_retry: bool) -> Option<SemaphorePermit<'_>> {
-        let pool = match is_retry {
-            true => &self.retries,
-            false => &self.first_attempts,
+        let pool = if is_retry {
+            &self.retries
+        } else {
+            &self.first_attempts
         };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let permits = bytes.clamp(POOL_BYTES / 1024, POOL_BYTES / 2);

@@ -20,7 +20,8 @@ pub(super) type Amounts = [u64; 2];
 impl Scheduler {
     /// Returns the amounts that a topic may add. They are exact only if `wanted` needs the reserve.
     pub(super) fn room(&self, target: &TargetTopic, wanted: Amounts) -> Amounts {
-        let (shards, limits) = (self.shards.all(), self.limits());
+        let shards = self.shards.all();
+        let limits = self.limits();
         let mut open = limits;
         for shard in &shards {
             let held = shard.with_index(|it| [it.messages(), it.bytes()]);
@@ -52,9 +53,10 @@ impl Scheduler {
 
     pub(super) fn check_room(&self, wanted: Amounts, room: Amounts) -> Result<(), ScheduleError> {
         let [messages, bytes] = self.limits();
-        match fits(wanted, room) {
-            true => Ok(()),
-            false => Err(ScheduleError::Limit { messages, bytes }),
+        if fits(wanted, room) {
+            Ok(())
+        } else {
+            Err(ScheduleError::Limit { messages, bytes })
         }
     }
 

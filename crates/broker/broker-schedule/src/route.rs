@@ -81,7 +81,8 @@ impl Scheduler {
         operation: &ScheduleOperation,
         retry_for: Duration,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let (failover, mut unknown_outcome) = (Failover::lasting(retry_for), None);
+        let failover = Failover::lasting(retry_for);
+        let mut unknown_outcome = None;
         loop {
             let location = SCHEDULED.locate(&self.node.cluster.catalog(), target.id.as_bytes());
             let called = match location {
@@ -113,7 +114,8 @@ impl Scheduler {
         target: &TargetTopic,
         operation: ScheduleOperation,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let (bytes, revision) = (operation.bytes(), self.node.cluster.catalog().revision());
+        let bytes = operation.bytes();
+        let revision = self.node.cluster.catalog().revision();
         let is_read = matches!(operation, ScheduleOperation::List { .. });
         let request = ScheduleRequest {
             log,
@@ -124,9 +126,10 @@ impl Scheduler {
             return self.serve(request).await;
         }
         let _memory = self.node.budget.reserve_remote(node, bytes).await?;
-        let limit = match is_read {
-            true => self.remote.request_timeout(node),
-            false => COMMIT_TIMEOUT,
+        let limit = if is_read {
+            self.remote.request_timeout(node)
+        } else {
+            COMMIT_TIMEOUT
         };
         let request = Request::Scheduled(request);
         let error = match self.remote.request(node, revision, request, limit).await {
@@ -144,7 +147,9 @@ impl Scheduler {
         &self,
         request: ScheduleRequest,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let (log, target, operation) = (request.log, request.target, request.operation);
+        let log = request.log;
+        let target = request.target;
+        let operation = request.operation;
         if log == ScheduleLog::Local && !self.shards.has_local_log() {
             return of_empty_log(&operation);
         }
@@ -155,9 +160,10 @@ impl Scheduler {
                 messages,
                 is_transfer,
             } => {
-                let repeats = match is_transfer {
-                    true => SortedSet::new(),
-                    false => Box::pin(self.find_repeats(&target, &messages)).await,
+                let repeats = if is_transfer {
+                    SortedSet::new()
+                } else {
+                    Box::pin(self.find_repeats(&target, &messages)).await
                 };
                 let room = || self.room(&target, [messages.len() as u64, bytes]);
                 let admit = |count, room| {

@@ -24,9 +24,10 @@ impl Scheduler {
         messages: &[StoredMessage],
     ) -> Result<TopicEndOffsets, FetchError> {
         let place = |it: &StoredMessage| partition_of(topic, &it.message);
-        let partitions = match topic.places_keys() {
-            true => Vec::from_iter(SortedSet::from_iter(messages.iter().map(place))),
-            false => topic.indexes().collect(),
+        let partitions = if topic.places_keys() {
+            Vec::from_iter(SortedSet::from_iter(messages.iter().map(place)))
+        } else {
+            topic.indexes().collect()
         };
         let offsets = self
             .read

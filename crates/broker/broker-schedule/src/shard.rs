@@ -82,7 +82,9 @@ impl Shard {
                 Ok(())
             });
         let replayed = replayed.await?;
-        let (index, bounds, log_bytes) = (replayed.state, replayed.offsets, replayed.bytes);
+        let index = replayed.state;
+        let bounds = replayed.offsets;
+        let log_bytes = replayed.bytes;
         let (writes, receiver) = mpsc::unbounded_channel();
         let progress = RevisionCounter::default();
         progress.raise(bounds.end.get());
@@ -112,7 +114,8 @@ impl Shard {
         while let Some((append, end)) = writes.recv().await {
             let copies = append.committed().await?;
             let mut state = self.state.lock();
-            (state.committed, state.copies) = (end, copies);
+            state.committed = end;
+            state.copies = copies;
             drop(state);
             self.progress.raise(end.get());
         }
@@ -159,9 +162,10 @@ impl Shard {
                     let (originals, entries) =
                         new_entries(&state.index, &known, target, messages, repeats, is_transfer)?;
                     admit(entries.len() as u64, room)?;
-                    let end = match entries.is_empty() {
-                        true => self.fence(&mut state, target.id)?,
-                        false => self.write(&mut state, &entries, Some(&memory))?,
+                    let end = if entries.is_empty() {
+                        self.fence(&mut state, target.id)?
+                    } else {
+                        self.write(&mut state, &entries, Some(&memory))?
                     };
                     break (originals, end);
                 }
@@ -180,7 +184,8 @@ impl Shard {
         from: SchedulePosition,
         max: usize,
     ) -> Result<ScheduleResponse, PublishError> {
-        let (mut total, mut found) = (0, 0);
+        let mut total = 0;
+        let mut found = 0;
         let select = |index: &Index| {
             let page = index.in_order(topic, from).take(max.saturating_add(1));
             let mut offsets: Vec<Offset> = page.map(|(_, offset)| offset).collect();
@@ -215,12 +220,11 @@ impl Shard {
             if messages.iter().any(is_released) {
                 return Err(ScheduleError::Delivering);
             }
-            match read > 0 && messages.len() == read {
-                true => {
-                    let entry = Entry::Remove { topic, messages };
-                    (true, self.write(&mut state, &[entry], None)?)
-                }
-                false => (false, self.fence(&mut state, topic)?),
+            if read > 0 && messages.len() == read {
+                let entry = Entry::Remove { topic, messages };
+                (true, self.write(&mut state, &[entry], None)?)
+            } else {
+                (false, self.fence(&mut state, topic)?)
             }
         };
         self.until_committed(end).await?;
@@ -288,8 +292,10 @@ impl Shard {
         }
         let writes = state.writes.clone().ok_or_else(deposed)?;
         self.log.check_writable()?;
-        let (now, first) = (self.log.node.time(), state.next);
-        let (mut builders, mut sizes) = (Vec::<BatchBuilder>::new(), Vec::new());
+        let now = self.log.node.time();
+        let first = state.next;
+        let mut builders = Vec::<BatchBuilder>::new();
+        let mut sizes = Vec::new();
         for entry in entries {
             let value = entry.encode();
             let fits = |it: &BatchBuilder| {
@@ -307,7 +313,8 @@ impl Shard {
         }
         let mut entries = entries.iter().zip(sizes);
         for batch in builders.into_iter().filter_map(BatchBuilder::build) {
-            let (header, at) = (batch.header(), state.next);
+            let header = batch.header();
+            let at = state.next;
             let append = match self.log.stored.append(batch, Some(at), memory.cloned()) {
                 Ok(append) => append,
                 Err(error) if at == first => return Err(error),
@@ -366,7 +373,8 @@ fn new_entries(
     repeats: &SortedSet<usize>,
     is_transfer: bool,
 ) -> Result<(Vec<Option<Timestamp>>, Vec<Entry>), ScheduleError> {
-    let (mut originals, mut entries) = (Vec::with_capacity(messages.len()), Vec::new());
+    let mut originals = Vec::with_capacity(messages.len());
+    let mut entries = Vec::new();
     let mut added: HashMap<&str, &ScheduledMessage> = HashMap::new();
     for (at, message) in messages.iter().enumerate() {
         let waiting = index.offsets_of(target.id, &message.id);

@@ -65,9 +65,12 @@ impl ScheduleClock {
             }
             sleep(POLL_INTERVAL).await;
         };
-        let steady = |last: Timestamp, now: Timestamp| match last < now.after(JITTER) {
-            true => last.max(now),
-            false => now,
+        let steady = |last: Timestamp, now: Timestamp| {
+            if last < now.after(JITTER) {
+                last.max(now)
+            } else {
+                now
+            }
         };
         let mut last = self.last_accepted.lock();
         *last = Bounds {

@@ -53,7 +53,8 @@ impl Topics {
     /// stale catalog may miss assignments to this node.
     pub async fn drop_moved(&self) {
         let StoreInventory { rows, copies, .. } = &mut *self.applied.inventory.lock().await;
-        let (catalog, me) = (self.node.catalog(), self.node.id());
+        let catalog = self.node.catalog();
+        let me = self.node.id();
         for row in rows.values_mut() {
             let mut moved = row.held_ids();
             moved.retain(|id| !copies.contains(id));
@@ -79,7 +80,8 @@ impl Topics {
                 row.held.remove(&id.index);
                 topic.partition(id.index).inspect(|it| it.drop_replica());
             }
-            let (released, partitions) = (Arc::clone(&ids), ids.len());
+            let released = Arc::clone(&ids);
+            let partitions = ids.len();
             let dropped = async {
                 let node = &self.node;
                 node.metadata.run(move |db| db.release(&released)).await?;

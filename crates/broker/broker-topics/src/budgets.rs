@@ -108,7 +108,8 @@ impl Topics {
         let tenant = permit.tenant();
         // Read under the lock, the catalog has all settled proposals.
         let mut proposals = self.proposals.lock();
-        let (catalog, now) = (self.node.catalog(), Instant::now());
+        let catalog = self.node.catalog();
+        let now = Instant::now();
         let growth = catalog.growth_of(command);
         if growth == TopicTotals::default() {
             return Ok(None);
@@ -207,7 +208,8 @@ impl Topics {
             ("message_ids", false, &self.shared.ids.entries),
             ("producer_memory", true, &self.node.budget.producers),
         ] {
-            let (budget, largest) = (budget_of(pool, pool.unreserved()), pool.largest());
+            let budget = budget_of(pool, pool.unreserved());
+            let largest = pool.largest();
             let largest = largest.as_ref().map(|(user, held)| (&**user, *held));
             all.push(usage(budget, name, is_bytes, largest));
         }
@@ -230,9 +232,10 @@ impl Topics {
 impl Limit {
     fn refusal(&self, budget: Budget, growth: &TopicTotals) -> TopicError {
         let name = self.name;
-        let cause = match (self.amount)(growth) > budget.free {
-            true => "has no room for this",
-            false => "is nearly used up, and the rest is kept for users who hold less",
+        let cause = if (self.amount)(growth) > budget.free {
+            "has no room for this"
+        } else {
+            "is nearly used up, and the rest is kept for users who hold less"
         };
         let remedy = match self.capacity {
             Some(_) => " (the limit is fixed)",

@@ -103,11 +103,10 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
-        let (id, name) = (self.new_topic_id(), new.name.clone());
-        let (is_signed, sign) = (new.kind == TopicKind::Signed, |is_on| Command::Sign {
-            id,
-            is_on,
-        });
+        let id = self.new_topic_id();
+        let name = new.name.clone();
+        let is_signed = new.kind == TopicKind::Signed;
+        let sign = |is_on| Command::Sign { id, is_on };
         if is_signed {
             if new.mode != Mode::Gossip {
                 return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
@@ -150,7 +149,8 @@ impl Topics {
             self.prepare_claim(&new.name, filter).await?;
             properties.insert(MQTT_CLAIM_PROPERTY.into(), filter.clone());
         }
-        let (name, copies) = (new.name.clone(), new.replication_factor);
+        let name = new.name.clone();
+        let copies = new.replication_factor;
         if let Some(min) = new.in_sync_min {
             self.check_in_sync_min(min, copies)?;
         }
@@ -265,9 +265,10 @@ impl Topics {
         let catalog = self.node.catalog();
         let is_requested = catalog.properties_of(id).contains_key(REQUESTED_MIN_ISR);
         // A size that Kafka has requested earlier would return at the next change of mode or partitions.
-        let command = match is_requested && changes.in_sync_min.is_some() {
-            true => requesting_in_sync_min(id, None, changes),
-            false => Command::ConfigureReplication { id, changes },
+        let command = if is_requested && changes.in_sync_min.is_some() {
+            requesting_in_sync_min(id, None, changes)
+        } else {
+            Command::ConfigureReplication { id, changes }
         };
         self.agree(name, command, permit).await?;
         Ok(self.described(&topic))

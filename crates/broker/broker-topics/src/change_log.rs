@@ -70,14 +70,16 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
             .map(|it| it.id)
             .collect(),
     };
-    let (mut deleted, mut created) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut created = Vec::new();
     let mut partitions = PartitionChanges::new(after, me);
     for id in touched {
         match (before.topic_by_id(id), after.topic_by_id(id)) {
             (Some(old), Some(new)) => {
                 partitions.add(old, new);
                 if new.partitions.len() > old.partitions.len() {
-                    let (name, count) = (after.public_name(new), new.partitions.len());
+                    let name = after.public_name(new);
+                    let count = new.partitions.len();
                     created.push(Line::Info(format!(
                         "topic {name} has grown to {count} partitions"
                     )));
@@ -104,7 +106,8 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
 
 /// Describes a new topic, or the successor of one whose mode or partitions were changed.
 fn describe_new(catalog: &Catalog, topic: &Topic) -> String {
-    let (name, layout) = (&topic.name, layout(topic));
+    let name = &topic.name;
+    let layout = layout(topic);
     let predecessor = catalog.before(topic.id).pop();
     match predecessor.and_then(|id| catalog.topic_by_id(id)) {
         Some(old) => format!(

@@ -40,7 +40,8 @@ impl UpdatePlan {
 impl Topics {
     /// Reads a topic's configuration from one revision of the catalog.
     pub fn configured(&self, topic: &Arc<Topic>) -> Result<ConfiguredTopic, TopicError> {
-        let (catalog, chain) = (self.node.catalog(), self.chain(topic));
+        let catalog = self.node.catalog();
+        let chain = self.chain(topic);
         let agreed = catalog.topic_by_id(topic.id);
         let agreed = agreed.ok_or_else(|| TopicError::Unknown((&topic.name).into()))?;
         let replicas = self.assigned_replicas(topic).len();
@@ -65,7 +66,8 @@ impl Topics {
         intent: ChangeMode,
         permit: Permit<'_>,
     ) -> Result<ConfiguredTopic, TopicError> {
-        let (id, name) = (self.new_topic_id(), definition.name.clone());
+        let id = self.new_topic_id();
+        let name = definition.name.clone();
         if intent == ChangeMode::Validate || self.by_name(&name).is_some() {
             self.refresh().await?;
         }
@@ -100,7 +102,8 @@ impl Topics {
         id: TopicId,
         definition: TopicDefinition,
     ) -> Result<(NewTopic, ConfiguredTopic), TopicError> {
-        let (options, mut configuration) = (&self.node.options, definition.configuration);
+        let options = &self.node.options;
+        let mut configuration = definition.configuration;
         self.fit_in_sync_min(&mut configuration, definition.replication_factor);
         let logs = (configuration.mode == Mode::Gossip).then(|| self.node.catalog().slots());
         if let Some(logs) = logs.filter(|logs| definition.partitions > Some(*logs)) {
@@ -157,7 +160,8 @@ impl Topics {
         let topic = self.topic(name)?;
         let current = self.configured(&topic)?;
         let invalid = |why: String| TopicError::Setting(InvalidSetting::Reported(why.into()));
-        let (mut after, before) = (edit(&current).map_err(invalid)?, current.configuration);
+        let mut after = edit(&current).map_err(invalid)?;
+        let before = current.configuration;
         if after.in_sync_min != before.in_sync_min {
             self.fit_in_sync_min(&mut after, topic.copies().copies);
         }
@@ -272,7 +276,8 @@ impl Topics {
             return Err(TopicError::Partitions(count));
         }
         // While nodes are down, the new partitions start with fewer replicas. The balancer adds the others.
-        let (id, first) = (topic.id, topic.partition_count());
+        let id = topic.id;
+        let first = topic.partition_count();
         let copies = self.placeable(topic.copies().copies);
         let places = self.node.catalog().preview_range(id, first..count, copies);
         let places = places.map_err(|refusal| refused(ProposeError::Refused(refusal), name))?;
@@ -326,7 +331,8 @@ impl Topics {
 
 /// Returns an update that touches only what differs, so that concurrent changes of other settings stay.
 fn difference(id: TopicId, before: &TopicConfiguration, after: &TopicConfiguration) -> TopicUpdate {
-    let (old, new) = (&before.settings, &after.settings);
+    let old = &before.settings;
+    let new = &after.settings;
     let names = before.properties.keys();
     let removed = names.filter(|name| !after.properties.contains_key(*name));
     let removed = removed.map(|name| (name.clone(), None));

@@ -23,7 +23,8 @@ impl Topics {
         if replica.snapshot.id_window_start.lock().is_some() {
             return Ok(());
         }
-        let (id, start) = (replica.id, replica.end());
+        let id = replica.id;
+        let start = replica.end();
         let metadata = &self.node.metadata;
         Box::pin(metadata.run(move |db| db.save_id_windows(&[(id, start)]))).await?;
         let before = replica.snapshot.id_window_start.lock().replace(start);

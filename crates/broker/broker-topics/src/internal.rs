@@ -59,11 +59,12 @@ impl Topics {
 
 /// Returns the default settings for a topic. Internal topics have unlimited retention and small segments.
 pub fn defaults_of(topic: &TopicName, options: &BrokerOptions) -> TopicSettings {
-    match topic.is_internal() {
-        true => TopicSettings {
+    if topic.is_internal() {
+        TopicSettings {
             segment_bytes: Some(GROUPS_LOG_SEGMENT_BYTES),
             ..TopicSettings::default()
-        },
-        false => options.topic_defaults.clone(),
+        }
+    } else {
+        options.topic_defaults.clone()
     }
 }

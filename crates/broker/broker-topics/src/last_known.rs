@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_the_oldest_views() {
-        let (cache, node) = (ReplicaViewCache::default(), NodeId(1));
+        let cache = ReplicaViewCache::default();
+        let node = NodeId(1);
         let topic = |number: u8| TopicId::from_bytes([number; 16]);
         let heads: Vec<_> = (0..1000)
             .map(|it| (PartitionIndex(it), Offset::MAX))
@@ -138,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_missing_log_is_empty_only_after_a_complete_list() {
-        let (mut view, heard) = (ReplicaView::default(), Timestamp::default());
+        let mut view = ReplicaView::default();
+        let heard = Timestamp::default();
         view.note_end(PartitionIndex(0), Offset::MAX, heard);
         assert_eq!(view.end(PartitionIndex(1)), None);
         view.note_heads(&[], true, heard);

@@ -177,9 +177,12 @@ impl Topics {
 
     pub fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
-        let index = |topics: &mut SortedMap<_, _>, is_member| match is_member {
-            true => topics.insert(topic.id, Arc::clone(topic)),
-            false => topics.remove(&topic.id),
+        let index = |topics: &mut SortedMap<_, _>, is_member| {
+            if is_member {
+                topics.insert(topic.id, Arc::clone(topic))
+            } else {
+                topics.remove(&topic.id)
+            }
         };
         index(&mut maps.replicated, topic.is_replicated());
         index(&mut maps.led, topic.leads_followers());

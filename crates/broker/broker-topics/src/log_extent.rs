@@ -21,7 +21,8 @@ pub struct LogExtent {
 impl LogExtent {
     pub fn of(replica: &Replica) -> Self {
         // The last stable offset is read after the end, so it is lower only if a transaction is open.
-        let (extent, stable_end) = (extent(replica), replica.stable_end());
+        let extent = extent(replica);
+        let stable_end = replica.stable_end();
         let mut skipped = replica.offsets_without_messages();
         skipped.extend((stable_end < extent.end).then_some((stable_end, stable_end)));
         Self {
@@ -64,7 +65,8 @@ impl LogExtent {
         // Deleted messages do not count.
         let offsets = offsets.start.max(self.extent.start)..offsets.end;
         let shared = self.skipped.iter().map(|(start, end)| {
-            let (start, end) = ((*start).max(offsets.start), (*end).min(offsets.end));
+            let start = (*start).max(offsets.start);
+            let end = (*end).min(offsets.end);
             end.since(start)
         });
         let skipped: u64 = shared.sum();

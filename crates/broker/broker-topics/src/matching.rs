@@ -50,7 +50,8 @@ impl Topics {
         may_read: ReadAuthorizer<'a>,
     ) -> MatchedTopics<'a> {
         // Watch first, so that no change is missed.
-        let (changes, revision) = (self.changes(), self.origin().revision);
+        let changes = self.changes();
+        let revision = self.origin().revision;
         MatchedTopics {
             topics: self.matching(set, may_read),
             revision,

@@ -50,7 +50,8 @@ impl Topics {
             return false;
         }
         for changes in changes.chunks(CHANGES_PER_COMMAND_MAX) {
-            let (changes, count) = (changes.to_vec(), changes.len());
+            let count = changes.len();
+            let changes = changes.to_vec();
             let command = Command::ChangePartitions { changes };
             match self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
                 Ok(()) => tracing::debug!(partitions = count, "reassigned replicas"),
@@ -71,9 +72,10 @@ impl Topics {
     }
 
     pub fn target_replicas_in(&self, catalog: &Catalog, topic: &catalog::Topic) -> usize {
-        match catalog.version() >= VERSION_OF_REPLICATION {
-            true => plan::wanted(catalog, topic, self.default_copies()),
-            false => 1,
+        if catalog.version() >= VERSION_OF_REPLICATION {
+            plan::wanted(catalog, topic, self.default_copies())
+        } else {
+            1
         }
     }
 
@@ -117,9 +119,10 @@ impl Topics {
 
     pub(crate) fn check_replication_factor(&self, copies: u16) -> Result<(), TopicError> {
         let there = available_nodes(&self.node.catalog());
-        match usize::from(copies) > there.max(1) {
-            true => Err(TopicError::Replication(copies)),
-            false => Ok(()),
+        if usize::from(copies) > there.max(1) {
+            Err(TopicError::Replication(copies))
+        } else {
+            Ok(())
         }
     }
 
@@ -130,12 +133,13 @@ impl Topics {
         copies: Option<u16>,
     ) -> Result<(), TopicError> {
         let most = self.in_sync_max(copies);
-        match min > most {
-            true => Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
+        if min > most {
+            Err(TopicError::Setting(InvalidSetting::MinIsrAboveReplicas {
                 min_isr: min,
                 replicas: most.into(),
-            })),
-            false => Ok(()),
+            }))
+        } else {
+            Ok(())
         }
     }
 

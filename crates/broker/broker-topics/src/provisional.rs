@@ -160,12 +160,14 @@ impl Topics {
 
 /// Returns the id of the next generation of a name. Generations are used in order, so a binary search finds it.
 fn first_unused_id(catalog: &Catalog, name: &TopicName) -> TopicId {
-    let (mut low, mut high) = (0, u32::MAX);
+    let mut low = 0;
+    let mut high = u32::MAX;
     while low < high {
         let middle = low.midpoint(high);
-        match catalog.is_id_used(id_of(catalog, name, middle)) {
-            true => low = middle + 1,
-            false => high = middle,
+        if catalog.is_id_used(id_of(catalog, name, middle)) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
     id_of(catalog, name, low)

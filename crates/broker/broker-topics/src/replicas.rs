@@ -104,8 +104,10 @@ impl Topics {
             let Some(work) = self.work(topic, agreed, mine, inventory) else {
                 return Ok(());
             };
-            let (row, holder) = (work.row.clone(), work.holder.clone());
-            let (store, metadata) = (Arc::clone(&self.node.store), self.node.metadata.clone());
+            let row = work.row.clone();
+            let holder = work.holder.clone();
+            let store = Arc::clone(&self.node.store);
+            let metadata = self.node.metadata.clone();
             let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
             let held = match done {
                 Ok(held) => held?,
@@ -194,11 +196,13 @@ impl Topics {
         }
         let by_age = first.saturating_add(restart_offset(topic.created, now).get());
         let by_clock = OriginEpoch::after(Offset::ZERO, now.after(SECOND)).first_offset();
-        match self.may_have_jumped(topic) {
-            true => by_age.max(by_clock),
+        if self.may_have_jumped(topic) {
+            by_age.max(by_clock)
+        } else if first > Offset::ZERO {
             // A later successor may jump to the clock's offset, so the log must not pass that.
-            false if first > Offset::ZERO => by_age.min(by_clock).max(first),
-            false => by_age,
+            by_age.min(by_clock).max(first)
+        } else {
+            by_age
         }
     }
 
@@ -238,10 +242,11 @@ impl Topics {
             me: self.node.id(),
             mode: topic.mode(),
             waiters: Arc::clone(&topic.waiters),
-            counts: match topic.name.is_internal() {
+            counts: if topic.name.is_internal() {
                 // Internal topics do not count towards the publish metrics.
-                true => Arc::default(),
-                false => Arc::clone(&shared.counts),
+                Arc::default()
+            } else {
+                Arc::clone(&shared.counts)
             },
             producer_memory: self.node.budget.producers.holder(holder),
             topic_counts: Arc::clone(&topic.state.counts),

@@ -38,7 +38,8 @@ impl Topics {
 
     /// Describes a topic's configuration and links. Their logs are left empty.
     pub fn to_saved(&self, topic: &Arc<Topic>) -> SavedTopic {
-        let (catalog, chain) = (self.node.catalog(), self.chain(topic));
+        let catalog = self.node.catalog();
+        let chain = self.chain(topic);
         let links = chain.links().iter().map(|link| SavedChainLink {
             id: link.id,
             mode: link.mode(),
@@ -148,7 +149,8 @@ impl Topics {
             let places = catalog.preview_range(id, partitions, self.placeable(replication.copies));
             places.map_err(|refusal| refused(refusal.into(), &saved.name))
         };
-        let (next, missing) = (self.new_topic_id(), saved.links.get(links.len()));
+        let next = self.new_topic_id();
+        let missing = saved.links.get(links.len());
         let Some(current) = links.last().and_then(|id| catalog.topic_by_id(*id)) else {
             let first = missing.ok_or(TopicError::Unavailable(Outage::CatalogBehind))?;
             let places = places(next, 0..initial_partitions(first))?;

@@ -131,7 +131,8 @@ impl Retention {
         };
         self.topics.ages.lifetime.lock().began_at(&began);
         self.import_write_times(now());
-        let (mut scan, me) = (AgeScan::default(), self.node.id());
+        let mut scan = AgeScan::default();
+        let me = self.node.id();
         let topics = self.topics.with_internal();
         // Internal topics have no time-based retention.
         for topic in topics.iter().filter(|topic| !topic.name.is_internal()) {

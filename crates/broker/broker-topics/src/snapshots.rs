@@ -121,7 +121,8 @@ impl Topics {
         self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
         let mut replicas = self.snapshots.replicas.live();
         replicas.retain(|it| is_due(it));
-        let (mut saved, mut bytes) = (self.changed_duplicates(), 0);
+        let mut saved = self.changed_duplicates();
+        let mut bytes = 0;
         let mut rest = replicas.iter();
         while !saved.is_empty() || rest.len() > 0 {
             let mut transactional = Vec::new();
@@ -151,7 +152,8 @@ impl Topics {
                 }
                 return false;
             }
-            (saved, bytes) = (Vec::new(), 0);
+            saved = Vec::new();
+            bytes = 0;
         }
         true
     }

@@ -43,7 +43,8 @@ impl Topics {
         if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
         }
-        let (next, version) = (self.new_topic_id(), VERSION_OF_DENSE_OFFSETS);
+        let next = self.new_topic_id();
+        let version = VERSION_OF_DENSE_OFFSETS;
         let places = match mode {
             Mode::Gossip if partitions.is_some() => {
                 return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
@@ -110,7 +111,8 @@ impl Topics {
         let requested = catalog.properties_of(topic.id).get(REQUESTED_MIN_ISR);
         let requested: Option<u16> = requested.and_then(|it| it.parse().ok());
         let earlier = earlier_in_sync_min(&catalog, topic.id);
-        let (id, name) = (topic.id, &topic.name);
+        let id = topic.id;
+        let name = &topic.name;
         if topic.needs_leaders() {
             let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
             if let Some(min) = requested.into_iter().chain(earlier).find(fits) {

@@ -42,9 +42,10 @@ impl Topics {
 
     /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this partition.
     pub async fn note_transactions(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
-        match replica.has_transactions() {
-            true => Ok(()),
-            false => Box::pin(self.begin_transactions(replica)).await,
+        if replica.has_transactions() {
+            Ok(())
+        } else {
+            Box::pin(self.begin_transactions(replica)).await
         }
     }
 
@@ -111,7 +112,8 @@ impl Topics {
         replica: &Replica,
         offsets: Vec<Offset>,
     ) -> Option<Vec<(Offset, u64)>> {
-        let (id, (up_to, _)) = (replica.id, replica.saved_hidden()?);
+        let id = replica.id;
+        let (up_to, _) = replica.saved_hidden()?;
         let counted = self
             .node
             .metadata

@@ -52,11 +52,12 @@ impl Transactions {
             id: transaction.id.clone(),
             producer: transaction.producer,
             participants: vec![participant],
-            enrolment: match transaction.enrols {
-                true => EnrolMode::Add,
-                false => EnrolMode::Verify {
+            enrolment: if transaction.enrols {
+                EnrolMode::Add
+            } else {
+                EnrolMode::Verify {
                     predecessors: earlier_ids,
-                },
+                }
             },
         };
         self.enrol_all(enrol).await

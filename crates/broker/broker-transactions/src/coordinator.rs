@@ -124,7 +124,8 @@ impl Coordinator {
             let memory = budget_of(&self.node.budget.transactions, room.new_ids);
             machine.coordinator.set_sender(current_tenant(), memory);
             machine.last_token += 1;
-            let (token, time) = (CallId(machine.last_token), self.node.time());
+            let token = CallId(machine.last_token);
+            let time = self.node.time();
             machine.answers.insert(token, answer);
             let input = Input::Request {
                 token,

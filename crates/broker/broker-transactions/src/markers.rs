@@ -71,7 +71,8 @@ impl Transactions {
         coordinator: PartitionEpoch,
         mut decision: Decision,
     ) -> transactions::TransactionalId {
-        let (mut logs, mut groups) = (Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut groups = Vec::new();
         for Participant { target, producer } in std::mem::take(&mut decision.participants) {
             match target {
                 ParticipantTarget::Log(log) => logs.push((log, producer)),
@@ -143,21 +144,20 @@ impl Transactions {
     /// Sends markers to their leader, and returns the logs that may still lack theirs.
     async fn unmarked_at(&self, node: NodeId, revision: u64, markers: Markers) -> Vec<MarkedLog> {
         let mut logs = markers.logs.clone();
-        let marked = match node == self.node.id() {
-            true => self.write_markers(&markers).await,
-            false => {
-                let limit = self.remote.request_timeout(node);
-                let call = self
-                    .remote
-                    .request(node, revision, rpc::Request::Mark(markers), limit);
-                tokio::select! {
-                    biased;
-                    response = call => match response {
-                        Ok(rpc::Response::Marked(marked)) => marked,
-                        _ => Vec::new(),
-                    },
-                    () = self.until_moved(&logs) => Vec::new(),
-                }
+        let marked = if node == self.node.id() {
+            self.write_markers(&markers).await
+        } else {
+            let limit = self.remote.request_timeout(node);
+            let call = self
+                .remote
+                .request(node, revision, rpc::Request::Mark(markers), limit);
+            tokio::select! {
+                biased;
+                response = call => match response {
+                    Ok(rpc::Response::Marked(marked)) => marked,
+                    _ => Vec::new(),
+                },
+                () = self.until_moved(&logs) => Vec::new(),
             }
         };
         let mut marked = marked.into_iter();
@@ -196,7 +196,8 @@ impl Transactions {
     }
 
     async fn write_marker(&self, log: MarkedLog, markers: &Markers) -> Option<()> {
-        let (topic, epoch) = (self.topics.by_id(log.topic)?, log.partition.epoch);
+        let topic = self.topics.by_id(log.topic)?;
+        let epoch = log.partition.epoch;
         let replica = topic.led(log.partition.index)?;
         self.node.registration.check().ok()?;
         self.topics.note_transactions(&replica).await.ok()?;
@@ -243,7 +244,8 @@ fn by_leader(
             .partition(id)
             .and_then(|it| Some((it.leader?, it.leader_epoch)));
         if let Some((node, epoch)) = led {
-            let (topic, index) = (id.topic, id.index);
+            let topic = id.topic;
+            let index = id.index;
             let partition = PartitionEpoch { index, epoch };
             leaders.entry(node).or_default().push(MarkedLog {
                 topic,

@@ -43,7 +43,8 @@ impl Transactions {
         if !TRANSACTIONS.exists_in(&self.node.catalog()) {
             return;
         }
-        let (before, mut suspects) = (std::mem::take(seen), SortedMap::<_, Vec<_>>::new());
+        let before = std::mem::take(seen);
+        let mut suspects = SortedMap::<_, Vec<_>>::new();
         let logs = self
             .topics
             .transactional_replicas()

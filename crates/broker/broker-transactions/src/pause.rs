@@ -115,7 +115,8 @@ impl Pauses {
     }
 
     fn begin(&self, id: u64) {
-        let (mut ends, now) = (self.ends.lock(), Instant::now());
+        let mut ends = self.ends.lock();
+        let now = Instant::now();
         ends.retain(|_, end| *end > now);
         ends.insert(id, now + PAUSE_MAX);
     }

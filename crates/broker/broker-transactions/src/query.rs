@@ -30,7 +30,8 @@ impl Transactions {
         if location.node == self.node.id() {
             return self.describe_locally(index, id).await;
         }
-        let (coordinator, id) = (location.partition, id.clone());
+        let coordinator = location.partition;
+        let id = id.clone();
         let request = rpc::Request::Describe { coordinator, id };
         match self.request(location, request).await? {
             rpc::Response::Described(described) => described,
@@ -71,7 +72,8 @@ impl Transactions {
 
     /// Returns the unfinished transactions of this node's running coordinators.
     pub fn local_unfinished(&self) -> TransactionList {
-        let (mut list, mut room) = (TransactionList::default(), LISTED_MAX);
+        let mut list = TransactionList::default();
+        let mut room = LISTED_MAX;
         for index in self.coordinators.led_partitions() {
             let Some(coordinator) = self.coordinators.get(index) else {
                 list.is_incomplete = true;
@@ -149,7 +151,8 @@ impl Transactions {
 
     fn described(&self, found: Description) -> TransactionDescription {
         let state = found.state;
-        let (mut partitions, mut groups) = (Vec::new(), Vec::new());
+        let mut partitions = Vec::new();
+        let mut groups = Vec::new();
         for participant in found.participants {
             match participant.target {
                 ParticipantTarget::Log(log) => {

@@ -186,7 +186,8 @@ impl Transactions {
         transaction: &TransactionContext,
         part: Part,
     ) -> Result<Vec<(usize, Receipt)>, TransactionError> {
-        let (mut receipts, placed) = (Vec::new(), Notify::new());
+        let mut receipts = Vec::new();
+        let placed = Notify::new();
         let uses_append_time = part.topic.timestamp_rules().uses_append_time;
         for (batch, messages) in part.batches {
             let producer = wire::batch::Producer {
@@ -243,7 +244,8 @@ impl Attempt {
     }
 
     fn finish_request(&self, receipts: Option<Vec<u8>>) -> Request {
-        let (id, attempt) = (self.id.clone(), self.number);
+        let id = self.id.clone();
+        let attempt = self.number;
         Request::Finish {
             id,
             attempt,
@@ -255,7 +257,8 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if !self.is_finished && !self.service.node.is_closed() {
-            let (service, abort) = (Arc::clone(&self.service), self.finish_request(None));
+            let service = Arc::clone(&self.service);
+            let abort = self.finish_request(None);
             if let Ok(runtime) = tokio::runtime::Handle::try_current() {
                 runtime.spawn(async move { drop(service.call(abort).await) });
             }

@@ -63,7 +63,8 @@ impl Admin {
     pub(crate) fn status(&self) -> NodeStatus {
         let topics = self.topics.all();
         let catalog = self.node.catalog();
-        let (me, health) = (self.node.id(), self.health_check());
+        let me = self.node.id();
+        let health = self.health_check();
         let storage_id = catalog.node(me).map(|node| node.storage);
         let (started, since) = self.started;
         let waits_for = self.node.registration.waits_for();
@@ -159,7 +160,8 @@ impl Admin {
         before: Offset,
     ) -> Result<PartitionExtent, FetchError> {
         self.node.registration.check()?;
-        let (start, end) = (replica.start(), replica.end());
+        let start = replica.start();
+        let end = replica.end();
         if before > end {
             return Err(FetchError::OutOfRange {
                 partition: replica.id.index,

@@ -87,7 +87,8 @@ impl Broker {
                 ..
             } = &*self.services;
             groups.share_last_progress().await;
-            let (me, catalog) = (node.id(), node.catalog());
+            let me = node.id();
+            let catalog = node.catalog();
             let is_shared = catalog
                 .held_by(me)
                 .any(|(_, _, state)| state.replicas.len() > 1);

@@ -61,7 +61,8 @@ impl Services {
     /// Returns the users that the catalog lacks, and that hold something to free. What stays must not count, such as the
     /// memory of retained names. A session that is not counted ends with its connection.
     fn unknown_holders(&self, catalog: &Catalog) -> SortedSet<String> {
-        let (mut tenants, members) = (self.node.tenants.all(), self.groups.holders());
+        let mut tenants = self.node.tenants.all();
+        let members = self.groups.holders();
         tenants.retain(|it| {
             it.count(Connections) + it.count(Sessions) + it.bytes(TransactionalIds) > 0
         });

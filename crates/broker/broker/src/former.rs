@@ -58,11 +58,13 @@ impl Services {
     /// Returns once all is uploaded, or if the former data cannot be read.
     pub(crate) async fn upload_former(&self, former: FormerNode) -> Result<(), String> {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
-        let (directory, id) = (former.directory.clone(), former.id);
+        let directory = former.directory.clone();
+        let id = former.id;
         let read = unblock(move || read_metadata(&directory, id)).await;
         let (rows, subscriptions) = read.map_err(|_| "the node is stopping")??;
         let mut topics = Vec::from_iter(rows.iter().filter_map(|it| former.gossip_topic(it)));
-        let (mut has_subscribed, mut has_delayed) = (false, true);
+        let mut has_subscribed = false;
+        let mut has_delayed = true;
         for round in 0.. {
             let mut failure = None;
             if !has_subscribed {
@@ -194,7 +196,8 @@ impl Services {
             );
         }
         for range in ranges {
-            let (partition, Range { start, end }) = (range.log.index, range.offsets.clone());
+            let partition = range.log.index;
+            let Range { start, end } = range.offsets.clone();
             match target.as_gossip() {
                 Some(target) => self.publish.upload(range, &target).await?,
                 None => {

@@ -276,7 +276,8 @@ impl Reconciler {
         }
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
         let copies = self.node.catalog().replication_of(agreed.id);
-        let (me, now) = (self.node.id(), self.node.now());
+        let me = self.node.id();
+        let now = self.node.now();
         let is_hidden = self.node.catalog().restoring(agreed.id).is_some();
         let has_grown = agreed.partitions.len() > topic.partitions.len();
         topic.set_timestamp_rules(TimestampRules::of(

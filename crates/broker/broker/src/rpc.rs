@@ -135,7 +135,8 @@ impl<H: RpcHandler + 'static> Route for To<H> {
         body: Reader<'_>,
         memory: &'a mut ResponseMemory,
     ) -> Result<AcceptedRequest<'a>, DecodeError> {
-        let (handler, request) = (self.0(services), body.last::<H::Request>()?);
+        let handler = self.0(services);
+        let request = body.last::<H::Request>()?;
         Ok(AcceptedRequest {
             destination: request.destination(),
             is_served_during_shutdown: request.is_served_during_shutdown(),

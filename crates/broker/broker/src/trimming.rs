@@ -140,7 +140,8 @@ impl Trimmer {
             .topics
             .by_id(topic)
             .map(|it| self.topics.predecessors_of(&it));
-        let (mut cuts, mut is_complete) = (Vec::new(), true);
+        let mut cuts = Vec::new();
+        let mut is_complete = true;
         for link in links.iter().flatten() {
             let is_foreign = |it: &&Partition| !it.agreed().is_held_by(self.node.id());
             let copies = link.partitions.iter().filter(is_foreign);
@@ -169,14 +170,17 @@ impl Trimmer {
             catalog.restoring(**id).is_none() && self.replicas_of(**id).iter().any(has_records)
         };
         let due = Vec::from_iter(topics.iter().filter(is_due).copied());
-        let (mut cuts, mut is_urgent) = (Vec::new(), false);
+        let mut cuts = Vec::new();
+        let mut is_urgent = false;
         for ids in due.chunks(TOPICS_PER_SURVEY_MAX) {
             let Some(all) = self.groups.consumption(ids).await else {
                 break;
             };
             for (id, consumption) in ids.iter().zip(all) {
-                let (Some(topic), Some(finished)) = (self.topics.by_id(*id), consumption.finished)
-                else {
+                let Some(topic) = self.topics.by_id(*id) else {
+                    continue;
+                };
+                let Some(finished) = consumption.finished else {
                     continue;
                 };
                 let finished = SortedMap::from_iter(finished);
@@ -185,9 +189,10 @@ impl Trimmer {
                 for (replica, before) in replicas.filter_map(|it| cut(it, &finished)) {
                     let is_short = is_short(&topic, &replica);
                     is_urgent |= is_short;
-                    let kept = match is_short || is_disk_full {
-                        true => Offset::MAX,
-                        false => self.kept_from(&topic, &replica),
+                    let kept = if is_short || is_disk_full {
+                        Offset::MAX
+                    } else {
+                        self.kept_from(&topic, &replica)
                     };
                     // No other node needs them any more, so they must not count as discarded.
                     self.gossip.note_replicated(replica.id, before.min(kept));

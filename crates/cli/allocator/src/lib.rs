@@ -41,7 +41,10 @@ pub fn limit_malloc_arenas() {
         return;
     }
     let mut arguments = env::args_os();
-    let (Ok(program), Some(name)) = (env::current_exe(), arguments.next()) else {
+    let Ok(program) = env::current_exe() else {
+        return;
+    };
+    let Some(name) = arguments.next() else {
         return;
     };
     // Under `ld.so hark` the executable is the dynamic linker, whose arguments cannot be recovered.

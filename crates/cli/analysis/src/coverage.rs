@@ -7,7 +7,8 @@ use crate::tally::{Id, Receiver, Tally, add};
 impl Tally {
     /// Returns one phrase for each kind of unchecked item.
     pub(crate) fn unchecked(&self) -> Vec<String> {
-        let (receivers, senders) = (self.receivers.len(), self.senders.len());
+        let receivers = self.receivers.len();
+        let senders = self.senders.len();
         let clauses = [
             (
                 self.unfinished_receivers(),

@@ -65,7 +65,8 @@ impl Tally {
     }
 
     fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
-        let (nothing, none) = (ReceivedFromSender::default(), Ranges::default());
+        let nothing = ReceivedFromSender::default();
+        let none = Ranges::default();
         let from_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
         let sent = self.senders.get(&sender);
         let all_series = sent.map(|it| &it.series);

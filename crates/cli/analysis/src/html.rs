@@ -100,7 +100,8 @@ impl Report {
     }
 
     fn over_time(&self, title: &'static str, y: Axis, lines: Vec<Line>) -> Plot<'_> {
-        let (outages, faults) = (self.outages.iter(), self.faults.iter());
+        let outages = self.outages.iter();
+        let faults = self.faults.iter();
         let bands = outages.map(|it| (seconds(it.from_ms), seconds(it.to_ms)));
         let marks = faults.map(|it| (seconds(it.at_ms), it.what.as_str()));
         let last = self.timeline.last();

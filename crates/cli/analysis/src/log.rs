@@ -37,7 +37,8 @@ impl Tally {
     /// Has no type parameter, so that this crate compiles the decoder, with optimisation.
     fn read_lines(&mut self, name: &str, mut log: &mut dyn BufRead) -> Result<(), LogError> {
         self.begin_log(name);
-        let (mut line, mut has_events) = (Vec::new(), false);
+        let mut line = Vec::new();
+        let mut has_events = false;
         for number in 1.. {
             line.clear();
             let length = (&mut log)

@@ -89,10 +89,8 @@ impl Axis {
 
 impl Plot<'_> {
     pub(crate) fn figure(&self) -> Markup {
-        let (x, y) = (
-            |at| self.x.place(at, LEFT, RIGHT),
-            |at| self.y.place(at, BOTTOM, TOP),
-        );
+        let x = |at| self.x.place(at, LEFT, RIGHT);
+        let y = |at| self.y.place(at, BOTTOM, TOP);
         let has_values = |line: &&Line| line.points.iter().any(|(_, value)| value.is_some());
         let lines = Vec::from_iter(self.lines.iter().filter(has_values));
         html! {
@@ -142,8 +140,9 @@ fn path(line: &Line, x: impl Fn(f64) -> f64, y: impl Fn(f64) -> f64) -> String {
 }
 
 fn label(value: f64, unit: &str) -> String {
-    match value < 1000.0 {
-        true => format!("{}{unit}", (value * 1000.0).round() / 1000.0),
-        false => format!("{}{unit}", grouped(value.round() as u64)),
+    if value < 1000.0 {
+        format!("{}{unit}", (value * 1000.0).round() / 1000.0)
+    } else {
+        format!("{}{unit}", grouped(value.round() as u64))
     }
 }

@@ -14,13 +14,16 @@ impl Ranges {
         if added.is_empty() {
             return 0;
         }
-        let (mut start, mut end, mut known) = (added.start, added.end, 0);
+        let mut start = added.start;
+        let mut end = added.end;
+        let mut known = 0;
         while let Some((&first, &past)) = self.0.range(..=added.end).next_back()
             && past >= added.start
         {
             self.0.remove(&first);
             known += past.min(added.end).saturating_sub(first.max(added.start));
-            (start, end) = (start.min(first), end.max(past));
+            start = start.min(first);
+            end = end.max(past);
         }
         self.0.insert(start, end);
         added.end - added.start - known
@@ -62,7 +65,8 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_hold_the_same_numbers_as_a_set(added in proptest::collection::vec((0_u64..60, 0_u64..9), 0..30)) {
-            let (mut ranges, mut set) = (Ranges::default(), SortedSet::new());
+            let mut ranges = Ranges::default();
+            let mut set = SortedSet::new();
             for (first, count) in added {
                 let new = (first..first + count).filter(|number| set.insert(*number)).count();
                 prop_assert_eq!(ranges.insert(first..first + count), new as u64);

@@ -108,7 +108,8 @@ impl Tally {
         let began = self.runs.values().map(|it| it.start.at).min().unwrap_or(0);
         let ended = self.runs.values().map(|it| it.last).max().unwrap_or(0);
         let millis = |time: u64| time.saturating_sub(began) / 1000;
-        let (senders, receivers) = (|| self.senders.values(), || self.receivers.values());
+        let senders = || self.senders.values();
+        let receivers = || self.receivers.values();
         let sum = |of: fn(&Sender) -> u64| senders().map(of).fold(0, u64::saturating_add);
         let mut sending = Ranges::default();
         for active in senders().filter_map(|it| it.active.clone()) {
@@ -124,7 +125,8 @@ impl Tally {
             from_ms: millis(it.start),
             to_ms: millis(it.end),
         };
-        let (pairs, unchecked) = (self.deliveries(), self.unchecked());
+        let pairs = self.deliveries();
+        let unchecked = self.unchecked();
         Report {
             verdict: self.verdict(&pairs, &unchecked),
             duration_ms: millis(ended),

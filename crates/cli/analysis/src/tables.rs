@@ -222,7 +222,8 @@ impl Report {
             } else {
                 "foreign"
             };
-            let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
+            let partition = it.partition.to_string();
+            let offset = it.offset.to_string();
             [kind, &partition, &offset, &it.key, &it.message].map(str::to_owned)
         })
     }

@@ -177,7 +177,8 @@ impl Tally {
     fn on_acknowledged(&mut self, run: u32, batch: &Acknowledged) {
         self.waited(batch.since..batch.at);
         self.timeline.at(batch.at).acknowledged.note(&batch.waits);
-        let (sender, count) = (self.sender(run, batch.sender), batch.waits.len() as u64);
+        let sender = self.sender(run, batch.sender);
+        let count = batch.waits.len() as u64;
         sender.acknowledged += count;
         add(&mut sender.bytes, batch.bytes);
         let longest_wait = batch.waits.iter().copied().max().unwrap_or(0);
@@ -218,16 +219,18 @@ impl Tally {
         let turn = (*highest).clamp(first, end);
         *highest = end.max(*highest);
         let numbers = from_sender.numbers.entry(messages.partition).or_default();
-        let (late, timely) = (numbers.insert(first..turn), numbers.insert(turn..end));
+        let late = numbers.insert(first..turn);
+        let timely = numbers.insert(turn..end);
         add(&mut from_sender.reordered, late);
         add(&mut from_sender.duplicated, end - first - late - timely);
     }
 
     fn on_strange(&mut self, run: u32, messages: &UnexpectedMessages) {
         let receiver = self.receiver(run, messages.receiver);
-        match messages.is_corrupted {
-            true => add(&mut receiver.corrupted, messages.count),
-            false => add(&mut receiver.foreign, messages.count),
+        if messages.is_corrupted {
+            add(&mut receiver.corrupted, messages.count);
+        } else {
+            add(&mut receiver.foreign, messages.count);
         }
         let examples = self.strange.get_mut(usize::from(!messages.is_corrupted));
         if let Some(examples) = examples.filter(|it| it.len() < EXAMPLES_MAX) {

@@ -66,11 +66,13 @@ impl Timeline {
 
     /// Returns one point per bucket. The first and last buckets are clipped to `began` and `ended`.
     pub(crate) fn points(&self, began: u64, ended: u64, receivers: usize) -> Vec<Point> {
-        let (nothing, span) = (Step::default(), self.span());
+        let nothing = Step::default();
+        let span = self.span();
         let point = |number: u64| {
             let step = self.steps.get(&number).unwrap_or(&nothing);
             let start = number * self.step;
-            let (from, to) = (start.max(began), start.saturating_add(self.step).min(ended));
+            let from = start.max(began);
+            let to = start.saturating_add(self.step).min(ended);
             // Use at least a quarter of a bucket, because a rate over a shorter time is mostly noise.
             let seconds = to.saturating_sub(from).max(self.step / 4) as f64 / 1e6;
             Point {

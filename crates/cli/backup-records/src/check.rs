@@ -34,9 +34,10 @@ pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Ve
     let meter = Meter::start("checking", topics.len(), Some(bytes));
     let checks = stream::iter(topics).map(async |topic| {
         check_topic(directory, topic, &meter).await.map_err(|it| {
-            let repair = match topic.is_deleted {
-                true => "`hark backup --prune` drops this deleted topic",
-                false => "`hark backup --full` copies it again",
+            let repair = if topic.is_deleted {
+                "`hark backup --prune` drops this deleted topic"
+            } else {
+                "`hark backup --full` copies it again"
             };
             let name = &topic.topic.name;
             Failure::new(it.exit, format!("topic '{name}': {it}; {repair}"))

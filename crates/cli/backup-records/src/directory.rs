@@ -75,12 +75,13 @@ impl Directory {
     }
 
     pub fn to_read(path: &Path, keys: Keys) -> Outcome<Self> {
-        match path.is_dir() {
-            true => Self::locked(path, keys, File::try_lock_shared),
-            false => Err(Failure::not_found(format!(
+        if path.is_dir() {
+            Self::locked(path, keys, File::try_lock_shared)
+        } else {
+            Err(Failure::not_found(format!(
                 "{} is not a directory",
                 path.display()
-            ))),
+            )))
         }
     }
 
@@ -231,9 +232,10 @@ impl Directory {
             ));
         }
         let opened = self.open(&name, bytes.into())?;
-        match opened.is_encrypted == file.key.is_some() {
-            true => Ok(opened.value),
-            false => Err(self.damaged(&name, "is not encrypted as the manifest says")),
+        if opened.is_encrypted == file.key.is_some() {
+            Ok(opened.value)
+        } else {
+            Err(self.damaged(&name, "is not encrypted as the manifest says"))
         }
     }
 
@@ -272,9 +274,10 @@ impl Directory {
         let parts = checked.and_then(|(rest, _)| rest.strip_prefix(MAGIC)?.split_first());
         let (flag, contents) = parts.ok_or_else(|| self.damaged(name, "has a wrong checksum"))?;
         let is_encrypted = *flag != 0;
-        let contents = match is_encrypted {
-            true => self.decrypt(name, contents)?.into(),
-            false => bytes.slice_ref(contents),
+        let contents = if is_encrypted {
+            self.decrypt(name, contents)?.into()
+        } else {
+            bytes.slice_ref(contents)
         };
         match archive::decode(&contents) {
             Ok(value) => Ok(Opened {

@@ -41,10 +41,11 @@ pub fn send_chunks(
         if chunk.len() == CHUNK_RECORDS {
             is_taken = to.blocking_send(Ok(std::mem::take(&mut chunk))).is_ok();
         }
-        match is_taken {
-            true => Ok(()),
+        if is_taken {
+            Ok(())
+        } else {
             // The publisher has stopped, and reports the cause itself.
-            false => Err(Failure::new(Exit::Ok, "")),
+            Err(Failure::new(Exit::Ok, ""))
         }
     });
     let rest = match given {
@@ -63,9 +64,12 @@ fn read(
     take: &mut dyn FnMut(Delivered) -> Outcome,
 ) -> Outcome {
     for topic in topics {
-        let unreadable = topic.read(store, |delivered| match present.take(&delivered) {
-            true => Ok(()),
-            false => take(delivered),
+        let unreadable = topic.read(store, |delivered| {
+            if present.take(&delivered) {
+                Ok(())
+            } else {
+                take(delivered)
+            }
         })?;
         for missing in unreadable {
             let index = missing.partition.index;

@@ -147,7 +147,8 @@ impl LogCopier {
             };
             if page.batches.first().is_some_and(overlaps) {
                 // Compaction has joined batches that the backup has in part.
-                (copying, next) = (LogCopy::after(plan.nothing_copied()), start);
+                copying = LogCopy::after(plan.nothing_copied());
+                next = start;
                 continue;
             }
             if page.next <= next {
@@ -310,7 +311,8 @@ impl LogCopier {
                 .batches
                 .last()
                 .map(|it| (it.header().base_offset, checksum_of(it)));
-            (copied.next, copied.last) = (next, last.or(copied.last));
+            copied.next = next;
+            copied.last = last.or(copied.last);
         }
         let Some(end) = pending.end() else {
             return Ok(());

@@ -282,14 +282,18 @@ impl Run {
         let relocation = Relocation::new(&topics, is_same_cluster);
         let mut groups = Vec::from_iter(topics.iter().flat_map(|it| relocation.groups_of(it)));
         let names = Vec::from_iter(topics.iter().map(|it| &it.selected.name));
-        groups.extend(manifest.queues.iter().filter_map(|it| match is_whole {
-            true => Some(relocation.relocated(it, None)),
-            false => groups::subscriptions_to(&names, it),
+        groups.extend(manifest.queues.iter().filter_map(|it| {
+            if is_whole {
+                Some(relocation.relocated(it, None))
+            } else {
+                groups::subscriptions_to(&names, it)
+            }
         }));
         let groups = groups::restore(&*self.transport, groups).await?;
         let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
         let sessions = sessions.await?;
-        let (users, rules) = (access.users.len(), access.rules.len());
+        let users = access.users.len();
+        let rules = access.rules.len();
         let confined = joined(access.confinements.iter().map(|it| it.node), ", ");
         let kept = self
             .finish(&Vec::from_iter(topics.iter().map(|it| it.current)), access)

@@ -211,7 +211,8 @@ fn earlier_runs(
             directory.path().display()
         )))
     };
-    let (manifest, progress) = (directory.manifest()?, directory.progress());
+    let manifest = directory.manifest()?;
+    let progress = directory.progress();
     // Damaged progress only costs the work of the unfinished runs.
     let progress = if manifest.is_some() || is_full {
         progress.unwrap_or_default()
@@ -250,7 +251,8 @@ impl Run {
 
     /// Writes only when a file was added, and takes at most a tenth of the time.
     async fn save_progress_regularly(&self) -> Outcome<Infallible> {
-        let (mut saved_bytes, mut pause) = (0, PROGRESS_INTERVAL);
+        let mut saved_bytes = 0;
+        let mut pause = PROGRESS_INTERVAL;
         loop {
             sleep(pause).await;
             if std::mem::replace(&mut saved_bytes, self.copier.meter.bytes()) != saved_bytes {
@@ -287,7 +289,8 @@ impl Run {
             Outcome::Ok((name, copied, is_deleted))
         });
         let copies: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
-        let (mut topics, mut unavailable) = (Vec::new(), SortedSet::new());
+        let mut topics = Vec::new();
+        let mut unavailable = SortedSet::new();
         for (name, copied, is_deleted) in copies {
             if copied.is_none() && !is_deleted {
                 unavailable.insert(name);

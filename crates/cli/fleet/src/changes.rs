@@ -26,9 +26,10 @@ pub(crate) fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
     let hosts = session.selected.clone();
     let results = session.run_step(&hosts, step, |result| !result.is_ok())?;
     let started = results.iter().filter(|result| result.is_ok());
-    let started = match session.is_dry {
-        true => hosts,
-        false => Vec::from_iter(started.map(|result| result.host)),
+    let started = if session.is_dry {
+        hosts
+    } else {
+        Vec::from_iter(started.map(|result| result.host))
     };
     let waited = session.run_and_print(&started, &Step::Wait(session.timeout));
     check_results(&results).and(waited)
@@ -56,7 +57,8 @@ pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
                 break results;
             }
             if std::mem::take(&mut is_first_attempt) {
-                let (label, timeout) = (session.label(host), session.timeout);
+                let label = session.label(host);
+                let timeout = session.timeout;
                 note(&format!("{label}dpkg is locked; waiting up to {timeout}"));
             }
         };
@@ -102,7 +104,8 @@ pub(crate) fn upgrade(session: &mut Session<'_>, program: &Path) -> Outcome {
 
 fn upload(file: &Path) -> Outcome<Upload> {
     let doing = || format!("read {}", file.display());
-    let (opened, mut start) = (File::open(file).while_doing(doing())?, Vec::new());
+    let opened = File::open(file).while_doing(doing())?;
+    let mut start = Vec::new();
     (&opened)
         .take(8)
         .read_to_end(&mut start)

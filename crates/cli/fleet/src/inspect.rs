@@ -27,7 +27,8 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     let mut table = Table::new(&["HOST", "MACHINE", "STATE", "RELEASE", "PID", "NOTE"]);
     let mut unready = Vec::new();
     for result in &results {
-        let (host, summary) = (result.host, result.summary());
+        let host = result.host;
+        let summary = result.summary();
         let mut fields = summary.split('\t');
         let [state, release, pid, why] = match (result.code, summary.split_once(": ")) {
             (0, _) => std::array::from_fn(|_| fields.next().unwrap_or_default()),
@@ -50,12 +51,13 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
         session.out.line(&table.text())?;
     }
     check_results(&results)?;
-    match unready.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::failed(format!(
+    if unready.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!(
             "not ready: {}; `hark fleet logs` may show why",
             names(unready)
-        ))),
+        )))
     }
 }
 
@@ -101,9 +103,10 @@ pub(crate) fn run(
     };
     let input = input.map(Path::to_owned);
     let step = Step::Run { command, input };
-    match session.is_dry {
-        true => session.run_on_selected(&step),
-        false => show(session, &step, true),
+    if session.is_dry {
+        session.run_on_selected(&step)
+    } else {
+        show(session, &step, true)
     }
 }
 
@@ -117,7 +120,8 @@ fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
                 print(session, host, &take(line))?;
             }
             Event::Line(host, Stream::Err, line) if !is_json => {
-                let (label, line) = (session.label(host), take(line));
+                let label = session.label(host);
+                let line = take(line);
                 note(&(label + String::from_utf8_lossy(&line).trim_end()));
             }
             Event::Line(..) => {}

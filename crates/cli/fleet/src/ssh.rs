@@ -43,11 +43,14 @@ pub(crate) fn run_step<'a>(
     mut observe: impl FnMut(Event<'_>) -> Outcome,
 ) -> Outcome<Vec<StepResult<'a>>> {
     let mut results = Vec::from_iter(hosts.iter().map(|host| StepResult::new(host)));
-    let (next, logins) = (AtomicUsize::new(0), LoginLimiter::default());
+    let next = AtomicUsize::new(0);
+    let logins = LoginLimiter::default();
     thread::scope(|scope| {
         let (sender, messages) = sync_channel(256);
         for _ in 0..parallelism.min(hosts.len()) {
-            let (sender, next, logins) = (sender.clone(), &next, &logins);
+            let sender = sender.clone();
+            let next = &next;
+            let logins = &logins;
             scope.spawn(move || {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed);

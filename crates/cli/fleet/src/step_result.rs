@@ -61,10 +61,12 @@ impl<'a> StepResult<'a> {
 
 pub(crate) fn check_results(results: &[StepResult<'_>]) -> Outcome {
     let failed = || results.iter().filter(|result| !result.is_ok());
-    let exit = match failed().all(|result| result.code == UNREACHABLE) {
-        _ if failed().next().is_none() => return Ok(()),
-        true => Exit::Unreachable,
-        false => Exit::Failed,
+    let exit = if failed().next().is_none() {
+        return Ok(());
+    } else if failed().all(|result| result.code == UNREACHABLE) {
+        Exit::Unreachable
+    } else {
+        Exit::Failed
     };
     let hosts = names(failed().map(|result| result.host));
     Err(Failure::new(exit, format!("failed on {hosts}")))

@@ -145,12 +145,14 @@ impl LocalCluster {
         serve.join(node.id.into(), &peers);
         serve.options(&self.content.serve);
         if is_first {
-            let (nodes, options) = (&self.content.nodes, &self.content.serve);
+            let nodes = &self.content.nodes;
+            let options = &self.content.serve;
             serve.options(extra_ports::default_options(nodes, options, &inherited));
         }
         let process = DetachedProcess::start(&mut serve.command(), &self.output_file(node))?;
         self.update(id, |node| {
-            (node.process, node.variables) = (Some(process), inherited);
+            node.process = Some(process);
+            node.variables = inherited;
         })
     }
 
@@ -218,7 +220,8 @@ impl LocalCluster {
     }
 
     fn check_same(&self, nodes: Option<u16>, base_port: Option<u16>) -> Outcome {
-        let (count, created) = (self.nodes().count(), self.content.nodes.len());
+        let count = self.nodes().count();
+        let created = self.content.nodes.len();
         let base = self.content.nodes.first().map(|node| node.http.port());
         // Also accept the original size, so that the first `up` command still works after a node was removed.
         let other_count = nodes.is_some_and(|nodes| ![count, created].contains(&nodes.into()));
@@ -246,7 +249,8 @@ impl LocalNode {
         let mut missing = self.variables.clone();
         missing.retain(|name| !variables.contains(name));
         if !missing.is_empty() {
-            let (id, missing) = (self.id(), missing.join(", "));
+            let id = self.id();
+            let missing = missing.join(", ");
             note(&format!(
                 "hark: node {id} starts without {missing}, which its last start had"
             ));

@@ -69,9 +69,10 @@ fn read(logs: &[PathBuf]) -> Outcome<Tally> {
 }
 
 fn open(log: &Path) -> Outcome<Box<dyn Read>> {
-    Ok(match log.as_os_str() == "-" {
-        true => Box::new(stdin()),
-        false => Box::new(File::open(log).while_doing(format!("read {}", log.display()))?),
+    Ok(if log.as_os_str() == "-" {
+        Box::new(stdin())
+    } else {
+        Box::new(File::open(log).while_doing(format!("read {}", log.display()))?)
     })
 }
 

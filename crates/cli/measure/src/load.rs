@@ -73,9 +73,10 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     analyze::show(&report, &mut context.out)?;
     outcome.and(logged)?;
     analyze::judge(&report)?;
-    match run.traffic.is_interrupted.get() {
-        true => Err(Failure::new(Exit::Interrupted, "")),
-        false => Ok(()),
+    if run.traffic.is_interrupted.get() {
+        Err(Failure::new(Exit::Interrupted, ""))
+    } else {
+        Ok(())
     }
 }
 
@@ -89,9 +90,10 @@ impl Routes {
             });
         }
         let senders = nodes::select(client, &args.node).await?;
-        let mut receivers = match args.no_spread {
-            true => senders.clone(),
-            false => spread(client, false).await?,
+        let mut receivers = if args.no_spread {
+            senders.clone()
+        } else {
+            spread(client, false).await?
         };
         // Receivers start at the end of the list, so that they check the delivery to other nodes.
         receivers.order_by_key(|node| senders.iter().all(|it| it.name != node.name));
@@ -170,7 +172,8 @@ async fn send_and_receive(run: &LoadRun, args: &LoadArgs, routes: &Routes) -> Ou
 }
 
 async fn show_progress(run: &LoadRun, args: &LoadArgs) {
-    let (count, duration) = (args.count(), args.duration);
+    let count = args.count();
+    let duration = args.duration;
     let bar = match (count, duration) {
         (Some(_), _) => Bar::new(count, "{human_pos}/{human_len}"),
         (None, Some(time)) => Bar::new(Some(time.0.as_secs()), "{pos}/{len} s"),

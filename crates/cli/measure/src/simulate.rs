@@ -171,12 +171,13 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     if let Some(path) = &args.picture {
         note(&format!("hark: a picture is in {}", path.display()));
     }
-    match report.messages.iter().all(|it| it.reached + 1 == alive) {
-        true => Ok(()),
-        false => Err(Failure::failed(format!(
+    if report.messages.iter().all(|it| it.reached + 1 == alive) {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!(
             "not all nodes were reached within {} s",
             SPREAD_TIMEOUT.as_secs()
-        ))),
+        )))
     }
 }
 
@@ -192,7 +193,8 @@ impl SimulateArgs {
         } else if !is_share(self.kill) {
             format!("--kill {}: a share from 0 to below 1", self.kill)
         } else if self.latency.0 > self.latency_max.0 {
-            let (least, most) = (self.latency, self.latency_max);
+            let least = self.latency;
+            let most = self.latency_max;
             format!("--latency {least} is more than --latency-max {most}")
         } else if self.patience.0.is_zero() {
             "--patience: must be greater than zero".to_owned()

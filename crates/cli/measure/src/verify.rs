@@ -84,11 +84,13 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let report = outcome?;
     context.out.show(&report, || report.table())?;
     logged?;
-    match report.ok {
+    if !report.ok {
+        Err(Failure::failed(report.verdict()))
+    } else if report.interrupted {
         // The report already says that the run was interrupted.
-        true if report.interrupted => Err(Failure::new(Exit::Interrupted, "")),
-        true => Ok(()),
-        false => Err(Failure::failed(report.verdict())),
+        Err(Failure::new(Exit::Interrupted, ""))
+    } else {
+        Ok(())
     }
 }
 
@@ -101,9 +103,10 @@ async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Contex
     }
     let failed = args.queue.then(|| queue::failed_topic(name));
     for name in [name].into_iter().chain(failed.as_deref()) {
-        match is_kept {
-            true => note(&format!("hark: the topic {name} is still there")),
-            false => topic::remove(name, context).await,
+        if is_kept {
+            note(&format!("hark: the topic {name} is still there"));
+        } else {
+            topic::remove(name, context).await;
         }
     }
 }
@@ -159,9 +162,10 @@ async fn work(
     let bar = Bar::new(Some(args.duration.0.as_secs()), "{pos}/{len} s");
     let writing = write_under_faults(run, args, plan, nodes, context);
     let checking = async {
-        match args.queue {
-            true => queue::process(run, args.workers(), nodes, &context.client, writing).await,
-            false => read(run, args, nodes, writing).await,
+        if args.queue {
+            queue::process(run, args.workers(), nodes, &context.client, writing).await
+        } else {
+            read(run, args, nodes, writing).await
         }
     };
     tokio::select! {
@@ -176,10 +180,11 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         writers: args.writers,
         partitions: args.partitions_to_choose(),
         is_gossiped: args.is_gossiped(),
-        replication_factor: match args.is_gossiped() {
+        replication_factor: if args.is_gossiped() {
             // The run reads a gossip topic through every node, so every node holds a replica.
-            true => u16::try_from(nodes.len()).unwrap_or(u16::MAX),
-            false => topic.replication_factor,
+            u16::try_from(nodes.len()).unwrap_or(u16::MAX)
+        } else {
+            topic.replication_factor
         },
         size: args.size.0,
         seed: plan.map(|plan| plan.seed),
@@ -270,9 +275,10 @@ fn checks(
                 ReaderKind::Live | ReaderKind::AtEnd => Duty::Own,
             },
         }));
-        RefCell::new(match run.is_gossiped {
-            true => check.of_logs(),
-            false => check,
+        RefCell::new(if run.is_gossiped {
+            check.of_logs()
+        } else {
+            check
         })
     };
     names.into_iter().map(new).collect()

@@ -59,7 +59,7 @@ impl EndOffsets {
             if !partitions.is_empty() && !partitions.contains(&part.partition) {
                 continue;
             }
-            let (Some(start), Some(end)) = (part.start, part.end) else {
+            let Some((start, end)) = part.start.zip(part.end) else {
                 let message = format!(
                     "partition {} has no leader that answers, so its end is not known; try again later",
                     part.partition

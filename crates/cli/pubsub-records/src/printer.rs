@@ -190,14 +190,15 @@ impl Printer {
             Some(OpenResult::Message(message)) => record.value = Some(message.into()),
             Some(OpenResult::Skipped | OpenResult::Unopenable(_)) | None => return Ok(()),
         }
-        match self.output.style.json {
-            true => self.write(out, &record_answer(&delivered)),
-            false => self.text(
+        if self.output.style.json {
+            self.write(out, &record_answer(&delivered))
+        } else {
+            self.text(
                 out,
                 &self.topic,
                 record.key.as_deref(),
                 record.value.as_deref(),
-            ),
+            )
         }
     }
 
@@ -230,9 +231,10 @@ impl Printer {
 
     pub fn partition(&self, topic: Option<&str>, index: u32) -> String {
         let topic = topic.unwrap_or(&self.topic);
-        match self.output.style.names_topic {
-            true => format!("partition {index} of '{topic}'"),
-            false => format!("partition {index}"),
+        if self.output.style.names_topic {
+            format!("partition {index} of '{topic}'")
+        } else {
+            format!("partition {index}")
         }
     }
 
@@ -242,7 +244,7 @@ impl Printer {
         message: Option<&[u8]>,
         place: RecordPlace<'_>,
     ) -> Option<OpenResult> {
-        let (Some(opening), Some(message)) = (&self.output.opening, message) else {
+        let Some((opening, message)) = self.output.opening.as_ref().zip(message) else {
             if message.is_some_and(envelope::is_sealed)
                 && !self.output.has_hinted_at_open.replace(true)
             {

@@ -177,11 +177,12 @@ fn recipients(sources: &[String]) -> Outcome<Recipients> {
     let wrong = |why: &dyn std::fmt::Display| Failure::config(format!("--seal: {why}"));
     let mut all = Vec::new();
     for source in sources {
-        let keys = match PublicKey::looks_like_key(source) {
-            true => source
+        let keys = if PublicKey::looks_like_key(source) {
+            source
                 .parse()
-                .map_err(|_| wrong(&"the key is incomplete or mistyped; copy it again"))?,
-            false => read_keys(Path::new(source))?,
+                .map_err(|_| wrong(&"the key is incomplete or mistyped; copy it again"))?
+        } else {
+            read_keys(Path::new(source))?
         };
         all.extend(keys.secret.first().map(SecretKey::public));
         all.extend(keys.public);

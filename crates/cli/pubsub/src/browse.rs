@@ -80,7 +80,8 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
         search_in: args.search_in,
         ..BrowseOptions::default()
     };
-    let (mut left, mut unavailable) = (args.count, Vec::new());
+    let mut left = args.count;
+    let mut unavailable = Vec::new();
     while left > 0 {
         options.max = Some(left);
         let page: BrowsePage<'_> = context.client.call(&options.request(&args.topic)).await?;

@@ -43,7 +43,8 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
     match command {
         KeyCommand::New(KeyFile { file }) => {
             let key = create(file)?;
-            let (secret, public) = (shell_argument(file), shell_argument(&public_file(file)));
+            let secret = shell_argument(file);
+            let public = shell_argument(&public_file(file));
             let advice = format!(
                 "For publishers:  hark pub TOPIC --seal {public}\n\
                  For readers:     hark sub TOPIC --open {secret}\n\n\
@@ -53,7 +54,8 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
         }
         KeyCommand::Rotate(KeyFile { file }) => {
             let key = rotate(file)?;
-            let (secret, public) = (shell_argument(file), shell_argument(&public_file(file)));
+            let secret = shell_argument(file);
+            let public = shell_argument(&public_file(file));
             let advice =
                 format!("Give {secret} to all readers first, and then {public} to the publishers.");
             print_key(&mut out, file, &key, &advice)
@@ -91,7 +93,8 @@ fn create(file: &Path) -> Outcome<PublicKey> {
     let key = SecretKey::generate();
     match files::durable::create(file, entry(&key).as_bytes(), 0o600) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            let (shown, typed) = (file.display(), shell_argument(file));
+            let shown = file.display();
+            let typed = shell_argument(file);
             let why = format!("{shown} exists; `hark key rotate {typed}` adds a key to it");
             return Err(Failure::refused(why));
         }
@@ -139,12 +142,14 @@ fn other_recipients(public: &Path, own: &[SecretKey]) -> Outcome<String> {
 }
 
 fn entry(key: &SecretKey) -> String {
-    let (id, time) = (key.public().id(), rfc3339(now()));
+    let id = key.public().id();
+    let time = rfc3339(now());
     format!("# {id}, made {time}\n{}\n", *key.exposed())
 }
 
 fn write_public_key(file: &Path, key: &SecretKey, others: &str) -> Outcome<PublicKey> {
-    let (path, key) = (public_file(file), key.public());
+    let path = public_file(file);
+    let key = key.public();
     let path = path.canonicalize().unwrap_or(path);
     let written = files::durable::replace(&path, format!("{key}\n{others}").as_bytes(), 0o644);
     written.while_doing(format!("write {}", path.display()))?;
@@ -180,7 +185,8 @@ fn show(out: &mut Out, file: &Path) -> Outcome {
     let mut table = Table::new(&["ID", "SECRET", "PUBLIC KEY"]);
     let mut rows = Vec::new();
     for (key, has_secret) in all {
-        let (id, key) = (key.id().to_string(), key.to_string());
+        let id = key.id().to_string();
+        let key = key.to_string();
         table.row([id.as_str(), yes_or_no(has_secret), &key]);
         rows.push(json!({ "id": id, "has_secret": has_secret, "public_key": key }));
     }

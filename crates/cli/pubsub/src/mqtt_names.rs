@@ -12,9 +12,10 @@ pub(crate) fn is_mqtt(text: &str) -> bool {
 }
 
 pub(crate) fn invalid(text: &str, why: impl Display) -> Failure {
-    let advice = match is_address(text) {
-        true => "; name nodes with --server, and separate several with commas",
-        false => "",
+    let advice = if is_address(text) {
+        "; name nodes with --server, and separate several with commas"
+    } else {
+        ""
     };
     Failure::usage(format!("invalid value '{text}': {why}{advice}"))
 }

@@ -99,9 +99,10 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
     }
     let opening = args.open.load_keys()?;
     if let Some(from) = &args.from {
-        let now = match is_relative(from) {
-            true => time_of_cluster(&context.client).await,
-            false => Timestamp::default(),
+        let now = if is_relative(from) {
+            time_of_cluster(&context.client).await
+        } else {
+            Timestamp::default()
         };
         args.from = Some(absolute_start(from, now));
     }
@@ -150,7 +151,10 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
 
 impl Subscription {
     async fn ends(&self, topic: &TopicName) -> Outcome<Option<EndsByTopic>> {
-        let (Some(Until::End), None) = (self.args.until, &self.args.queue) else {
+        let Some(Until::End) = self.args.until else {
+            return Ok(None);
+        };
+        let None = &self.args.queue else {
             return Ok(None);
         };
         let backoff = initial_backoff(self.args.retry_for);

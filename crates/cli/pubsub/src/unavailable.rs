@@ -120,7 +120,8 @@ impl UnavailableTopics {
     }
 
     pub(crate) fn update(&mut self, unavailable: Vec<UnavailableAnswer>) {
-        let (mut unnamed, mut by_topic) = (Vec::new(), SortedMap::<String, Vec<_>>::new());
+        let mut unnamed = Vec::new();
+        let mut by_topic = SortedMap::<String, Vec<_>>::new();
         for mut partition in unavailable {
             match partition.topic.take() {
                 Some(topic) => by_topic.entry(topic).or_default().push(partition),

@@ -104,20 +104,22 @@ pub(crate) fn add_secret(file: &Path) -> Outcome<usize> {
 fn read(file: &Path) -> Outcome<String> {
     check_name(file)?;
     // A pipe has no permissions to check.
-    let text = match file.is_file() {
-        true => files::text::read_secret(file, FILE_BYTES_MAX),
-        false => files::text::read(file, FILE_BYTES_MAX),
+    let text = if file.is_file() {
+        files::text::read_secret(file, FILE_BYTES_MAX)
+    } else {
+        files::text::read(file, FILE_BYTES_MAX)
     };
     let text = text.map_err(|why| unusable(file.display(), why))?;
     Ok(text.as_str().to_owned())
 }
 
 fn check_name(file: &Path) -> Outcome {
-    match file.to_string_lossy().starts_with(PREFIX) && !file.exists() {
-        true => Err(Failure::usage(
+    if file.to_string_lossy().starts_with(PREFIX) && !file.exists() {
+        Err(Failure::usage(
             "a webhook secret is on the command line, which other users of this machine can read; name the file of the secret instead",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -62,7 +62,8 @@ pub(crate) struct Banner {
 impl Banner {
     /// Creates the banner. `entry`, `nodes` and `login` are placeholders until the node is registered.
     pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
-        let (own, member) = (&node.own, node.member);
+        let own = &node.own;
+        let member = node.member;
         // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
         // send credentials in clear only to a local address.
         let http = match plan.access.tls {
@@ -113,7 +114,9 @@ impl Banner {
                 login,
                 warnings,
             } => {
-                (self.entry, self.nodes, self.login) = (entry, nodes, login);
+                self.entry = entry;
+                self.nodes = nodes;
+                self.login = login;
                 self.show(format, &warnings)
             }
         }

@@ -47,13 +47,15 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
 /// Checks that a directory under `data` is writable or can be created, without creating it.
 fn check_writable(data: &Path, directory: &Path) -> Outcome {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let (data, directory) = (absolute(data), absolute(directory));
+    let data = absolute(data);
+    let directory = absolute(directory);
     let mut paths = directory.ancestors();
     let Some(existing) = paths.find(|path| path.symlink_metadata().is_ok()) else {
         return Ok(());
     };
     access(existing.join("."), Access::WRITE_OK).map_err(|error| {
-        let (data, existing) = (data.display(), existing.display());
+        let data = data.display();
+        let existing = existing.display();
         Failure::config(format!(
             "--data {data}: cannot write to {existing}: {error}"
         ))

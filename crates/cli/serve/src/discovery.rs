@@ -74,7 +74,8 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         let stop = StopSignal::new()?;
         let refused = |error: node::StartError| Failure::refused(error.to_string());
         let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
-        let (local, listeners) = (port.local, port.listen().map_err(failure)?);
+        let local = port.local;
+        let listeners = port.listen().map_err(failure)?;
         let registry = Arc::new(FileRegistry::open(args.file.clone())?);
         print_banner(args, listen, local, registry.map().brokers.len(), format)?;
         let http = hark_client::plain_http()

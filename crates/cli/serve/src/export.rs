@@ -84,13 +84,15 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
         let Some(name) = topics.first().map(|topic| topic.name().clone()) else {
             continue;
         };
-        let mut present = match args.missing {
-            true => ExistingMessages::ask(&client, &name).await?,
-            false => ExistingMessages::default(),
+        let mut present = if args.missing {
+            ExistingMessages::ask(&client, &name).await?
+        } else {
+            ExistingMessages::default()
         };
         if args.publish {
             let (sender, records) = mpsc::channel(CHUNKS_WAITING_MAX);
-            let (store, topics) = (Arc::clone(&store), topics.to_vec());
+            let store = Arc::clone(&store);
+            let topics = topics.to_vec();
             // Not joined: the thread exits when the receiver is dropped.
             std::thread::spawn(move || send_chunks(&*store, &topics, &mut present, &sender));
             if let Some(records) = unless_empty(records).await {

@@ -46,9 +46,10 @@ impl ServeOptions {
     /// Adds the settings of the invitation that the data directory has accepted, if any. They have the lowest precedence.
     pub fn with_invitation(self) -> Outcome<Self> {
         let folder = self.data_directory().join(FOLDER);
-        match folder.join(SETTINGS_FILE).exists() {
-            true => self.over_folder(&folder),
-            false => Ok(Self { join: None, ..self }),
+        if folder.join(SETTINGS_FILE).exists() {
+            self.over_folder(&folder)
+        } else {
+            Ok(Self { join: None, ..self })
         }
     }
 }
@@ -91,9 +92,10 @@ pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invit
         return Ok(None);
     }
     let invitation = Invitation::read(path).map_err(|why| {
-        let advice = match is_missing {
-            true => "; --join takes the file of `hark node invite`, and --peers takes addresses",
-            false => "",
+        let advice = if is_missing {
+            "; --join takes the file of `hark node invite`, and --peers takes addresses"
+        } else {
+            ""
         };
         Failure::config(format!("invitation {}: {why}{advice}", path.display()))
     })?;
@@ -189,7 +191,8 @@ impl Draft {
 
     /// Makes the draft the accepted invitation. Deletes an earlier one, and the drafts of interrupted attempts.
     fn accept(self, data: &Path) -> Outcome {
-        let (draft, folder) = (self.0.path(), data.join(FOLDER));
+        let draft = self.0.path();
+        let folder = data.join(FOLDER);
         let accept = || {
             // This fails if the folder is missing, or if the file system cannot exchange.
             if renameat_with(CWD, draft, CWD, &folder, RenameFlags::EXCHANGE).is_err() {

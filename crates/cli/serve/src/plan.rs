@@ -99,7 +99,8 @@ pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcom
 }
 
 fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
-    let (defaults, topic_defaults) = (BrokerOptions::default(), topic_defaults(options)?);
+    let defaults = BrokerOptions::default();
+    let topic_defaults = topic_defaults(options)?;
     let time = |given: Option<Span>, default| given.map_or(default, |span| span.0);
     let broker = BrokerOptions {
         node_name: None,
@@ -131,7 +132,8 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
         memory: MemoryPlan::now(),
         ..defaults
     };
-    let (partitions, copies) = (broker.default_partitions, broker.default_copies);
+    let partitions = broker.default_partitions;
+    let copies = broker.default_copies;
     let why = if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
         format!("default-partitions {partitions}: a topic has 1 to {PARTITIONS_PER_TOPIC_MAX}")
     } else if !(1..=REPLICAS_MAX).contains(&usize::from(copies)) {
@@ -193,7 +195,8 @@ fn check_name(name: &str) -> Outcome {
 }
 
 fn failure_timeout(span: Option<Span>) -> Outcome<Duration> {
-    let (least, most) = (Span(FAILURE_TIMEOUT_DEFAULT), Span(FAILURE_TIMEOUT_MAX));
+    let least = Span(FAILURE_TIMEOUT_DEFAULT);
+    let most = Span(FAILURE_TIMEOUT_MAX);
     let span = span.unwrap_or(least);
     if (least.0..=most.0).contains(&span.0) {
         return Ok(span.0);

@@ -36,9 +36,10 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
     from: D,
 ) -> Result<Vec<List<PortArg<T>>>, D::Error> {
     let lists = list::deserialize(from)?;
-    match lists.is_empty() {
-        true => Ok(vec!["off".parse().map_err(serde::de::Error::custom)?]),
-        false => Ok(lists),
+    if lists.is_empty() {
+        Ok(vec!["off".parse().map_err(serde::de::Error::custom)?])
+    } else {
+        Ok(lists)
     }
 }
 

@@ -114,7 +114,8 @@ async fn run_node(
             return Ok(Ending::Stopped(Ok(())));
         }
     };
-    let (mut banner, mut printed) = (Banner::new(plan, &node), Ok(()));
+    let mut banner = Banner::new(plan, &node);
+    let mut printed = Ok(());
     let mut print = |event: Event| {
         printed = banner.report(event, format);
         match printed {
@@ -136,9 +137,10 @@ async fn run_node(
     tracing::info!(target: TARGET, "stopped");
     stopped?;
     // A signal may have arrived while the node was closing.
-    Ok(match is_invited && signalled.now_or_never().is_none() {
-        true => Ending::Invited { client_port },
-        false => Ending::Stopped(printed),
+    Ok(if is_invited && signalled.now_or_never().is_none() {
+        Ending::Invited { client_port }
+    } else {
+        Ending::Stopped(printed)
     })
 }
 

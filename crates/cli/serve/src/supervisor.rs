@@ -15,11 +15,10 @@ pub(crate) async fn supervise<T>(mut node: LocalBoxFuture<'_, T>) -> Outcome<T> 
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         previous(panic);
-        match system::panics::is_contained() {
-            true => {
-                tracing::error!(panic = %describe(panic), "a request failed with a bug in Hark; please report it");
-            }
-            false => drop(report.try_send(describe(panic))),
+        if system::panics::is_contained() {
+            tracing::error!(panic = %describe(panic), "a request failed with a bug in Hark; please report it");
+        } else {
+            drop(report.try_send(describe(panic)));
         }
     }));
     let panic = tokio::select! {

@@ -46,16 +46,18 @@ pub fn program() -> &'static str {
 
 /// Formats an option for a shell, with a leading space.
 pub fn option(name: &str, value: &str) -> String {
-    let separator = match value.starts_with('-') && value != "-" {
-        true => '=',
-        false => ' ',
+    let separator = if value.starts_with('-') && value != "-" {
+        '='
+    } else {
+        ' '
     };
     format!(" --{name}{separator}{}", quoted(value))
 }
 
 /// Formats `--server`. A password in a URL is never printed: `--user` replaces that login, and asks for the password.
 pub fn server_options(servers: &UrlText) -> String {
-    let (masked, mut user) = (servers.to_string(), None);
+    let masked = servers.to_string();
+    let mut user = None;
     let without_login = masked.split(',').map(|url| {
         let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
         let login = rest.rsplit_once('@');
@@ -75,9 +77,10 @@ pub fn server_options(servers: &UrlText) -> String {
 pub fn arguments(operands: &[&str], options: &str) -> String {
     let words: Vec<String> = operands.iter().map(|operand| quoted(operand)).collect();
     let words = words.join(" ");
-    match operands.iter().any(|operand| operand.starts_with('-')) {
-        true => format!("{options} -- {words}").trim_start().to_owned(),
-        false => format!("{words} {options}").trim_end().to_owned(),
+    if operands.iter().any(|operand| operand.starts_with('-')) {
+        format!("{options} -- {words}").trim_start().to_owned()
+    } else {
+        format!("{words} {options}").trim_end().to_owned()
     }
 }
 
@@ -89,9 +92,10 @@ pub fn adapt(text: &str, program: &str) -> String {
     parts.fold(first, |text, rest| {
         let command = rest.split([' ', '`']).next().unwrap_or_default();
         // `hark node recover` works on a data directory.
-        match CLIENT_COMMANDS.contains(&command) && !rest.starts_with("node recover") {
-            true => format!("{text}`{program} {rest}"),
-            false => format!("{text}`{PROGRAM} {rest}"),
+        if CLIENT_COMMANDS.contains(&command) && !rest.starts_with("node recover") {
+            format!("{text}`{program} {rest}")
+        } else {
+            format!("{text}`{PROGRAM} {rest}")
         }
     })
 }

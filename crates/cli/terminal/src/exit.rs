@@ -116,13 +116,13 @@ impl Failure {
     pub fn with_system_advice(mut self) -> Self {
         for (error, advice) in SYSTEM_ADVICE {
             let cause = io::Error::from_raw_os_error(error).to_string();
-            let lines = self
-                .message
-                .split('\n')
-                .map(|line| match line.ends_with(&cause) {
-                    true => format!("{line}; {advice}"),
-                    false => line.to_owned(),
-                });
+            let lines = self.message.split('\n').map(|line| {
+                if line.ends_with(&cause) {
+                    format!("{line}; {advice}")
+                } else {
+                    line.to_owned()
+                }
+            });
             self.message = Vec::from_iter(lines).join("\n");
         }
         self

@@ -111,9 +111,10 @@ impl Out {
 
     /// Prints a message's bytes: as escaped text on a terminal, and unchanged otherwise.
     pub fn content(&mut self, bytes: &[u8]) -> Outcome {
-        match self.terminal {
-            true => self.foreign(&String::from_utf8_lossy(bytes)),
-            false => self.bytes(bytes),
+        if self.terminal {
+            self.foreign(&String::from_utf8_lossy(bytes))
+        } else {
+            self.bytes(bytes)
         }
     }
 
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_table_shows_a_very_long_cell_in_full() {
-        let (mut table, long) = (Table::default(), "7".repeat(70_000));
+        let mut table = Table::default();
+        let long = "7".repeat(70_000);
         table.row(["a", "b"]);
         table.row(["missing", &long]);
         assert_eq!(table.text(), format!("a        b\nmissing  {long}"));

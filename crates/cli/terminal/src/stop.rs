@@ -53,9 +53,10 @@ impl StopSignal {
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
-            hangup: match system::os::NATIVE.ignores_hangup() {
-                true => None,
-                false => Some(listen(SignalKind::hangup())?),
+            hangup: if system::os::NATIVE.ignores_hangup() {
+                None
+            } else {
+                Some(listen(SignalKind::hangup())?)
             },
         })
     }

@@ -165,10 +165,12 @@ impl fmt::Display for Size {
         if self.0 < 1024 {
             return f.pad(&format!("{} B", self.0));
         }
-        let (mut value, mut unit) = (self.0 as f64 / 1024.0, "KiB");
+        let mut value = self.0 as f64 / 1024.0;
+        let mut unit = "KiB";
         for larger in ["MiB", "GiB", "TiB"] {
             if value >= 1000.0 {
-                (value, unit) = (value / 1024.0, larger);
+                value /= 1024.0;
+                unit = larger;
             }
         }
         let digits = usize::from(value < 10.0) + usize::from(value < 100.0);

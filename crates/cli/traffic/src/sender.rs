@@ -123,9 +123,10 @@ impl Sender<'_> {
     /// Generates the messages that are due. Returns false if the buffer is full.
     fn make(&mut self) -> Outcome<bool> {
         let now = Instant::now();
-        let ahead_max = match self.run.interval.is_zero() {
-            true => BYTES_AHEAD_UNPACED,
-            false => BYTES_AHEAD_MAX,
+        let ahead_max = if self.run.interval.is_zero() {
+            BYTES_AHEAD_UNPACED
+        } else {
+            BYTES_AHEAD_MAX
         };
         for _ in 0..MESSAGES_PER_TURN {
             if self.lanes.bytes() >= ahead_max {

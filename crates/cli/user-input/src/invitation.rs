@@ -124,9 +124,10 @@ fn literal(value: &Value) -> Option<String> {
 
 fn key(name: &str) -> String {
     let is_bare = |it: char| it.is_ascii_lowercase() || it == '-';
-    match !name.is_empty() && name.chars().all(is_bare) {
-        true => name.to_owned(),
-        false => quoted(name),
+    if !name.is_empty() && name.chars().all(is_bare) {
+        name.to_owned()
+    } else {
+        quoted(name)
     }
 }
 

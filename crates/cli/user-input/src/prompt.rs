@@ -24,9 +24,10 @@ pub fn prompt(question: &str) -> Outcome<String> {
 pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
     let question = harmless(question);
     let prompt = inquire::Password::new(&question);
-    let prompt = match is_new {
-        true => prompt.with_custom_confirmation_message("Once more:"),
-        false => prompt.without_confirmation(),
+    let prompt = if is_new {
+        prompt.with_custom_confirmation_message("Once more:")
+    } else {
+        prompt.without_confirmation()
     };
     answered(prompt.prompt()).map(SecretText)
 }

@@ -102,9 +102,10 @@ impl std::str::FromStr for Keys {
                 return Err(KeyError::Foreign(number));
             }
         }
-        match keys.public.is_empty() && keys.secret.is_empty() {
-            true => Err(KeyError::Empty),
-            false => Ok(keys),
+        if keys.public.is_empty() && keys.secret.is_empty() {
+            Err(KeyError::Empty)
+        } else {
+            Ok(keys)
         }
     }
 }

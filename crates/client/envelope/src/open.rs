@@ -119,7 +119,8 @@ fn id(recipient: &[u8; RECIPIENT_BYTES]) -> KeyId {
 
 fn unwrapped(recipient: &[u8; RECIPIENT_BYTES], key: &SecretKey) -> Option<Aes256Gcm> {
     let (encapsulated, wrapped) = recipient.get(ID_BYTES..)?.split_at_checked(KEY_BYTES)?;
-    let (mode, encapsulated) = (OpModeR::Base, <_>::from_bytes(encapsulated).ok()?);
+    let mode = OpModeR::Base;
+    let encapsulated = <_>::from_bytes(encapsulated).ok()?;
     let batch_key = hpke::single_shot_open::<Aead, Kdf, Kem>(
         &mode,
         &key.0,

@@ -62,7 +62,8 @@ impl Recipients {
         head.extend(MAGIC);
         head.extend([VERSION, self.0.len() as u8]);
         for recipient in &self.0 {
-            let (mode, id) = (OpModeS::Base, recipient.id());
+            let mode = OpModeS::Base;
+            let id = recipient.id();
             let (encapsulated, wrapped) =
                 hpke::single_shot_seal::<Aead, Kdf, Kem>(&mode, &recipient.0, PURPOSE, &*key, &[])
                     .map_err(|_| RecipientsError::Weak(id))?;

@@ -103,7 +103,8 @@ fn invalid_recipient_counts_and_weak_keys_are_rejected() {
 #[test]
 fn key_files_tolerate_formatting_and_detect_typos() {
     let secret = SecretKey::generate();
-    let (exposed, public) = (secret.exposed(), secret.public().to_string());
+    let exposed = secret.exposed();
+    let public = secret.public().to_string();
     let text = format!("# ours\r\n\r\n  {} \r\n{}", *exposed, public.to_uppercase());
     let read: Keys = text.parse().unwrap();
     assert_eq!(read.public, [secret.public()]);
@@ -146,7 +147,8 @@ fn the_documented_test_vectors_match_the_implementation() {
     for case in cases {
         for index in case["open_with"].as_array().unwrap() {
             let secret = secrets[index.as_u64().unwrap() as usize].clone();
-            let (key, sealed) = (bytes(&case["record_key"]), bytes(&case["envelope"]));
+            let key = bytes(&case["record_key"]);
+            let sealed = bytes(&case["envelope"]);
             let opened = Opener::new([secret]).open(key.as_deref(), &sealed.unwrap());
             assert_eq!(opened.ok(), bytes(&case["message"]), "{}", case["name"]);
         }

@@ -44,9 +44,10 @@ pub trait LoginFile: Debug + Send + Sync {
 impl Access {
     /// Returns the URL scheme for a server address that has none.
     pub const fn default_scheme(&self) -> &'static str {
-        match self.authorities.is_some() || self.identity.is_some() {
-            true => "https",
-            false => "http",
+        if self.authorities.is_some() || self.identity.is_some() {
+            "https"
+        } else {
+            "http"
         }
     }
 

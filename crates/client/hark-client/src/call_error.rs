@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_write_with_an_unknown_outcome_is_not_retried() {
-        let (read, change) = (Request::get(&["a"]), Request::post(&["a"]));
+        let read = Request::get(&["a"]);
+        let change = Request::post(&["a"]);
         let unreachable = CallError::Unreachable(ConnectError::default());
         let invalid = CallError::InvalidResponse(String::new());
         // Columns: the error, whether it may have been executed, whether a read is retried, whether a write is retried.

@@ -194,7 +194,8 @@ impl Client {
         request: &Request,
         servers: Vec<Server>,
     ) -> Result<Response, CallError> {
-        let (mut unreachable, mut insecure) = (Vec::new(), Vec::new());
+        let mut unreachable = Vec::new();
+        let mut insecure = Vec::new();
         for server in servers {
             let outcome = match self.verify(&server).await {
                 Ok(()) => self.send(&server.url, request).await,
@@ -207,9 +208,10 @@ impl Client {
                 outcome => return outcome,
             }
         }
-        Err(match unreachable.is_empty() {
-            true => CallError::Insecure(ConnectError::join(&insecure)),
-            false => CallError::Unreachable(ConnectError::join(&[unreachable, insecure].concat())),
+        Err(if unreachable.is_empty() {
+            CallError::Insecure(ConnectError::join(&insecure))
+        } else {
+            CallError::Unreachable(ConnectError::join(&[unreachable, insecure].concat()))
         })
     }
 
@@ -243,7 +245,8 @@ impl Client {
             Ok(Overview {
                 cluster, servers, ..
             }) => {
-                let (scheme, others) = (server.url.exposed().scheme(), servers.iter());
+                let scheme = server.url.exposed().scheme();
+                let others = servers.iter();
                 let others = others.map(|node| format!("{scheme}://{node}"));
                 self.servers.lock().learn(cluster.as_deref(), others);
             }
@@ -352,7 +355,8 @@ fn parse_ambiguous(list: &str, shown: &str, scheme: &str) -> Result<Vec<ServerUr
         return Err(wrong());
     }
     let names = list.split(',').map(str::trim);
-    let (mut servers, mut names) = (Vec::new(), names.filter(|it| !it.is_empty()).peekable());
+    let mut servers = Vec::new();
+    let mut names = names.filter(|it| !it.is_empty()).peekable();
     while let Some(name) = names.next() {
         let alias = names.peek().map_or(shown, |_| HIDDEN_SERVER);
         let server = parse_server(name, alias, scheme).map_err(|_| wrong())?;

@@ -104,7 +104,8 @@ impl Credentials {
     /// Reloads the files, and returns whether the credentials are newer than the `refused` generation.
     fn renew(&self, refused: Generation) -> bool {
         let login = self.access.login_file.as_ref().and_then(|file| file.read());
-        let (certificates, mut current) = (self.access.fingerprint(), self.current.lock());
+        let certificates = self.access.fingerprint();
+        let mut current = self.current.lock();
         if login.is_some() && login != current.login {
             current.login = login;
             current.generation.0 += 1;
@@ -112,7 +113,8 @@ impl Credentials {
         if certificates != current.certificates
             && let Ok(http) = http(&self.access, self.uses_tls)
         {
-            (current.http, current.certificates) = (http, certificates);
+            current.http = http;
+            current.certificates = certificates;
             current.generation.0 += 1;
         }
         current.generation != refused
@@ -223,9 +225,10 @@ mod tests {
         let server = serve(|it| {
             let has = |text: &str| it.head.iter().any(|line| line.contains(text));
             let refusal = r#"{"error":{"code":"not_authenticated","message":"expired"}}"#;
-            match has("/late ") && !has("Bearer 3") {
-                true => it.respond(401, "", refusal),
-                false => it.respond(200, "", "7"),
+            if has("/late ") && !has("Bearer 3") {
+                it.respond(401, "", refusal);
+            } else {
+                it.respond(200, "", "7");
             }
         });
         let builder = Client::builder(&server.to_string()).token_with(|| async {

@@ -36,7 +36,8 @@ impl Client {
         let mut asked = vec![first_of(&turn)];
         let mut answers = FuturesUnordered::new();
         answers.push(self.call_in_order(request, turn));
-        let (mut failure, mut permit) = (None, None);
+        let mut failure = None;
+        let mut permit = None;
         loop {
             tokio::select! {
                 biased;
@@ -110,10 +111,8 @@ mod tests {
     #[tokio::test]
     async fn a_slow_request_is_hedged_to_the_next_server() {
         // The slow server keeps its connections open and passes health probes, so only a hedge can succeed.
-        let (slow, quick) = (
-            serve(std::mem::forget),
-            serve(|it| it.respond(200, "", "7")),
-        );
+        let slow = serve(std::mem::forget);
+        let quick = serve(|it| it.respond(200, "", "7"));
         let client = client_of(format!("{slow},{quick}"));
         let request = Request::post(&["x"]);
         let begun = std::time::Instant::now();
@@ -126,7 +125,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_request_is_hedged_only_over_an_idle_link() {
-        let (silent, quick) = (serve(std::mem::forget), serve(|it| it.respond(200, "", "")));
+        let silent = serve(std::mem::forget);
+        let quick = serve(|it| it.respond(200, "", ""));
         let behind_a_queue = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = client_of(format!("{silent},{}", behind_a_queue.local_addr().unwrap()));
         let [small, large] =

@@ -75,7 +75,8 @@ impl Client {
                 if !self.servers.lock().has_others() {
                     continue;
                 }
-                let (begun, timeout) = (Instant::now(), self.probe_timeout.get());
+                let begun = Instant::now();
+                let timeout = self.probe_timeout.get();
                 tokio::select! {
                     biased;
                     () = self.until_alive(server) => self.probe_timeout.answered(begun.elapsed()),
@@ -231,9 +232,10 @@ mod tests {
                 tokio::spawn(async move {
                     let mut head = [0; 12];
                     stream.read_exact(&mut head).await?;
-                    let (steps, step) = match &head == b"GET /healthz" {
-                        true => (0, Duration::ZERO),
-                        false => (steps, STEP),
+                    let (steps, step) = if &head == b"GET /healthz" {
+                        (0, Duration::ZERO)
+                    } else {
+                        (steps, STEP)
                     };
                     sleep(step * steps).await;
                     stream

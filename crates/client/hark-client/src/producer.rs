@@ -129,7 +129,8 @@ impl ProducerBuilder {
 
     /// Obtains a producer id like [`connect`](Self::connect), but leaves batching and sending to the caller.
     pub async fn connect_parts(&self) -> Result<(Batcher, BatchSender), Error> {
-        let (topic, acks) = (topic_name(&self.topic)?, self.acks.clone());
+        let topic = topic_name(&self.topic)?;
+        let acks = self.acks.clone();
         let sender = BatchSender::new(&self.client, &topic, acks, self.retry, self.notify).await?;
         let mut batcher = Batcher::new(sender.terms(), self.partition);
         if let Some(recipients) = &self.recipients {

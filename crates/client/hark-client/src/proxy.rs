@@ -78,9 +78,10 @@ impl ProxyError {
         body: &[u8],
     ) -> Self {
         let page = String::from_utf8_lossy(body.get(..PAGE_BYTES_MAX).unwrap_or(body));
-        let quote = match status.is_redirection() {
-            true => location(server, headers),
-            false => title(&page).filter(|it| !it.starts_with(status.as_str())),
+        let quote = if status.is_redirection() {
+            location(server, headers)
+        } else {
+            title(&page).filter(|it| !it.starts_with(status.as_str()))
         };
         Self {
             status,

@@ -82,7 +82,8 @@ impl Client {
         name: &str,
         messages: &[MessagePosition],
     ) -> Result<Redriven, Error> {
-        let (max, messages) = (None, Some(ChosenMessages(messages.to_vec())));
+        let max = None;
+        let messages = Some(ChosenMessages(messages.to_vec()));
         let request = Request::group(name, Request::post, &["redrive"]);
         self.administer(request.json(&RedriveRequest { max, messages }))
             .await

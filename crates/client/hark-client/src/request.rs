@@ -255,7 +255,8 @@ mod tests {
 
     #[test]
     fn a_query_that_is_too_long_goes_in_the_body() {
-        let (http, server) = (crate::plain_http().build().unwrap(), server("http://h:1"));
+        let http = crate::plain_http().build().unwrap();
+        let server = server("http://h:1");
         let build = |cursor: &str| {
             let request = Request::get(&["poll"]).query("max", 5).query("group", 7);
             let request = request.query("commit", false);

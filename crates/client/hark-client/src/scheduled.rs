@@ -104,7 +104,8 @@ impl Client {
         messages: impl IntoIterator<Item = Message>,
         schedule: &Schedule,
     ) -> Result<(), Error> {
-        let (topic, mut body) = (topic_name(topic)?, Vec::new());
+        let topic = topic_name(topic)?;
+        let mut body = Vec::new();
         for message in messages {
             schedule.write(topic.as_str(), message, &mut body);
         }

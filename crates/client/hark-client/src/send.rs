@@ -19,10 +19,12 @@ impl Client {
         let has_secret = request.has_secret || self.credentials.has_login() || server.has_login();
         let is_exposed = has_secret && !is_safe_for_secrets(server.exposed());
         let begun = Instant::now();
-        let mut response = match server.has_login() {
-            _ if !is_exposed => self.send_to(server, request).await?,
-            true if !request.has_secret => Box::pin(self.send_to_proxy(server, request)).await?,
-            _ => return Err(CallError::Insecure(in_clear(server).into())),
+        let mut response = if !is_exposed {
+            self.send_to(server, request).await?
+        } else if server.has_login() && !request.has_secret {
+            Box::pin(self.send_to_proxy(server, request)).await?
+        } else {
+            return Err(CallError::Insecure(in_clear(server).into()));
         };
         let status = response.status();
         if status.is_success() && !is_html(response.headers()) {

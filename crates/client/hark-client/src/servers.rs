@@ -167,7 +167,8 @@ impl Servers {
 
     /// Finds the server of a request's URL: the one with its origin and the longest matching path prefix.
     fn position(&self, url: &ServerUrl) -> Option<usize> {
-        let (origin, path) = (url.exposed().origin(), url.exposed().path());
+        let origin = url.exposed().origin();
+        let path = url.exposed().path();
         let matching = self.list.iter().enumerate().filter(|(_, server)| {
             let rest = path.strip_prefix(prefix(&server.url));
             rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))

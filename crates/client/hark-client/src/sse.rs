@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn the_last_id_never_passes_an_incomplete_event() {
-        let (first, second) = ("id: 1\n\n", "id: 2\ndata: x\n\n");
+        let first = "id: 1\n\n";
+        let second = "id: 2\ndata: x\n\n";
         let mut parser = Parser::default();
         parser.push(first.as_bytes()).unwrap();
         for byte in second.bytes() {

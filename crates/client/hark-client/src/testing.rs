@@ -36,9 +36,10 @@ pub(crate) fn serve(mut handle: impl FnMut(Exchange) + Send + 'static) -> Socket
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for exchange in listener.incoming().flatten().filter_map(Exchange::read) {
-            match exchange.head[0].contains("/healthz ") {
-                true => exchange.respond(200, "", ""),
-                false => handle(exchange),
+            if exchange.head[0].contains("/healthz ") {
+                exchange.respond(200, "", "");
+            } else {
+                handle(exchange);
             }
         }
     });

@@ -135,7 +135,8 @@ impl Worker {
         max: usize,
         wait: Duration,
     ) -> Result<Vec<LeasedMessage>, Error> {
-        let (begun, mut backoff) = (Instant::now(), Backoff::lasting(self.retry_for));
+        let begun = Instant::now();
+        let mut backoff = Backoff::lasting(self.retry_for);
         self.client.discover_servers().await;
         loop {
             let left = wait.saturating_sub(begun.elapsed());

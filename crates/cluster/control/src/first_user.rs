@@ -18,7 +18,8 @@ impl Control {
         if catalog.has_users() {
             return false;
         }
-        let (me, timeout) = (self.identity().node(), self.inner.timings().call);
+        let me = self.identity().node();
+        let timeout = self.inner.timings().call;
         // A peer missing from the catalog joined while this node was down. Assume that its disk was never replaced.
         let raft_id = |id| {
             catalog

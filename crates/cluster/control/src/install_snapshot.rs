@@ -65,7 +65,8 @@ impl SnapshotReceiver {
     pub(crate) fn forget_stale(partial: &mut Option<Self>, now: Instant, timeout: Duration) {
         let stale = partial.take_if(|partial| now.since(partial.last_chunk_at) >= timeout);
         if let Some(stale) = stale {
-            let (from, bytes) = (stale.from.node(), stale.bytes.len());
+            let from = stale.from.node();
+            let bytes = stale.bytes.len();
             tracing::warn!(%from, bytes, "dropped a partial Raft snapshot: its sender stopped sending");
         }
     }

@@ -110,7 +110,10 @@ impl LogCache {
     fn check(&self) -> Result<(), StoreError> {
         let first = self.entries.first_key_value().map(|(index, _)| *index);
         let last = self.entries.last_key_value().map(|(index, _)| *index);
-        let (Some(first), Some(last)) = (first, last) else {
+        let Some(first) = first else {
+            return Ok(());
+        };
+        let Some(last) = last else {
             return Ok(());
         };
         let has_holes = last - first + 1 != self.entries.len() as u64;

@@ -43,7 +43,8 @@ impl Control {
     /// They may have missed a restore of the cluster instead, which its voters would know. So a node that does not vote
     /// counts only against a sole voter, and after a restore one voter does not count either.
     pub fn yields_to(&self, by: NodeId, refusing: &SortedSet<NodeId>) -> bool {
-        let (catalog, voters) = (self.view(), self.status().voters);
+        let catalog = self.view();
+        let voters = self.status().voters;
         let Some(node) = catalog.node(by) else {
             return true;
         };

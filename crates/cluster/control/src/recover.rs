@@ -90,7 +90,8 @@ impl StoppedNode {
         let identity = read_identity(&saved)?;
         let member = identity.member.filter(|_| !identity.founding);
         let member = member.ok_or(RecoverError::NeverJoined)?;
-        let (writer, views) = (Writer::start(Arc::clone(&store), scope), Views::default());
+        let writer = Writer::start(Arc::clone(&store), scope);
+        let views = Views::default();
         let mut log = LogStore::new(&saved, writer)?;
         let mut machine = StateMachine::new(&saved, views.clone(), log.clone())?;
         let snapshot = views.catalog.borrow().clone();

@@ -119,7 +119,8 @@ impl Control {
         &self,
         introduction: &JoinSettings,
     ) -> Result<Registration, ControlError> {
-        let (boot, identity) = (self.inner.boot, self.begin_boot().await?);
+        let boot = self.inner.boot;
+        let identity = self.begin_boot().await?;
         Ok(Registration {
             id: introduction.id.or_else(|| identity.node()),
             site: introduction.site,

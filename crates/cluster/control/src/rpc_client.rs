@@ -144,11 +144,12 @@ impl RpcClient {
             Request::Append(append) => !append.entries.is_empty() || self.is_to_edge(),
             other => matches!(other, Request::Snapshot(_)),
         };
-        let answer = match is_bulk {
-            true => call.await,
-            false => timeout(deadline, call)
+        let answer = if is_bulk {
+            call.await
+        } else {
+            timeout(deadline, call)
                 .await
-                .unwrap_or(Err(NetworkError::TimedOut)),
+                .unwrap_or(Err(NetworkError::TimedOut))
         };
         let bytes = answer.map_err(|error| match error {
             NetworkError::Unreachable(why) => RPCError::Unreachable(Unreachable::from_string(why)),
@@ -215,9 +216,10 @@ impl RpcClient {
             budget = budget.saturating_sub(bytes_max);
             let bytes = chunk(&snapshot.snapshot, offset, bytes_max);
             let length = snapshot.snapshot.len() as u64;
-            let timeout = match offset.saturating_add(bytes.len() as u64) >= length {
-                true => self.factory.timeout() * install_timeout_factor(snapshot.snapshot.len()),
-                false => self.factory.timeout(),
+            let timeout = if offset.saturating_add(bytes.len() as u64) >= length {
+                self.factory.timeout() * install_timeout_factor(snapshot.snapshot.len())
+            } else {
+                self.factory.timeout()
             };
             let request = Request::Snapshot(SnapshotChunk {
                 vote,

@@ -36,9 +36,10 @@ pub(crate) struct StateMachine {
 }
 
 fn check_version(version: u8) -> Result<(), StoreError> {
-    match version <= NEWEST_VERSION {
-        true => Ok(()),
-        false => Err(StoreError::Newer),
+    if version <= NEWEST_VERSION {
+        Ok(())
+    } else {
+        Err(StoreError::Newer)
     }
 }
 
@@ -99,7 +100,8 @@ impl StateMachine {
     }
 
     fn restore(&mut self, meta: &SnapshotMeta, catalog: Catalog, dedup: DedupCache) {
-        (self.catalog, self.dedup) = (catalog, dedup);
+        self.catalog = catalog;
+        self.dedup = dedup;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.publish(None);

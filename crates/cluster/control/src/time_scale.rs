@@ -75,9 +75,10 @@ fn factor(duration: Duration, of: Duration) -> u32 {
 }
 
 fn scale(duration: Duration, by: u32, of: u32) -> Duration {
-    match by == of {
-        true => duration,
-        false => duration.saturating_mul(by) / of,
+    if by == of {
+        duration
+    } else {
+        duration.saturating_mul(by) / of
     }
 }
 

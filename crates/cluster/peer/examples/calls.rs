@@ -114,7 +114,9 @@ async fn bulk(client: &Peers, target: &Target, bytes: usize) -> f64 {
 
 async fn at_once(client: &Peers, target: &Target, callers: usize, calls: usize, body: Bytes) {
     let callers = (0..callers).map(|_| {
-        let (client, target, body) = (client.clone(), target.clone(), body.clone());
+        let client = client.clone();
+        let target = target.clone();
+        let body = body.clone();
         tokio::spawn(async move {
             for _ in 0..calls / callers {
                 call(&client, &target, body.clone()).await;

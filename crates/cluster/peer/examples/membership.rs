@@ -73,14 +73,13 @@ fn run(nodes: u16, seed: u64) -> Run {
             .collect::<Vec<_>>()
     };
     let mean = |all: Vec<f64>| all.iter().sum::<f64>() / f64::from(nodes);
-    let (datagrams, bytes, call_bytes) = (
-        mean(spent(|t| t.datagrams)),
-        mean(spent(|t| t.bytes)),
-        mean(spent(|t| t.call_bytes)),
-    );
+    let datagrams = mean(spent(|t| t.datagrams));
+    let bytes = mean(spent(|t| t.bytes));
+    let call_bytes = mean(spent(|t| t.call_bytes));
     let busiest = worst(spent(|t| t.bytes + t.call_bytes));
 
-    let (dead, died_at) = (NodeId(nodes / 2), net.now);
+    let dead = NodeId(nodes / 2);
+    let died_at = net.now;
     net.kill(usize::from(dead.0));
     let all = run_until(&mut net, |net| net.all_see(dead, Liveness::Down));
     let is_down = |observation: &&net::Observation| {

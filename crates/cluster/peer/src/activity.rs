@@ -44,7 +44,8 @@ impl Activity {
 
     pub(crate) fn touch(&self) {
         let mut state = self.state.lock();
-        (state.last, state.first_unanswered) = (Instant::now(), None);
+        state.last = Instant::now();
+        state.first_unanswered = None;
     }
 
     pub(crate) fn on_request(&self) {
@@ -62,7 +63,8 @@ impl Activity {
 
     pub(crate) fn on_read(&self) {
         let mut state = self.state.lock();
-        (state.last, state.is_in_frame) = (Instant::now(), false);
+        state.last = Instant::now();
+        state.is_in_frame = false;
         state.first_unanswered = None;
     }
 
@@ -72,7 +74,8 @@ impl Activity {
 
     pub(crate) fn on_progress(&self, direction: Direction, rate: Rate) {
         self.link.on_rate(direction, rate);
-        let (mut state, now) = (self.state.lock(), Some(Instant::now()));
+        let mut state = self.state.lock();
+        let now = Some(Instant::now());
         match direction {
             Direction::Send => state.send_progress = now,
             Direction::Receive => state.receive_progress = now,

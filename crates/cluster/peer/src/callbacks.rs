@@ -137,7 +137,8 @@ pub(crate) async fn call(
         address: format!("edge node {node}"),
         reason: "it is not connected to this node".to_owned(),
     })?;
-    let (deadline, dispatch) = (Instant::now() + timeout, SentFlag::default());
+    let deadline = Instant::now() + timeout;
+    let dispatch = SentFlag::default();
     connection.call(service, body, deadline, &dispatch).await
 }
 

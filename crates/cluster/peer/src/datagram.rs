@@ -211,7 +211,8 @@ impl<'a> Parts<'a> {
     ) -> Option<(BootId, u64, Vec<u8>)> {
         let mut plain = self.sealed.to_vec();
         let associated = associated(self.prefix, cluster);
-        let (nonce, tag) = (XNonce::from(self.nonce), Tag::from(self.tag));
+        let nonce = XNonce::from(self.nonce);
+        let tag = Tag::from(self.tag);
         cipher
             .decrypt_inout_detached(&nonce, &associated, plain.as_mut_slice().into(), &tag)
             .ok()?;

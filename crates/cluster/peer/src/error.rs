@@ -75,9 +75,10 @@ pub struct SentFlag(AtomicBool);
 
 impl SentFlag {
     pub fn delivery(&self) -> DeliveryState {
-        match self.0.load(Ordering::Acquire) {
-            true => DeliveryState::Unknown,
-            false => DeliveryState::NotSent,
+        if self.0.load(Ordering::Acquire) {
+            DeliveryState::Unknown
+        } else {
+            DeliveryState::NotSent
         }
     }
 

@@ -223,9 +223,10 @@ fn distrust_refusal(error: HandshakeError) -> HandshakeError {
                 rejection.code,
                 Certificate | Closing | Key | Protocol | Transport | Version
             );
-            let code = match may_say {
-                true => rejection.code,
-                false => RejectionCode::NotAdmitted,
+            let code = if may_say {
+                rejection.code
+            } else {
+                RejectionCode::NotAdmitted
             };
             Rejection { code, ..rejection }.into()
         }

@@ -148,9 +148,10 @@ async fn serve_connection(
     server: Arc<Server>,
     mut permit: ConnectionPermit,
 ) {
-    let limit = match server.shared.known_sources.has(Source::of(address.ip())) {
-        true => limits::PEER_HANDSHAKE_TIMEOUT_MAX,
-        false => server.shared.timings.handshake,
+    let limit = if server.shared.known_sources.has(Source::of(address.ip())) {
+        limits::PEER_HANDSHAKE_TIMEOUT_MAX
+    } else {
+        server.shared.timings.handshake
     };
     let mut closing = server.closing.clone();
     let session = tokio::select! {

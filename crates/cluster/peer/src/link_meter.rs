@@ -147,7 +147,8 @@ impl LinkMeter {
     }
 
     pub(crate) fn on_prompt_transfer(&self, direction: Direction, bytes: usize) {
-        let (size, proven) = (self.size(direction), bytes.saturating_mul(GROWTH));
+        let size = self.size(direction);
+        let proven = bytes.saturating_mul(GROWTH);
         if proven > size.load(Relaxed) {
             size.store(proven, Relaxed);
         }

@@ -96,13 +96,16 @@ impl Resolver {
         let (answer, pending) = watch::channel(None);
         cache.pending.insert(name.to_owned(), pending.clone());
         drop(cache);
-        let (threads, cache) = (Arc::clone(&self.threads), Arc::clone(&self.cache));
-        let (resolve, name) = (self.resolve, name.to_owned());
+        let threads = Arc::clone(&self.threads);
+        let cache = Arc::clone(&self.cache);
+        let resolve = self.resolve;
+        let name = name.to_owned();
         tasks::spawn(async move {
             // The semaphore is never closed.
             let permit = threads.acquire_owned().await;
             let thread = std::thread::Builder::new().name("names".to_owned());
-            let (key, of_thread) = (name.clone(), Arc::clone(&cache));
+            let key = name.clone();
+            let of_thread = Arc::clone(&cache);
             let started = thread.spawn(move || {
                 let found = resolve(&name).map_err(|error| error.to_string());
                 of_thread.lock().answered(&name, &found);

@@ -152,7 +152,8 @@ impl OutboxReceiver {
             unflushed: 0,
         };
         // The backlog is empty, or begins with a large frame.
-        let (mut arrived, mut backlog) = (Vec::new(), VecDeque::new());
+        let mut arrived = Vec::new();
+        let mut backlog = VecDeque::new();
         loop {
             if (backlog.is_empty() || !self.receiver.is_empty())
                 && self.receiver.recv_many(&mut arrived, BATCH_FRAMES).await == 0
@@ -160,9 +161,10 @@ impl OutboxReceiver {
                 break;
             }
             for item in arrived.drain(..) {
-                match item.is_large() || item.order == Order::Kept && !backlog.is_empty() {
-                    true => backlog.push_back(item),
-                    false => writer.write(item).await?,
+                if item.is_large() || item.order == Order::Kept && !backlog.is_empty() {
+                    backlog.push_back(item);
+                } else {
+                    writer.write(item).await?;
                 }
             }
             let mut next = backlog.pop_front();
@@ -251,15 +253,17 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         if item.ticket.as_ref().is_some_and(|ticket| !ticket.begin()) {
             return Ok(());
         }
-        let frame = match self.activity.link.should_compress() {
-            true => item.frame.compressed(),
-            false => item.frame,
+        let frame = if self.activity.link.should_compress() {
+            item.frame.compressed()
+        } else {
+            item.frame
         };
         let (header, body) = frame.into_parts();
         self.batch.put_slice(&header);
-        let copied_bytes_max = match self.activity.link.is_very_slow() {
-            true => COPIED_BYTES_MAX_WHEN_SLOW,
-            false => COPIED_BYTES_MAX,
+        let copied_bytes_max = if self.activity.link.is_very_slow() {
+            COPIED_BYTES_MAX_WHEN_SLOW
+        } else {
+            COPIED_BYTES_MAX
         };
         if body.len() <= copied_bytes_max {
             self.batch.put(body);

@@ -160,8 +160,9 @@ impl Outgoing {
 }
 
 pub(crate) fn check_size(body: &Bytes) -> Result<(), CallError> {
-    match body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
-        true => Err(CallError::TooLarge(body.len())),
-        false => Ok(()),
+    if body.len() > limits::PEER_FRAME_BYTES_MAX - FRAME_HEADER_BYTES {
+        Err(CallError::TooLarge(body.len()))
+    } else {
+        Ok(())
     }
 }

@@ -115,7 +115,8 @@ impl Routes {
         let mut in_flight = self.track(direct, to);
         let mut attempts = 0;
         loop {
-            let (relay, started) = (in_flight.path().route().relay(), Instant::now());
+            let relay = in_flight.path().route().relay();
+            let started = Instant::now();
             let answer = match relay {
                 Some(relay) => self.call_via(direct, relay, in_flight.path(), &call).await,
                 None => call_directly(direct, &mut in_flight, service.lane(), call.clone()).await,
@@ -209,7 +210,8 @@ impl Routes {
         path: &Path,
         call: &Call,
     ) -> Result<Bytes, CallError> {
-        let (mut first_hop, dispatch) = (self.track(direct, relay), SentFlag::default());
+        let mut first_hop = self.track(direct, relay);
+        let dispatch = SentFlag::default();
         let is_replaced = |route: Route| route.relay().is_some_and(|next| next != relay);
         let answer = tokio::select! {
             biased;
@@ -272,7 +274,8 @@ impl Call {
         lane: Lane,
         dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
-        let (on, timeout) = ((lane, self.service), self.time_left());
+        let on = (lane, self.service);
+        let timeout = self.time_left();
         direct.call(self.to, on, self.body, timeout, dispatch)
     }
 }

@@ -34,7 +34,8 @@ impl Coded<Protocol> for Release {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (commands, length) = (from.u8()?, usize::from(from.u8()?));
+        let commands = from.u8()?;
+        let length = usize::from(from.u8()?);
         let is_valid = |it: &&str| length <= RELEASE_BYTES_MAX && !it.contains(char::is_control);
         let version = str::from_utf8(from.raw(length)?).ok().filter(is_valid);
         let version = version.ok_or_else(|| from.invalid("release"))?.to_owned();

@@ -201,10 +201,8 @@ impl Tls {
 }
 
 fn report(own: &KeyedChain, authorities: &Authorities) -> CertificateReport {
-    let (mut report, remedy) = (
-        CertificateReport::default(),
-        "replace node.crt, and restart the node",
-    );
+    let mut report = CertificateReport::default();
+    let remedy = "replace node.crt, and restart the node";
     let purposes = [TlsRole::Server, TlsRole::Client];
     report.add_chain("--cluster-dir", own, &purposes, remedy);
     report.add_authorities("ca.crt of --cluster-dir", authorities);

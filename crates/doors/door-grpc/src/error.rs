@@ -121,7 +121,8 @@ pub(crate) fn trailers(refusal: Option<&GrpcError>) -> HeaderMap {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", status_of(refusal).into());
     if let Some(refusal) = refusal {
-        let (code, message) = (refusal.code(), refusal.message());
+        let code = refusal.code();
+        let message = refusal.message();
         trailers.insert("hark-code", HeaderValue::from_static(code.as_str()));
         let message = utf8_percent_encode(&format!("{message} [{code}]"), ESCAPED).to_string();
         if let Ok(message) = message.try_into() {

@@ -131,7 +131,8 @@ mod tests {
             };
             let sent = Vec::from_iter(values.into_iter().map(request));
             let bytes = Vec::from_iter(sent.iter().flat_map(encode));
-            let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
+            let mut buffer = BytesMut::new();
+            let mut read = Vec::new();
             for piece in bytes.chunks(piece) {
                 buffer.extend_from_slice(piece);
                 while let Some(frame) = split(&mut buffer, 1000).unwrap() {

@@ -36,7 +36,8 @@ pub(crate) async fn watch(
     outgoing: Outgoing,
 ) -> Result<(), GrpcError> {
     let (request, _) = payload.one(door.budget(), REQUEST_BYTES_MAX).await?;
-    let (mut last_status, mut sent_at) = (None, Instant::now());
+    let mut last_status = None;
+    let mut sent_at = Instant::now();
     loop {
         let status = status(&door, &request);
         if last_status.replace(status) != Some(status) || sent_at.elapsed() >= HEARTBEAT {

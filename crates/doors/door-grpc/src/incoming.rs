@@ -146,10 +146,12 @@ impl Incoming<'_> {
         &self,
         send: impl Future<Output = Result<(), GrpcError>> + Send,
     ) -> impl Future<Output = Result<(), GrpcError>> + Send {
-        let (budget, is_wanted) = (self.budget, self.reader.is_wanted());
+        let budget = self.budget;
+        let is_wanted = self.reader.is_wanted();
         async move {
             let stalled = async {
-                let (limits, mut window) = (budget.limits(), budget.upload());
+                let limits = budget.limits();
+                let mut window = budget.upload();
                 let reserved = window.grow(limits.stream_window(), limits.memory_timeout);
                 if reserved.await.is_ok() {
                     window.is_wanted().await;
@@ -183,7 +185,9 @@ impl Incoming<'_> {
     /// Splits complete messages off the buffer. An error after the first message is deferred to the next call, so that
     /// the messages before it are processed.
     async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, GrpcError> {
-        let (mut taken, mut received, mut size) = (Messages::default(), 0, 0);
+        let mut taken = Messages::default();
+        let mut received = 0;
+        let mut size = 0;
         while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
             let frame = match frames::split(&mut self.buffer, self.limit) {
                 Ok(Some(frame)) => frame,
@@ -191,12 +195,13 @@ impl Incoming<'_> {
                 Ok(None) | Err(_) => break,
             };
             received += PREFIX_BYTES + frame.bytes.len();
-            let message = match frame.is_compressed {
-                false => frame.bytes,
-                true => match Box::pin(self.expand(frame.bytes, &mut taken.memory)).await {
+            let message = if frame.is_compressed {
+                match Box::pin(self.expand(frame.bytes, &mut taken.memory)).await {
                     Some(message) => message,
                     None => break,
-                },
+                }
+            } else {
+                frame.bytes
             };
             size += message.len();
             taken.all.push(message);
@@ -213,9 +218,10 @@ impl Incoming<'_> {
 
     /// Decompresses a message. On failure, ends the body with that error and returns `None`.
     async fn expand(&mut self, packed: Bytes, memory: &mut Reservation) -> Option<Bytes> {
-        let expanded = match self.is_gzip {
-            true => gunzip((packed, Reservation::default()), self.budget, self.limit).await,
-            false => Err(LimitError::InvalidGzip),
+        let expanded = if self.is_gzip {
+            gunzip((packed, Reservation::default()), self.budget, self.limit).await
+        } else {
+            Err(LimitError::InvalidGzip)
         };
         let failed = |error| (self.end, self.buffer) = (Some(Err(error)), BytesMut::new());
         let (message, more) = expanded.map_err(failed).ok()?;

@@ -118,7 +118,8 @@ pub(crate) fn lease_result(result: broker::LeaseResult) -> LeaseResult {
 
 /// Removes records from the end until the response fits, but keeps the first. Returns their leases.
 fn trim(response: &mut TakeResponse) -> Vec<String> {
-    let (mut bytes, mut leases) = (response.encoded_len(), Vec::new());
+    let mut bytes = response.encoded_len();
+    let mut leases = Vec::new();
     while bytes > RESPONSE_BYTES_MAX
         && response.records.len() > 1
         && let Some(last) = response.records.pop()

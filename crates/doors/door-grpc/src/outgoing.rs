@@ -64,7 +64,8 @@ pub(crate) fn streamed(
     deadline: Deadline,
     begin: impl FnOnce(Outgoing) -> StreamingCall,
 ) -> Response<Body> {
-    let ((frames, mut sent), door) = (mpsc::channel(1), door.clone());
+    let (frames, mut sent) = mpsc::channel(1);
+    let door = door.clone();
     let call = begin(Outgoing {
         door: door.clone(),
         frames: frames.clone(),

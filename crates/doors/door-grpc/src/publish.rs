@@ -100,7 +100,8 @@ async fn publish(
     if let Err(full) = door.budget().grow(&mut memory, size).await {
         messages.fill_with(|| Err(full.into()));
     }
-    let (mut responses, mut denied) = (BytesMut::new(), None);
+    let mut responses = BytesMut::new();
+    let mut denied = None;
     for outcome in round::publish(door.client(), messages).await {
         let outcome = Some(match outcome {
             Ok(receipt) => Outcome::Receipt(any_receipt(receipt)),

@@ -118,9 +118,11 @@ impl Handler for Methods {
             *response.status_mut() = status;
             return Box::pin(std::future::ready(response));
         }
-        let (door, calls) = (self.door.clone(), Arc::clone(&self.calls));
+        let door = self.door.clone();
+        let calls = Arc::clone(&self.calls);
         let headers = request.headers();
-        let (proof, agent) = (proof(headers), user_agent(headers));
+        let proof = proof(headers);
+        let agent = user_agent(headers);
         from.activity.set_protocol("grpc");
         let visitor = door.visitor(from, proof, agent, forwarded_for(headers));
         Box::pin(async move {
@@ -139,9 +141,10 @@ impl Handler for Methods {
     }
 
     fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body> {
-        match is_grpc(headers) {
-            true => refused(&why.into()),
-            false => self.others.refuse(why, headers),
+        if is_grpc(headers) {
+            refused(&why.into())
+        } else {
+            self.others.refuse(why, headers)
         }
     }
 
@@ -161,9 +164,10 @@ async fn call(
     request: Request<Body>,
 ) -> Result<Response<Body>, GrpcError> {
     let deadline = Deadline::of(request.headers())?;
-    let door = match path.starts_with(SERVICE) {
-        true => door.authenticate(visitor).await?,
-        false => door.clone(),
+    let door = if path.starts_with(SERVICE) {
+        door.authenticate(visitor).await?
+    } else {
+        door.clone()
     };
     let (mut parts, body) = request.into_parts();
     let payload = Payload::new(&parts.headers, body)?;

@@ -117,7 +117,8 @@ async fn alone(
     request: SubscribeRequest,
 ) -> Result<(TopicSelection, Subscription), GrpcError> {
     refuse_group_fields(&request)?;
-    let (topics, cursor) = (selection(&request)?, non_empty(&request.cursor));
+    let topics = selection(&request)?;
+    let cursor = non_empty(&request.cursor);
     if cursor.is_some() && !request.start.is_empty() {
         return Err(GrpcError::request("give 'cursor' or 'start', not both"));
     }
@@ -134,7 +135,8 @@ async fn alone(
     };
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
-    let (slot, partitions) = (door.reader_slot()?, partitions(request.partitions)?);
+    let slot = door.reader_slot()?;
+    let partitions = partitions(request.partitions)?;
     let read = ReaderTopics::of(&topics, partitions.as_deref());
     let memory = door.reserve_reader(read, None).await?;
     let mut subscription = match topics.clone() {

@@ -14,7 +14,8 @@ use crate::publish::message_of;
 /// Feeds a body to the framing in chunks of this size. Returns a line for each message that says which request types it
 /// decodes as, up to the first framing error.
 pub fn read_messages(body: &[u8], piece_bytes: usize) -> Vec<String> {
-    let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
+    let mut buffer = BytesMut::new();
+    let mut read = Vec::new();
     for piece in body.chunks(piece_bytes.max(1)) {
         buffer.extend_from_slice(piece);
         while let Some(frame) = split(&mut buffer, 1 << 20).transpose() {

@@ -43,9 +43,10 @@ impl<F: Fn() -> String + Send + Sync> Handler for WaitingHandler<F> {
     }
 
     fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body> {
-        match is_grpc(headers) {
-            true => refused(&why.into()),
-            false => self.others.refuse(why, headers),
+        if is_grpc(headers) {
+            refused(&why.into())
+        } else {
+            self.others.refuse(why, headers)
         }
     }
 

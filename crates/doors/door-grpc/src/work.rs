@@ -187,9 +187,10 @@ impl WorkStream {
         loop {
             let last_response = *self.last_response.lock().await;
             let due = last_response.ok_or_else(GrpcError::cancelled)? + HEARTBEAT;
-            match Instant::now() < due {
-                true => sleep_until(due).await,
-                false => self.send(WorkResponse::default()).await?,
+            if Instant::now() < due {
+                sleep_until(due).await;
+            } else {
+                self.send(WorkResponse::default()).await?;
             }
         }
     }

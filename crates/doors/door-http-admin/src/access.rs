@@ -176,9 +176,10 @@ pub(crate) async fn import(
             .into_iter()
             .map(rule)
             .collect::<Result<_, _>>()?,
-        mode: match request.dry_run {
-            true => ChangeMode::Validate,
-            false => ChangeMode::Apply,
+        mode: if request.dry_run {
+            ChangeMode::Validate
+        } else {
+            ChangeMode::Apply
         },
     };
     for user in request.users {
@@ -201,9 +202,10 @@ pub(crate) async fn import(
 
 /// Replaces a JSON type error by a fixed message, because the parser would quote the value, which may be a password.
 fn unquoted(refusal: HttpError, fields: &str) -> HttpError {
-    match refusal.code() == ErrorCode::InvalidRequest {
-        true => refusal.with_message(|_| format!("write an object with {fields}")),
-        false => refusal,
+    if refusal.code() == ErrorCode::InvalidRequest {
+        refusal.with_message(|_| format!("write an object with {fields}"))
+    } else {
+        refusal
     }
 }
 

@@ -58,7 +58,9 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
                 }));
             }
             MetricValues::Progress { lag, acked, failed } => {
-                (step.lag, step.acked, step.failed) = (lag, Some(acked), Some(failed));
+                step.lag = lag;
+                step.acked = Some(acked);
+                step.failed = Some(failed);
             }
         }
     }

@@ -102,10 +102,10 @@ pub(crate) async fn messages(
 }
 
 pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -> Reply {
-    let RedriveRequest { max, messages } = match axum::body::HttpBody::is_end_stream(request.body())
-    {
-        true => RedriveRequest::default(),
-        false => Json::from_request(request, &()).await?.0,
+    let RedriveRequest { max, messages } = if axum::body::HttpBody::is_end_stream(request.body()) {
+        RedriveRequest::default()
+    } else {
+        Json::from_request(request, &()).await?.0
     };
     match (max, messages) {
         (Some(_), Some(_)) => Err(HttpError::invalid_request(

@@ -83,7 +83,8 @@ pub(crate) async fn browse(
         door.client().check_readable(&topic).await?;
         return Ok(reply::head("application/json"));
     }
-    let (truncate, is_following) = (request.truncate, request.cursor.kind == BrowseKind::Head);
+    let truncate = request.truncate;
+    let is_following = request.cursor.kind == BrowseKind::Head;
     let read = door::ReaderTopics::One(&topic, request.partitions.as_deref());
     let _memory = door.reserve_reader(read, None).await?;
     let browsed = door.client().browse(request);
@@ -157,11 +158,12 @@ fn start(query: &BrowseQuery, now: Timestamp) -> Result<BrowseCursor, HttpError>
         }
         (None, Some(text), None) => {
             let cursor = parse_cursor(text, "cursor", "next", |it| it != BrowseKind::Head)?;
-            match kind.is_none_or(|kind| kind == cursor.kind) {
-                true => Ok(cursor),
-                false => Err(HttpError::invalid_query(
+            if kind.is_none_or(|kind| kind == cursor.kind) {
+                Ok(cursor)
+            } else {
+                Err(HttpError::invalid_query(
                     "this cursor belongs to the other 'order'",
-                )),
+                ))
             }
         }
         (None, None, Some(_)) if kind == Some(BrowseKind::Oldest) => Err(HttpError::invalid_query(
@@ -193,7 +195,9 @@ fn parse_cursor(
 }
 
 fn search_fields(text: &str) -> Result<SearchFields, HttpError> {
-    let (mut key, mut headers, mut message) = (false, false, false);
+    let mut key = false;
+    let mut headers = false;
+    let mut message = false;
     for name in text.split(',') {
         match name {
             "key" => key = true,

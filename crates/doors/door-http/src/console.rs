@@ -48,9 +48,10 @@ fn serve(file: &'static File, request_headers: &HeaderMap) -> Response {
     // Proxies that compress a file mark its tag as weak, and a client may send several tags.
     let mut tags = request_headers.get_all(header::IF_NONE_MATCH).iter();
     let is_cached = tags.any(|it| it.to_str().is_ok_and(|it| it.contains(&file.etag)));
-    let mut response = match is_cached {
-        true => reply::plain(StatusCode::NOT_MODIFIED, file.content_type, Body::empty()),
-        false => reply::plain(StatusCode::OK, file.content_type, file.bytes),
+    let mut response = if is_cached {
+        reply::plain(StatusCode::NOT_MODIFIED, file.content_type, Body::empty())
+    } else {
+        reply::plain(StatusCode::OK, file.content_type, file.bytes)
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, HeaderValue::from_static(&file.etag));

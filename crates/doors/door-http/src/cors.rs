@@ -124,7 +124,8 @@ mod tests {
             "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
         );
         let agent = |name| ("user-agent", name);
-        let (site, mode) = (|it| ("sec-fetch-site", it), |it| ("sec-fetch-mode", it));
+        let site = |it| ("sec-fetch-site", it);
+        let mode = |it| ("sec-fetch-mode", it);
         let powershell = agent("Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1");
         let cases: [(&[(&str, &str)], bool); 10] = [
             (&[], false),

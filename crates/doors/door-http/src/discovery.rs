@@ -56,10 +56,8 @@ pub async fn serve_discovery(
     names: &[HostName],
     shutdown: impl Future<Output = ()>,
 ) {
-    let (handler, closing) = (
-        handler_of(router(registry, names)),
-        Arc::new(ClosingService),
-    );
+    let handler = handler_of(router(registry, names));
+    let closing = Arc::new(ClosingService);
     tokio::select! {
         () = serve_short_requests(&listener, TransportOptions::default(), handler, Arc::clone(&closing), closing) => {}
         () = shutdown => {}

@@ -130,7 +130,8 @@ impl HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let (status, code) = (self.0.status, self.0.code);
+        let status = self.0.status;
+        let code = self.0.code;
         let answer = ErrorAnswer { error: self.0.body };
         let text = serde_json::to_vec(&answer).unwrap_or_default();
         let mut response = crate::reply::plain(status, "application/json", text);

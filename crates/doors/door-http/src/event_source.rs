@@ -16,9 +16,12 @@ const RETRY_MS: u32 = 3000;
 
 pub(crate) fn accepts_only_events(headers: &HeaderMap) -> bool {
     let mut accepts = headers.get_all(header::ACCEPT).iter();
-    let (Some(accept), None) = (accepts.next(), accepts.next()) else {
+    let Some(accept) = accepts.next() else {
         return false;
     };
+    if accepts.next().is_some() {
+        return false;
+    }
     let accept = accept.to_str().unwrap_or_default();
     let media = accept.split(';').next().unwrap_or_default().trim();
     media.eq_ignore_ascii_case(EVENTS) && !accept.contains(',')

@@ -43,7 +43,8 @@ pub(crate) async fn follow(
     topics: TopicSelection,
     mut query: FollowQuery,
 ) -> Result<Subscription, HttpError> {
-    let (slot, now) = (door.reader_slot()?, door.client().now());
+    let slot = door.reader_slot()?;
+    let now = door.client().now();
     let keyed = KeyedRead::new(query.key, query.key_prefix, query.key_encoding)?;
     let keyed = keyed.starting(query.cursor.as_deref(), &mut query.from)?;
     let topic = match topics {

@@ -30,7 +30,8 @@ impl KeyedRead {
                 .transpose()
                 .map_err(|error| HttpError::invalid_query(&error.body().message))
         };
-        let (key, prefix) = (bytes("'key'", key)?, bytes("'key_prefix'", key_prefix)?);
+        let key = bytes("'key'", key)?;
+        let prefix = bytes("'key_prefix'", key_prefix)?;
         let filter = door::key_filter(key, prefix, ErrorCode::InvalidQuery)?;
         Ok(Self { filter, last: None })
     }

@@ -146,7 +146,8 @@ async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
     }
     let list = door.client().group_page(&filter).await;
     let mut answer = groups_answer(list.page.entries, list.silent, door.client());
-    (answer.total, answer.next) = (Some(list.page.total as u64), list.page.next);
+    answer.total = Some(list.page.total as u64);
+    answer.next = list.page.next;
     reply::ok(&answer)
 }
 

@@ -76,9 +76,10 @@ impl MqttPort {
         }
         cors::check(headers, &[])?;
         // With TLS, the browser has matched the name against the certificate.
-        match from.is_encrypted {
-            true => Ok(()),
-            false => self.hosts.check(request),
+        if from.is_encrypted {
+            Ok(())
+        } else {
+            self.hosts.check(request)
         }
     }
 }

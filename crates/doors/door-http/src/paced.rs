@@ -238,7 +238,9 @@ impl PacedResponse {
         let first = self.locations.clone().next().ok_or(RecordsLost)?;
         let mut left = usize::MAX;
         if let Some(run) = self.runs.as_ref().and_then(|runs| runs.current()) {
-            (self.topic, self.id, left) = (run.0.clone(), Some(run.1), run.2);
+            self.topic = run.0.clone();
+            self.id = Some(run.1);
+            left = run.2;
         }
         let mut next = first.offset;
         let mut bytes = 0;
@@ -324,7 +326,9 @@ pub(crate) fn take(
 ) -> Reply {
     let end = after_records(rest)?;
     let fields = records.iter().map(|it| {
-        let (lease, lease_ms, attempt) = (it.lease, millis(it.duration), it.attempt);
+        let lease = it.lease;
+        let lease_ms = millis(it.duration);
+        let attempt = it.attempt;
         format!(r#""lease":"{lease}","lease_ms":{lease_ms},"attempt":{attempt}"#)
     });
     let fields = fields.collect();

@@ -289,7 +289,8 @@ async fn wait_keyed(
     options: ReadOptions,
     keyed: Box<KeyedRead>,
 ) -> Reply {
-    let (topic, partitions) = (poll.topic.clone(), poll.partitions.as_deref());
+    let topic = poll.topic.clone();
+    let partitions = poll.partitions.as_deref();
     let _memory = door
         .reserve_reader(ReaderTopics::One(&topic, partitions), None)
         .await?;

@@ -151,9 +151,10 @@ pub(crate) async fn records(
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
-    let mut headers = match is_many {
-        true => Vec::new(),
-        false => kept_headers(&parts.headers, query.keep_headers.as_deref())?,
+    let mut headers = if is_many {
+        Vec::new()
+    } else {
+        kept_headers(&parts.headers, query.keep_headers.as_deref())?
     };
     let id_header = query.id_header.as_deref().filter(|_| !is_many);
     let named_id = id_header.map(|it| id_in(&parts.headers, it)).transpose()?;

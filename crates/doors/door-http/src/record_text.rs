@@ -289,7 +289,8 @@ mod tests {
                 record: Record { key, value, headers, timestamp: Timestamp::from_millis(5) },
             };
             let text = RecordText::new(&delivered, &mut None);
-            let (mut written, mut next) = (Vec::new(), Some(TextPosition::default()));
+            let mut written = Vec::new();
+            let mut next = Some(TextPosition::default());
             while let Some(from) = next {
                 let mut piece = Vec::new();
                 next = text.write(from, &mut piece, max);

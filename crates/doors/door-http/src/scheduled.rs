@@ -28,7 +28,8 @@ pub(crate) async fn list(
     Topic(topic): Topic,
     Query(query): Query<ScheduledQuery>,
 ) -> Reply {
-    let (after, max) = (query.after.as_deref(), query.max);
+    let after = query.after.as_deref();
+    let max = query.max;
     let max = max.unwrap_or(SCHEDULED_PAGE_DEFAULT);
     let page = door.client().scheduled(&topic, after, max).await?;
     reply::ok(&ScheduledAnswer {

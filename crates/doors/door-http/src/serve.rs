@@ -162,9 +162,10 @@ impl Routes {
         let accepts_only_events = accepts_only_events(&parts.headers);
         let has_login_form = log_in::has_own_form(&parts.headers);
         // A link or an image on any web page must not make this node subscribe to a gossip topic.
-        let door = match is_by_link(&parts.method, &parts.headers) {
-            true => door.with(door.passive()),
-            false => door,
+        let door = if is_by_link(&parts.method, &parts.headers) {
+            door.with(door.passive())
+        } else {
+            door
         };
         parts.extensions.insert(door.clone());
         let answer = self.router.call(Request::from_parts(parts, body));
@@ -182,9 +183,10 @@ impl Routes {
                 log_in::withdraw_password_challenge(&mut response);
             }
             door.count_request(label, response.status());
-            match accepts_only_events {
-                true => as_retry_event(response),
-                false => response,
+            if accepts_only_events {
+                as_retry_event(response)
+            } else {
+                response
             }
         })
     }
@@ -211,9 +213,10 @@ pub(crate) fn refused(
     if log_in::has_own_form(request_headers) {
         log_in::withdraw_password_challenge(&mut response);
     }
-    match accepts_only_events(request_headers) {
-        true => as_retry_event(response),
-        false => response,
+    if accepts_only_events(request_headers) {
+        as_retry_event(response)
+    } else {
+        response
     }
 }
 

@@ -141,9 +141,10 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                     },
                     Ok(Ok(false)) => {
                         // Send the cursor too, so that a client resumes in the new topic if it was recreated.
-                        let id = match subscription.is_filtered() {
-                            true => Some(subscription.cursor_text()),
-                            false => subscription.cheap_cursor(),
+                        let id = if subscription.is_filtered() {
+                            Some(subscription.cursor_text())
+                        } else {
+                            subscription.cheap_cursor()
                         };
                         let id = id.map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());

@@ -11,7 +11,8 @@ use crate::reply::{self, Reply};
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let node_names = node_names(door.client());
     let topics = door.client().subscribers().into_iter().map(|found| {
-        let (nodes, readers) = (numbers(&found.nodes), numbers(&found.readers));
+        let nodes = numbers(&found.nodes);
+        let readers = numbers(&found.readers);
         let subscribed = nodes.iter().filter(|node| !readers.contains(node));
         TopicSubscribersAnswer {
             topic: found.topic.to_string(),
@@ -34,7 +35,8 @@ pub(crate) async fn change(
     topics: Vec<TopicName>,
     is_on: bool,
 ) -> Reply {
-    let (client, node) = (door.client(), door.resolve_node(node)?);
+    let client = door.client();
+    let node = door.resolve_node(node)?;
     let node = client.subscribe_node(&topics, node, is_on).await?;
     reply::ok(&SubscriptionAnswer {
         node: node.0,

@@ -28,9 +28,10 @@ pub(crate) fn parse<'a>(
             ));
         }
         let nodes: Vec<NodeId> = ids.iter().map(node).collect::<Result<_, _>>()?;
-        match HashSet::<NodeId>::from_iter(nodes.iter().copied()).len() == nodes.len() {
-            true => Ok(nodes),
-            false => Err(invalid("a partition names a broker twice")),
+        if HashSet::<NodeId>::from_iter(nodes.iter().copied()).len() == nodes.len() {
+            Ok(nodes)
+        } else {
+            Err(invalid("a partition names a broker twice"))
         }
     };
     partitions.map(partition).collect()

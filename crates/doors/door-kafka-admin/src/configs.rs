@@ -71,10 +71,11 @@ impl ResourceKind {
 /// Checks that a broker resource names this node. The empty name stands for the cluster's dynamic defaults.
 pub(crate) fn check_broker_name(cx: &Context, name: &str) -> Result<(), KafkaError> {
     let own = broker_id(cx.client().node()).0;
-    match name.is_empty() || name.parse() == Ok(own) {
-        true => Ok(()),
-        false => Err(invalid_request(format!(
+    if name.is_empty() || name.parse() == Ok(own) {
+        Ok(())
+    } else {
+        Err(invalid_request(format!(
             "unexpected broker id: this is broker {own}"
-        ))),
+        )))
     }
 }

@@ -66,8 +66,9 @@ pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
 }
 
 pub(crate) const fn intent(validate_only: bool) -> ChangeMode {
-    match validate_only {
-        true => ChangeMode::Validate,
-        false => ChangeMode::Apply,
+    if validate_only {
+        ChangeMode::Validate
+    } else {
+        ChangeMode::Apply
     }
 }

@@ -71,7 +71,8 @@ enum Refusal {
 
 impl AppendOrder {
     pub(crate) fn enqueue(&self, topic: &str, index: i32, mark: Mark) -> Turn<'_> {
-        let (partition, release) = (self.hasher.hash_one((topic, index)), Arc::default());
+        let partition = self.hasher.hash_one((topic, index));
+        let release = Arc::default();
         Turn {
             order: self,
             partition,
@@ -213,7 +214,8 @@ mod tests {
     #[test]
     fn batches_behind_a_redirect_are_refused_until_the_client_retries() {
         let check = |mark: fn(u32) -> Mark, steps: &[(u32, u64, bool)]| {
-            let (order, start) = (AppendOrder::default(), Instant::now());
+            let order = AppendOrder::default();
+            let start = Instant::now();
             order.enqueue("a", 0, mark(0)).note_redirect(start);
             for &(number, millis, is_refused) in steps {
                 let now = start + Duration::from_millis(millis);

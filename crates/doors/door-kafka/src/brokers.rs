@@ -81,7 +81,8 @@ impl OwnHost {
 
 /// Returns the nodes that have the Kafka door, ordered by id. Always includes this node.
 pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
-    let (client, used) = (cx.client(), &cx.session.used_address);
+    let client = cx.client();
+    let used = &cx.session.used_address;
     let nodes = client.node_routes()?.nodes;
     let listeners = match cx.session.port {
         Port::Main => None,
@@ -117,7 +118,8 @@ fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) ->
     let rank = |it: &Broker| (it.is_fenced, is_guessed(it.id), it.id);
     let mut best = HashMap::new();
     for broker in &*brokers {
-        let (address, own) = ((broker.host.clone(), broker.port), rank(broker));
+        let address = (broker.host.clone(), broker.port);
+        let own = rank(broker);
         let best = best.entry(address).or_insert(own);
         *best = own.min(*best);
     }

@@ -36,7 +36,8 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
     let used_address = own_host.used_address(service.port, local, stream.server_name());
     let session = Session::open(&service, connection, used_address);
     let (reader, mut writer) = tokio::io::split(stream);
-    let ((started, jobs), (finished, outcomes)) = (unbounded_channel(), unbounded_channel());
+    let (started, jobs) = unbounded_channel();
+    let (finished, outcomes) = unbounded_channel();
     let receiver = Receiver::new(&service.kafka, &session, reader, started);
     let sent = send::send_all(&mut writer, outcomes, &session);
     let ended = tokio::select! {

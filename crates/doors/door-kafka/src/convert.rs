@@ -42,7 +42,8 @@ pub fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
 
 /// Replaces RE2's `\Q…\E`, which Java's `Pattern.quote` writes and our library lacks, with the escaped text.
 fn expand_quotes(pattern: &str) -> String {
-    let (mut expanded, mut rest) = (String::new(), pattern);
+    let mut expanded = String::new();
+    let mut rest = pattern;
     while let Some((before, escaped)) = rest.split_once('\\') {
         expanded.push_str(before);
         if let Some(quoted) = escaped.strip_prefix('Q') {

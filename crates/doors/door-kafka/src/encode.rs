@@ -15,9 +15,10 @@ pub(crate) fn put_batch(buf: &mut impl ByteBufMut, batch: &Batch, shared_from: u
     buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());
     buf.put_i32(-1);
     let rest = bytes.slice(LEADER_EPOCH_AT + size_of::<i32>()..);
-    match rest.len() >= shared_from {
-        true => buf.put_shared_bytes(rest),
-        false => buf.put_slice(&rest),
+    if rest.len() >= shared_from {
+        buf.put_shared_bytes(rest);
+    } else {
+        buf.put_slice(&rest);
     }
 }
 

@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn a_consumer_that_returns_is_served_before_it_is_referred_again() {
-        let (referrals, start) = (Referrals::default(), Instant::now());
+        let referrals = Referrals::default();
+        let start = Instant::now();
         let is_due = |(index, seconds)| {
             let partition = (TopicId::from_bytes([1; 16]), PartitionIndex(index));
             referrals.is_due(partition, start + Duration::from_secs(seconds))

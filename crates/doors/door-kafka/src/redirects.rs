@@ -25,7 +25,8 @@ impl Redirects {
         let Some(leader) = route.leader.filter(|leader| *leader != me) else {
             return false;
         };
-        let (mut told, now) = (self.0.lock(), (leader, route.leader_epoch));
+        let mut told = self.0.lock();
+        let now = (leader, route.leader_epoch);
         (told.len() < PARTITIONS_MAX || told.contains_key(&partition))
             && told.insert(partition, now) != Some(now)
     }

@@ -45,9 +45,10 @@ pub fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
 
 /// Parses a transactional id that lists and metrics may show.
 pub(crate) fn new_id(id: &str) -> Result<TransactionalId, transactions::InvalidId> {
-    match door::listed_name(id) == id {
-        true => id.parse(),
-        false => Err(transactions::InvalidId),
+    if door::listed_name(id) == id {
+        id.parse()
+    } else {
+        Err(transactions::InvalidId)
     }
 }
 

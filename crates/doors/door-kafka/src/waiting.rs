@@ -118,7 +118,8 @@ mod tests {
     async fn connections_end_as_soon_as_the_waiting_service_closes() {
         let service = NotReadyService::new(ApiTable::with_admin(&[]));
         let (mut stream, _client) = tokio::io::duplex(64);
-        let (began, opens_after) = (Instant::now(), LIFETIME / 4);
+        let began = Instant::now();
+        let opens_after = LIFETIME / 4;
         let open = async {
             sleep(opens_after).await;
             service.close();

@@ -140,7 +140,8 @@ async fn run(
     keep_alive: Duration,
 ) -> End {
     let door = receiving.door;
-    let (mut heard, mut memory_checked) = (Instant::now(), Instant::now());
+    let mut heard = Instant::now();
+    let mut memory_checked = Instant::now();
     let mut closing = pin!(door.listener().closing());
     let mut alarm = pin!(sleep_until(heard));
     loop {
@@ -287,7 +288,8 @@ impl Sending<'_> {
                 .map_err(End::Fault)?;
             match self.output.poll_write(cx, &mut self.stream) {
                 Poll::Ready(Err(_)) => {
-                    (self.may_send, self.output) = (false, Output::default());
+                    self.may_send = false;
+                    self.output = Output::default();
                     return Err(End::Lost);
                 }
                 _ if has_added || !had_room && self.output.has_room() => {}
@@ -300,7 +302,8 @@ impl Sending<'_> {
 
     /// Returns true if a packet was taken from the session.
     fn fill_output(&mut self) -> Result<bool, Fault> {
-        let (mut has_added, mut time) = (false, None);
+        let mut has_added = false;
+        let mut time = None;
         let mut traffic = MqttTraffic::default();
         while self.output.has_room() {
             let start = self.output.buffer.len();

@@ -40,7 +40,9 @@ pub(crate) struct Decoder {
 
 /// Decodes the bytes of a whole connection, and returns the number of valid packets. For fuzzing.
 pub fn decode_stream(bytes: &[u8]) -> usize {
-    let (mut input, mut decoder, mut count) = (BytesMut::from(bytes), None::<Decoder>, 0);
+    let mut input = BytesMut::from(bytes);
+    let mut decoder = None::<Decoder>;
+    let mut count = 0;
     while let Some(frame) = Frame::parse(&input)
         .ok()
         .flatten()

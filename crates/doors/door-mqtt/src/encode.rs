@@ -127,13 +127,15 @@ impl ClientLimits {
         outgoing: &OutboundPublish,
         time: Timestamp,
     ) -> bool {
-        let (start, Delivery { entry, grant }) = (to.len(), &outgoing.delivery);
+        let start = to.len();
+        let Delivery { entry, grant } = &outgoing.delivery;
         let has_properties = entry.message.properties.is_some()
             || entry.expires.is_some()
             || !grant.subscription_ids.is_empty();
-        match self.version == Version::V5 && has_properties {
-            true => put_head_with_properties(to, outgoing, time),
-            false => self.put_plain_head(to, outgoing),
+        if self.version == Version::V5 && has_properties {
+            put_head_with_properties(to, outgoing, time);
+        } else {
+            self.put_plain_head(to, outgoing);
         }
         let bytes = to.len() - start;
         let fits = bytes > 0 && bytes + entry.message.payload.len() <= self.packet_bytes_max;
@@ -146,10 +148,8 @@ impl ClientLimits {
     /// Bypasses the codec, which allocates for each packet (section 3.3.1).
     fn put_plain_head(self, to: &mut BytesMut, outgoing: &OutboundPublish) {
         let Delivery { entry, grant } = &outgoing.delivery;
-        let (name, id) = (
-            &entry.message.name,
-            outgoing.id.map(|it| it.get().to_be_bytes()),
-        );
+        let name = &entry.message.name;
+        let id = outgoing.id.map(|it| it.get().to_be_bytes());
         let id = id.as_ref().map_or(&[][..], |it| it);
         let properties: &[u8] = if self.version == Version::V5 {
             &[0]
@@ -233,7 +233,8 @@ impl ClientLimits {
                     .find_map(|it| it.as_ref().err())
                     .filter(|_| self.wants_reasons);
                 self.put_5(to, first_fault, |reason_string| {
-                    let (status, properties) = (granted.iter().map(reason).collect(), Vec::new());
+                    let status = granted.iter().map(reason).collect();
+                    let properties = Vec::new();
                     v5::Packet::SubscribeAck(v5::SubscribeAck {
                         packet_id,
                         properties,

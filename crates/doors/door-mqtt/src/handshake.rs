@@ -60,11 +60,9 @@ pub(crate) async fn accept(
             .await
             .map_err(|_| ReadError::Gone)??;
         limits = packet.limits;
-        let (decoder, keep_alive, has_id) = (
-            Decoder::new(&packet),
-            packet.keep_alive,
-            packet.connect.client.is_some(),
-        );
+        let decoder = Decoder::new(&packet);
+        let keep_alive = packet.keep_alive;
+        let has_id = packet.connect.client.is_some();
         let visitor = visitor_with(packet.proof);
         applicant.client.clone_from(&packet.connect.client);
         applicant.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());

@@ -58,7 +58,8 @@ impl Input {
             return Ok(None);
         };
         if frame.bytes > self.packet_bytes_max {
-            let (size, max) = (frame.bytes, self.packet_bytes_max);
+            let size = frame.bytes;
+            let max = self.packet_bytes_max;
             return Err(Fault::new(
                 TOO_LARGE,
                 format_args!("a packet of {size} bytes exceeds the limit of {max}"),
@@ -78,7 +79,8 @@ impl Input {
         }
         self.queue.shrink_to(queued + QUEUE_STEP_BYTES);
         if queued > self.queue.bytes() {
-            let (pool, lacking) = (&self.budget.memory().requests, queued - self.queue.bytes());
+            let pool = &self.budget.memory().requests;
+            let lacking = queued - self.queue.bytes();
             // The packets exist already. Without memory the connection reads on once they are handled.
             let more = pool.take_now(lacking + QUEUE_STEP_BYTES);
             self.queue

@@ -42,11 +42,10 @@ impl Output {
     }
 
     pub(crate) fn add_payload(&mut self, entry: Arc<SharedMessage>) {
-        match entry.message.payload.len() < BUFFER_BYTES {
-            true => self.buffer.extend_from_slice(&entry.message.payload),
-            false => {
-                self.payload = Some((entry, 0));
-            }
+        if entry.message.payload.len() < BUFFER_BYTES {
+            self.buffer.extend_from_slice(&entry.message.payload);
+        } else {
+            self.payload = Some((entry, 0));
         }
     }
 

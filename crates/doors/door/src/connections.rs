@@ -18,7 +18,8 @@ impl ClientConnections for ListenerConnections {
         let mut all = self.0.activities();
         all.order_by_cached_key(|it| Reverse(it.bytes().0 + it.bytes().1));
         let described = all.iter().take(max).map(|it| {
-            let (sender, (bytes_received, bytes_sent)) = (it.sender(), it.bytes());
+            let sender = it.sender();
+            let (bytes_received, bytes_sent) = it.bytes();
             ClientConnection {
                 client: std::net::SocketAddr::new(it.client.ip().to_canonical(), it.client.port())
                     .to_string(),

@@ -39,13 +39,12 @@ pub fn parse_read_cursor(text: &str) -> Result<Cursor, Refusal> {
 /// Parses the start position of a read, in one of the forms of [`STARTS`]. The error names the request's `field`.
 pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<ReadStart, Refusal> {
     let invalid = || {
-        let why = match text.starts_with(LAST_PREFIX) || text == LAST_PER_KEY {
-            true => format!(
+        let why = if text.starts_with(LAST_PREFIX) || text == LAST_PER_KEY {
+            format!(
                 "'{field}' cannot be last:N or last-per-key in a group or queue, which starts each partition by itself"
-            ),
-            false => format!(
-                "'{field}' is {STARTS}; without a group or queue also last:N or last-per-key"
-            ),
+            )
+        } else {
+            format!("'{field}' is {STARTS}; without a group or queue also last:N or last-per-key")
         };
         Refusal::new(ErrorCode::InvalidFrom, why)
     };

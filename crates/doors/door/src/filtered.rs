@@ -189,7 +189,8 @@ impl Door {
             cursors.iter().for_each(|it| start.insert(it));
             return None;
         };
-        let (mut topics, mut room) = (Vec::new(), poll.max_records);
+        let mut topics = Vec::new();
+        let mut room = poll.max_records;
         for (((name, id), cursor), mut records) in ids.iter().zip(&mut cursors).zip(found) {
             let mut gaps = Vec::new();
             truncate_records(&mut records, &mut gaps, cursor, room);

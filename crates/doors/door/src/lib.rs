@@ -248,7 +248,8 @@ impl Door {
         let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
         let is_exposed = addresses.any(|it| !it.ip().is_loopback());
         let has_proxy = !self.shared.trusted_proxies.is_empty() || self.listener().has_proxies();
-        let (tls, now) = (self.listener().tls(), self.client.now());
+        let tls = self.listener().tls();
+        let now = self.client.now();
         let exposure = match self.client.login_mode() {
             LoginMode::Off if is_exposed || has_proxy => Some(
                 "other machines can reach this address, and there is no login: all of them can read and write \
@@ -286,17 +287,18 @@ impl Door {
         consumer: Option<String>,
         cursor: &str,
     ) -> Result<(), Refusal> {
-        let committed = match MultiCursor::is_kind_of(cursor) {
-            true => self.client.commit_topics(MultiCommit {
+        let committed = if MultiCursor::is_kind_of(cursor) {
+            self.client.commit_topics(MultiCommit {
                 group,
                 consumer,
                 cursor: cursor.parse()?,
-            }),
-            false => self.client.commit(CursorCommit {
+            })
+        } else {
+            self.client.commit(CursorCommit {
                 group,
                 consumer,
                 cursor: parse_cursor(cursor)?,
-            }),
+            })
         };
         Ok(committed.await?)
     }
@@ -346,7 +348,8 @@ impl Door {
             agent: visitor.agent.clone(),
             ..Caller::default()
         }));
-        let (shared, tenant) = (Arc::clone(&self.shared), client.tenant());
+        let shared = Arc::clone(&self.shared);
+        let tenant = client.tenant();
         let budget = tenant.name().or(owner).map(|it| shared.budgets.of(it));
         let door = Self {
             shared,

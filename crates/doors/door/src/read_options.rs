@@ -37,10 +37,11 @@ impl ReadOptions {
     pub fn request(self, door: &Door, poll: PollRequest) -> ReadRequest {
         let mut request = ReadRequest::from(poll);
         request.copy = self.copy;
-        match self.by_time {
+        if self.by_time {
             // No byte limit here: merging by time needs a record from every partition.
-            true => request.order = ReadOrder::Time,
-            false => request.max_bytes = door.share().clone(),
+            request.order = ReadOrder::Time;
+        } else {
+            request.max_bytes = door.share().clone();
         }
         request
     }

@@ -146,7 +146,8 @@ impl Wave {
 
     /// Returns the outcomes of each broker call.
     fn publish<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Vec<Vec<(usize, Outcome)>>> {
-        let (mut calls, mut schedules) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut schedules = Vec::new();
         for (name, topic) in &self.0 {
             if !topic.delayed.is_empty() {
                 schedules.push(schedule(client, name, &topic.delayed, topic.acks));
@@ -218,7 +219,8 @@ async fn schedule(
     acks: Acks,
 ) -> Vec<(usize, Outcome)> {
     use ErrorCode::{IdReused, InvalidBatch, InvalidRequest, MessageTooLarge, UnknownPartition};
-    let (mut outcomes, mut parts) = (Vec::with_capacity(messages.len()), vec![messages]);
+    let mut outcomes = Vec::with_capacity(messages.len());
+    let mut parts = vec![messages];
     let receipt = |it| MessageReceipt::Scheduled(topic.clone(), it);
     while let Some(part) = parts.pop() {
         let positions = part.iter().map(|(position, _)| *position);

@@ -248,9 +248,10 @@ impl Subscription {
         match (&self.subscriber, &mut self.cursor) {
             (Some(subscriber), Position::One(cursor)) if is_next => {
                 let items = subscriber.take_encoded(cursor, encoding, bytes_max)?;
-                self.sent = match items.len() < bytes_max {
-                    true => 0,
-                    false => self.sent + items.len(),
+                self.sent = if items.len() < bytes_max {
+                    0
+                } else {
+                    self.sent + items.len()
                 };
                 Some(items)
             }

@@ -14,7 +14,8 @@ impl Door {
 
     /// Describes the budgets that this node's users share.
     pub fn budgets(&self, monitor: &Monitor) -> Vec<BudgetUsage> {
-        let (listener, tenants) = (self.listener(), monitor.tenants());
+        let listener = self.listener();
+        let tenants = monitor.tenants();
         let connections = |name, is_mqtt| {
             (listener.connection_budget(is_mqtt)).count_usage(name, Quota::Connections, tenants)
         };

@@ -28,7 +28,8 @@ impl Door {
         agent: Option<&str>,
         forwarded_for: impl DoubleEndedIterator<Item = &'a [u8]>,
     ) -> IncomingClient {
-        let (trusted, peer) = (&self.shared.trusted_proxies, connection.client);
+        let trusted = &self.shared.trusted_proxies;
+        let peer = connection.client;
         let mut forwarded_for = forwarded_for.peekable();
         // The certificate of a proxy's connection must not log in every client that the proxy forwards.
         let is_proxy = forwarded_for.peek().is_some() && is_trusted(trusted, peer.ip());
@@ -55,8 +56,9 @@ impl Door {
 
 /// Returns a name that a client has chosen for itself as lists may show it.
 pub fn listed_name(name: &str) -> &str {
-    match redact::group_name_contains_credential(name) {
-        true => redact::MASK,
-        false => name,
+    if redact::group_name_contains_credential(name) {
+        redact::MASK
+    } else {
+        name
     }
 }

@@ -133,7 +133,8 @@ impl<'a> BodyReader<'a> {
             self.grow(first.len()).await?;
             return Ok(first);
         }
-        let (mut whole, mut next) = (BlockBuffer::default(), Some(first));
+        let mut whole = BlockBuffer::default();
+        let mut next = Some(first);
         while let Some(piece) = next {
             if whole.len() + piece.len() > limit {
                 return Err(LimitError::BodyTooLarge(limit));

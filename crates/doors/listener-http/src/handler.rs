@@ -39,9 +39,10 @@ impl Handler for RefusingHandler {
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>> {
-        match self.except.contains(&request.uri().path()) {
-            true => self.door.handle(request, from),
-            false => Box::pin(ready(self.door.refuse(self.why, request.headers()))),
+        if self.except.contains(&request.uri().path()) {
+            self.door.handle(request, from)
+        } else {
+            Box::pin(ready(self.door.refuse(self.why, request.headers())))
         }
     }
 

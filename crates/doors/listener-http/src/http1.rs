@@ -81,9 +81,10 @@ async fn run_hyper(
     let ended = tokio::select! {
         biased;
         ended = ended => ended,
-        () = connection.closing() => match exchange.is_between_requests(&connection) {
-            true => None,
-            false => {
+        () = connection.closing() => {
+            if exchange.is_between_requests(&connection) {
+                None
+            } else {
                 Pin::new(&mut http).graceful_shutdown();
                 Some((&mut http).await)
             }
@@ -120,7 +121,8 @@ pub(crate) fn refusal(handler: &dyn Handler, why: LimitError, head: &[u8]) -> Ve
     let (parts, body) = handler.refuse(why, &headers_in(head)).into_parts();
     let body = body.collect().now_or_never().and_then(Result::ok);
     let body = body.map(Collected::to_bytes).unwrap_or_default();
-    let (status, length) = (parts.status, body.len());
+    let status = parts.status;
+    let length = body.len();
     let mut bytes = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n").into_bytes();
     for (name, value) in &parts.headers {
         bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());

@@ -66,7 +66,8 @@ async fn run(
     let connection = Arc::clone(&socket.connection);
     connection.enter(Phase::Upgraded);
     let limits = connection.listener.limits();
-    let (requests, meter) = (Requests::new(), Arc::new(Meter::default()));
+    let requests = Requests::new();
+    let meter = Arc::new(Meter::default());
     let transport = Transport::new(socket, Arc::clone(&meter));
     let mut h2 = builder(limits).handshake(transport).await?;
     let mut dead = pin!(until_dead(h2.ping_pong(), &meter, limits.ping_interval));

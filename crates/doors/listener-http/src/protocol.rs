@@ -24,10 +24,13 @@ impl Protocol {
             // A handshake record, its version and length, and the type of a ClientHello.
             [TLS_HANDSHAKE, 3, _, _, _, 1, ..] => Some(Self::Tls),
             [TLS_HANDSHAKE] | [TLS_HANDSHAKE, 3, ..] if first.len() < 6 => None,
-            _ => match starts_with_any(first, &[HTTP2_PREFACE])? {
-                true => Some(Self::Http2),
-                false => Some(Self::Http1),
-            },
+            _ => {
+                if starts_with_any(first, &[HTTP2_PREFACE])? {
+                    Some(Self::Http2)
+                } else {
+                    Some(Self::Http1)
+                }
+            }
         }
     }
 }

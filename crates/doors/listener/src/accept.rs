@@ -83,7 +83,8 @@ impl Listener {
 
     /// Accepts connections until the future is dropped. Each runs in its own task.
     pub async fn accept(&self, port: &TcpListener, service: Arc<impl Service>) {
-        let (mut spare, mut refuser) = (spare_descriptor(), Refuser::new());
+        let mut spare = spare_descriptor();
+        let mut refuser = Refuser::new();
         loop {
             if service.lifetime_max().is_some() {
                 self.0.slots.until_ordinary_is_free().await;
@@ -218,11 +219,10 @@ impl Listener {
         client: SocketAddr,
         service: Arc<impl Service>,
     ) -> Result<(), (Transport, LimitError)> {
-        let (slots, limits) = (&self.0.slots, self.limits());
-        let (ordinary, mqtt) = (
-            || slots.take(SlotKind::Ordinary),
-            || slots.take(SlotKind::Mqtt),
-        );
+        let slots = &self.0.slots;
+        let limits = self.limits();
+        let ordinary = || slots.take(SlotKind::Ordinary);
+        let mqtt = || slots.take(SlotKind::Mqtt);
         let clients = service.clients();
         let (slot, connections_max) = match clients {
             Clients::Ordinary => (ordinary(), limits.connections_max),
@@ -318,13 +318,14 @@ fn dispatch(
     stream: Stream,
     connection: Connection,
 ) -> impl Future<Output = ()> {
-    match connection.lacks_required_tls() {
-        true => Either::Left(Box::pin(service.refuse(
+    if connection.lacks_required_tls() {
+        Either::Left(Box::pin(service.refuse(
             stream,
             connection,
             LimitError::PlainText,
-        ))),
-        false => Either::Right(service.serve(stream, connection)),
+        )))
+    } else {
+        Either::Right(service.serve(stream, connection))
     }
 }
 

@@ -223,7 +223,8 @@ impl Budget {
         response: Bytes,
         memory: Reservation,
     ) -> impl Iterator<Item = io::Result<Bytes>> + use<> {
-        let (pool, length) = (&self.memory.answers, response.len());
+        let pool = &self.memory.answers;
+        let length = response.len();
         let kept = pool.keep(response, memory, self.limits().slow_timeout);
         let listener = self.node.listener.clone();
         (0..length).step_by(PIECE_BYTES).map(move |start| {

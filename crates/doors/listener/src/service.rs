@@ -100,9 +100,10 @@ impl Connection {
 
     /// Moves the connection into an MQTT slot, and frees the one that it had. Fails if no MQTT slot is free.
     pub fn count_as_mqtt(&self) -> Result<(), LimitError> {
-        let kind = match self.is_encrypted {
-            true => SlotKind::MqttWithTls,
-            false => SlotKind::Mqtt,
+        let kind = if self.is_encrypted {
+            SlotKind::MqttWithTls
+        } else {
+            SlotKind::Mqtt
         };
         let full = LimitError::Connections(self.listener.limits().mqtt_connections_max);
         self.activity.is_mqtt.store(true, Relaxed);

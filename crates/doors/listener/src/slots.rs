@@ -70,12 +70,13 @@ impl Slots {
     /// Returns the state of the limit for MQTT connections, or for the others.
     pub(crate) fn budget(&self, is_mqtt: bool) -> Budget {
         let taken = *self.taken.borrow();
-        let (max, used) = match is_mqtt {
-            true => (
+        let (max, used) = if is_mqtt {
+            (
                 self.mqtt_max,
                 taken.mqtt + MQTT_TLS_WEIGHT * taken.mqtt_with_tls,
-            ),
-            false => (self.ordinary_max, taken.ordinary),
+            )
+        } else {
+            (self.ordinary_max, taken.ordinary)
         };
         let sockets = self.sockets_max.saturating_sub(taken.connections());
         let capacity = max.min(used + sockets);

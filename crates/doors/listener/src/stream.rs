@@ -185,7 +185,8 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), buf.filled().len());
+        let this = self.get_mut();
+        let before = buf.filled().len();
         match ready!(this.reads.poll_step(cx, &this.activity)) {
             None => ready!(this.transport.io().poll_read(cx, buf))?,
             Some(step) => {
@@ -255,7 +256,8 @@ impl AsyncWrite for Stream {
 
 /// Performs a lingering close on a connection that has no [`Stream`].
 pub(crate) async fn linger(mut tcp: TcpStream) {
-    let (_, mut linger) = (tcp.shutdown().await, Linger::new());
+    let _ = tcp.shutdown().await;
+    let mut linger = Linger::new();
     poll_fn(|cx| linger.poll(cx, Pin::new(&mut tcp))).await;
 }
 

@@ -92,9 +92,11 @@ mod tests {
 
     #[tokio::test]
     async fn another_task_waits_for_a_few_turns_however_many_responses_there_are() {
-        let (turns, taken) = (Arc::new(Turns::default()), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::default());
+        let taken = Arc::new(AtomicUsize::new(0));
         let responses = Vec::from_iter((0..500).map(|_| {
-            let (turns, taken) = (Arc::clone(&turns), Arc::clone(&taken));
+            let turns = Arc::clone(&turns);
+            let taken = Arc::clone(&taken);
             tokio::spawn(async move {
                 for _ in 0..10 {
                     turns.next().await;
@@ -103,7 +105,8 @@ mod tests {
             })
         }));
         let other = tokio::spawn(async move {
-            let (mut before, mut longest) = (0, 0);
+            let mut before = 0;
+            let mut longest = 0;
             while before < 5000 {
                 yield_now().await;
                 let after = taken.load(Ordering::Relaxed);

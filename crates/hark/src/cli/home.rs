@@ -10,9 +10,10 @@ use toml::{Table, Value};
 /// Makes every option that takes a path expand it.
 pub(super) fn in_options(command: Command) -> Command {
     let command = command.mut_args(|option| {
-        match option.get_value_parser().type_id() == ValueParser::path_buf().type_id() {
-            true => option.value_parser(PathBufValueParser::new().try_map(expand)),
-            false => option,
+        if option.get_value_parser().type_id() == ValueParser::path_buf().type_id() {
+            option.value_parser(PathBufValueParser::new().try_map(expand))
+        } else {
+            option
         }
     });
     command.mut_subcommands(in_options)

@@ -65,8 +65,11 @@ fn read(path: &Path) -> (String, String) {
 
 /// Splits a line into the commands that a shell would run. Also returns each word with an unquoted `?`, `*` or `[`.
 fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
-    let (mut commands, mut patterns) = (vec![Vec::new()], Vec::new());
-    let (mut word, mut quote, mut is_pattern) = (None::<String>, None, false);
+    let mut commands = vec![Vec::new()];
+    let mut patterns = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
+    let mut is_pattern = false;
     for letter in line.chars().chain([' ']) {
         match (quote, letter) {
             (Some(open), _) if open == letter => quote = None,
@@ -134,7 +137,8 @@ fn code(text: &str) -> Vec<(String, bool)> {
 #[test]
 fn every_command_is_accepted_by_the_parser() {
     let mut parser = help::shape(Cli::command(), help::Detail::Full);
-    let (mut seen, mut faults) = (0, Vec::new());
+    let mut seen = 0;
+    let mut faults = Vec::new();
     for (name, text) in pages().into_iter().chain(messages()) {
         for (line, is_prose) in code(&text) {
             let is_synopsis = is_prose
@@ -179,7 +183,8 @@ fn every_option_that_is_named_exists() {
             .filter(|(span, _)| span.starts_with("--"));
         spans.map(move |(span, _)| (name.clone(), span))
     });
-    let (mut seen, mut faults) = (0, Vec::new());
+    let mut seen = 0;
+    let mut faults = Vec::new();
     for (name, text) in spans.chain(messages()) {
         let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
         let options = words.filter_map(|word| word.strip_prefix("--"));

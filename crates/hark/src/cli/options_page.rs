@@ -106,9 +106,10 @@ fn table(command: &Command, arguments: &[&Arg]) -> String {
         let sources = Vec::from_iter(sources.map(|it| format!("`{it}`"))).join(", ");
         [synopsis(argument), meaning, default, sources]
     });
-    let sources = match has_keys {
-        true => "variable, key",
-        false => "variable",
+    let sources = if has_keys {
+        "variable, key"
+    } else {
+        "variable"
     };
     let titles = ["option", "meaning", "default", sources];
     markdown_table(titles, &Vec::from_iter(rows))

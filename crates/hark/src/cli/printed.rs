@@ -39,7 +39,9 @@ pub(crate) fn commands(text: &str) -> Vec<&str> {
 
 /// Splits a line of words and single quotes as a shell does.
 fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut is_quoted = false;
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {
@@ -145,12 +147,15 @@ pub(super) fn files(dir: &Path, endings: &[&str], to: &mut Vec<PathBuf>) {
 
 #[test]
 fn every_command_that_is_mentioned_exists() {
-    let (root, mut parser, mut sources) = (root(), Cli::command(), Vec::new());
+    let root = root();
+    let mut parser = Cli::command();
+    let mut sources = Vec::new();
     parser.build();
     files(&root.join("crates"), &[".rs"], &mut sources);
     files(&root.join("docs"), &[".md"], &mut sources);
     sources.push(root.join("README.md"));
-    let (mut seen, mut faults) = (0, Vec::new());
+    let mut seen = 0;
+    let mut faults = Vec::new();
     sources.retain(|path| !path.ends_with("cli/printed.rs"));
     for path in &sources {
         let text = fs::read_to_string(path).unwrap();

@@ -107,13 +107,14 @@ impl Values {
             return Ok(());
         };
         let label = &value.label;
-        Err(match SECRET_FILES.contains(&value.name.as_str()) {
-            true => Failure::config(format!(
+        Err(if SECRET_FILES.contains(&value.name.as_str()) {
+            Failure::config(format!(
                 "{label} takes the name of a file, not the secret itself"
-            )),
-            false => Failure::usage(format!(
+            ))
+        } else {
+            Failure::usage(format!(
                 "{label} contains a token or a secret key, and must not; secrets belong in files, HARK_TOKEN or HARK_STORAGE_KEY"
-            )),
+            ))
         })
     }
 
@@ -144,9 +145,10 @@ impl Values {
 
 impl Value {
     fn contains_credential(&self) -> bool {
-        match WITH_COLONS.contains(&self.name.as_str()) {
-            true => redact::group_name_contains_credential(&self.text),
-            false => redact::contains_credential(self.without_login()),
+        if WITH_COLONS.contains(&self.name.as_str()) {
+            redact::group_name_contains_credential(&self.text)
+        } else {
+            redact::contains_credential(self.without_login())
         }
     }
 
@@ -185,12 +187,14 @@ pub(super) fn hide_in_help(command: Command) -> Command {
         let Some(value) = option.get_env().and_then(std::env::var_os) else {
             return option;
         };
-        let (text, mut registry) = (value.to_string_lossy(), in_environment());
+        let text = value.to_string_lossy();
+        let mut registry = in_environment();
         registry.add("", &text);
         let name = option.get_long().unwrap_or_default();
-        match may_be_secret(name, &value) || registry.redact(&text) != text {
-            true => option.hide_env_values(true),
-            false => option,
+        if may_be_secret(name, &value) || registry.redact(&text) != text {
+            option.hide_env_values(true)
+        } else {
+            option
         }
     });
     command.mut_subcommands(hide_in_help)

@@ -19,7 +19,8 @@ pub(crate) struct UnusedOptions {
 
 impl UnusedOptions {
     pub(super) fn of(matches: &ArgMatches) -> Self {
-        let (mut path, mut leaf) = (Vec::new(), matches);
+        let mut path = Vec::new();
+        let mut leaf = matches;
         while let Some((name, below)) = leaf.subcommand() {
             path.push(name);
             leaf = below;

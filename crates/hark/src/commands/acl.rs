@@ -85,7 +85,8 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 }
 
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
-    let (mut added, mut printed) = (Vec::new(), SortedSet::new());
+    let mut added = Vec::new();
+    let mut printed = SortedSet::new();
     args.check()?;
     let mut rules = args.rules(effect);
     rules.sort_by_key(|rule| change_order(rule, true));
@@ -175,7 +176,8 @@ impl RuleArgs {
     /// Pairs each resource with the operations that apply to it: `read,write TOPIC --group GROUP` yields three rules.
     /// An operation or resource without any valid pair is kept, so that [`check`](Self::check) reports it.
     fn pairs(&self) -> Vec<(Operation, Pattern)> {
-        let (Operations(operations), resources) = (&self.operations, self.resources());
+        let Operations(operations) = &self.operations;
+        let resources = self.resources();
         let mut pairs = Vec::new();
         for resource in &resources {
             for &operation in operations {

@@ -147,16 +147,20 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
             name,
             max,
             messages,
-        } => match messages.is_empty() {
-            true => queue::redrive(&name, max, &mut context).await?,
-            false => queue::dispose(&name, ("redrive", "redrove"), messages, &mut context).await?,
-        },
-        GroupCommand::Discard { name, messages } => match messages.is_empty() {
-            true => queue::discard(&name, &mut context).await?,
-            false => {
+        } => {
+            if messages.is_empty() {
+                queue::redrive(&name, max, &mut context).await?;
+            } else {
+                queue::dispose(&name, ("redrive", "redrove"), messages, &mut context).await?;
+            }
+        }
+        GroupCommand::Discard { name, messages } => {
+            if messages.is_empty() {
+                queue::discard(&name, &mut context).await?;
+            } else {
                 queue::dispose(&name, ("discard", "discarded"), messages, &mut context).await?;
             }
-        },
+        }
     }
     context.out.flush()
 }
@@ -220,7 +224,8 @@ fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
     let positions = group.commits.iter().chain(&group.uncommitted);
     let unknown = positions.filter_map(|it| Some((it, it.reason.as_ref()?)));
     for (it, reason) in unknown.take(NOTES_MAX) {
-        let (topic, partition) = (&it.topic, it.partition);
+        let topic = &it.topic;
+        let partition = it.partition;
         let reason = escaped(reason);
         out.line(&format!("partition {partition} of {topic}: {reason}"))?;
     }

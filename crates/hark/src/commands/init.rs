@@ -79,7 +79,8 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if args.renew {
         return renew(&args, settings);
     }
-    let (mut holders, sides) = (args.holders()?, args.sides()?);
+    let mut holders = args.holders()?;
+    let sides = args.sides()?;
     if args.if_missing {
         holders.retain(|holder| !args.dir.join(holder.dir_name()).exists());
     }
@@ -96,9 +97,12 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
         "for_clients": Vec::from_iter(sides.iter().map(|(_, path)| path.to_string_lossy())),
         "nodes": Vec::from_iter(made.nodes.iter().map(|(_, path)| path.to_string_lossy())),
     });
-    Out::new(settings.format)?.show_text(&answer, || match holders.is_empty() && sides.is_empty() {
-        true => format!("{} has all these certificates.", args.dir.display()),
-        false => text(&args.dir, &made, &sides),
+    Out::new(settings.format)?.show_text(&answer, || {
+        if holders.is_empty() && sides.is_empty() {
+            format!("{} has all these certificates.", args.dir.display())
+        } else {
+            text(&args.dir, &made, &sides)
+        }
     })
 }
 
@@ -114,7 +118,8 @@ fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
         "Renewed {}.\nCopy it over the --tls-cert of each node. The key is unchanged, and no restart is needed.",
         certificate.display()
     );
-    let (dir, renewed) = (args.dir.to_string_lossy(), certificate.to_string_lossy());
+    let dir = args.dir.to_string_lossy();
+    let renewed = certificate.to_string_lossy();
     let answer = json!({ "dir": dir, "renewed": renewed });
     Out::new(settings.format)?.show_text(&answer, || text)
 }
@@ -162,9 +167,10 @@ impl InitArgs {
             let why = format!("--ids takes at most {NODES_MAX} ids");
             return Err(Failure::usage(why));
         }
-        let holder = match self.edge {
-            true => CertHolder::Edge,
-            false => CertHolder::Node,
+        let holder = if self.edge {
+            CertHolder::Edge
+        } else {
+            CertHolder::Node
         };
         Ok(ids.into_iter().map(holder).collect())
     }

@@ -94,14 +94,18 @@ async fn set(args: SetArgs, context: &mut Context) -> Outcome {
     // The node asks the issuer before it answers.
     let request = Request::post(&PATH).json(&issuer).harmless();
     let answer: IssuerAnswer = call(context, &request.waits(Duration::from_secs(10))).await?;
-    let (name, keys) = (&answer.name, counted(answer.keys.len() as u64, "key"));
+    let name = &answer.name;
+    let keys = counted(answer.keys.len() as u64, "key");
     let line = format!("set issuer {name}, with {keys}");
     context.out.show_line(&answer, &line)?;
     warn_of_fetch_error(&answer);
     let is_shared = |rule: &Acl| rule.principal == EVERYBODY && rule.effect == EffectName::Allow;
-    note(&match rules.acls.iter().any(is_shared) {
-        true => "hark: warning: the rules for '*' apply to the users of this issuer too; see `hark acl list '*'`".to_owned(),
-        false => format!("hark: its users may do only what rules allow, as after `hark acl allow '{name}:*' read TOPIC`"),
+    note(&if rules.acls.iter().any(is_shared) {
+        "hark: warning: the rules for '*' apply to the users of this issuer too; see `hark acl list '*'`".to_owned()
+    } else {
+        format!(
+            "hark: its users may do only what rules allow, as after `hark acl allow '{name}:*' read TOPIC`"
+        )
     });
     Ok(())
 }

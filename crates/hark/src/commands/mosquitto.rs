@@ -234,9 +234,10 @@ impl Report {
         let users = counted(self.users_added as u64, "user");
         let rules = counted(self.acls_added as u64, "rule");
         let passwords = counted(self.passwords_changed as u64, "password");
-        match self.dry_run {
-            true => format!("would add {users} and {rules}, and change {passwords}"),
-            false => format!("added {users} and {rules}, and changed {passwords}"),
+        if self.dry_run {
+            format!("would add {users} and {rules}, and change {passwords}")
+        } else {
+            format!("added {users} and {rules}, and changed {passwords}")
         }
     }
 }

@@ -222,7 +222,8 @@ fn session_table(sessions: &[MqttSessionSummary]) -> Table {
 
 fn description(answer: &MqttSessionAnswer) -> String {
     let will = or_dash(answer.will_topic.as_deref().map(escaped));
-    let (outgoing, incoming) = (answer.open_outgoing, answer.open_incoming);
+    let outgoing = answer.open_outgoing;
+    let incoming = answer.open_incoming;
     let mut parts = vec![
         session_table(std::slice::from_ref(&answer.session)).text(),
         connection_lines(answer),

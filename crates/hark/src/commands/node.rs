@@ -125,9 +125,10 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
 /// Builds an idempotent request that changes a node's state.
 fn change(node: &NodeRef, what: &str) -> Request {
     // Send an id such as 10 in the form `0b…`: its decimal digits look binary, and could select another node.
-    let node = match argument(node) == node.to_string() {
-        true => node.to_string(),
-        false => exact(node),
+    let node = if argument(node) == node.to_string() {
+        node.to_string()
+    } else {
+        exact(node)
     };
     Request::post(&["admin", "nodes", &node, what]).harmless()
 }
@@ -194,9 +195,10 @@ impl IrreversibleChange {
             Self::Replace => "replace",
             Self::Remove => "remove",
         };
-        let loss = match args.lose_partitions {
-            true => " --lose-partitions",
-            false => "",
+        let loss = if args.lose_partitions {
+            " --lose-partitions"
+        } else {
+            ""
         };
         match argument(&args.node) {
             name if name.starts_with('-') => format!("node {command}{loss} --yes -- {name}"),
@@ -209,9 +211,10 @@ impl IrreversibleChange {
             NodeRef::Id(id) => format!("node {id} ({})", id.binary(ID_DIGITS_MIN)),
             NodeRef::Name(name) => format!("node {name}"),
         };
-        let loss = match args.lose_partitions {
-            true => " Records and commits that only this node has will be lost.",
-            false => "",
+        let loss = if args.lose_partitions {
+            " Records and commits that only this node has will be lost."
+        } else {
+            ""
         };
         match self {
             Self::Replace => {

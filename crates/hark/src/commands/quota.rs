@@ -57,9 +57,10 @@ pub(crate) async fn run(command: QuotaCommand, mut context: Context) -> Outcome 
         }
         QuotaCommand::Remove { name, quotas } => {
             change.user = name;
-            change.remove = match quotas.is_empty() {
-                true => QuotaValues::NAMES.iter().map(ToString::to_string).collect(),
-                false => quotas,
+            change.remove = if quotas.is_empty() {
+                QuotaValues::NAMES.iter().map(ToString::to_string).collect()
+            } else {
+                quotas
             };
         }
         QuotaCommand::List => {
@@ -82,9 +83,10 @@ pub(crate) async fn run(command: QuotaCommand, mut context: Context) -> Outcome 
 
 fn parse_name(text: &str) -> Result<String, String> {
     let name = text.replace('-', "_");
-    match QuotaValues::NAMES.contains(&name.as_str()) {
-        true => Ok(name),
-        false => Err(format!("the quotas are {}", QuotaValues::NAMES.join(", "))),
+    if QuotaValues::NAMES.contains(&name.as_str()) {
+        Ok(name)
+    } else {
+        Err(format!("the quotas are {}", QuotaValues::NAMES.join(", ")))
     }
 }
 
@@ -141,9 +143,12 @@ fn usage_text(usage: &QuotaUsageAnswer) -> String {
         "HOLDS",
     ]);
     for it in &usage.budgets {
-        let amount = |value: u64| match it.in_bytes {
-            true => Size(value).to_string(),
-            false => value.to_string(),
+        let amount = |value: u64| {
+            if it.in_bytes {
+                Size(value).to_string()
+            } else {
+                value.to_string()
+            }
         };
         budgets.row([
             it.name.clone(),

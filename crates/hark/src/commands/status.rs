@@ -43,10 +43,11 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
         note(&format!("warning: {warning}"));
     }
     // An edge node may be away, unless it names a reason why it cannot return by itself.
-    match status.cluster.has_majority || is_away(&status) && status.reason.is_none() {
-        true => Ok(()),
+    if status.cluster.has_majority || is_away(&status) && status.reason.is_none() {
+        Ok(())
+    } else {
         // The explanation has already been printed.
-        false => Err(Failure::new(Exit::NoMajority, "")),
+        Err(Failure::new(Exit::NoMajority, ""))
     }
 }
 
@@ -137,7 +138,8 @@ fn health(status: &StatusAnswer) -> String {
         text = format!("{text}; the clock of node {node} is {by} {way} the others");
     }
     if status.partitions_unavailable > 0 && !is_away(status) {
-        let (count, of) = (status.partitions_unavailable, status.partitions);
+        let count = status.partitions_unavailable;
+        let of = status.partitions;
         let away = counted(count, "partition");
         let away = format!("{away} of {of} cannot be read or written: {}", down(status));
         // Replace "ok" instead of appending to it: a row that starts with "ok" would hide the unavailable partitions.
@@ -162,7 +164,8 @@ fn disk(status: &StatusAnswer) -> String {
     let own = status.cluster.node(status.cluster.id);
     match own.and_then(|node| node.disk) {
         Some(disk) => {
-            let (used, free) = (Size(disk.used_bytes), Size(disk.free_bytes));
+            let used = Size(disk.used_bytes);
+            let free = Size(disk.free_bytes);
             format!("{used} used, {free} free")
         }
         None => "not known".to_owned(),

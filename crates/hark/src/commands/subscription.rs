@@ -91,8 +91,9 @@ pub(crate) async fn list(mut context: Context) -> Outcome {
 fn line(found: &TopicSubscribersAnswer, names: &NodeNameMap) -> String {
     let labels = |nodes| names.labels(nodes).join(", ");
     let line = format!("{}: [{}]", found.topic, labels(&found.subscribed));
-    match found.readers.is_empty() {
-        true => line,
-        false => format!("{line}; read recently on {}", labels(&found.readers)),
+    if found.readers.is_empty() {
+        line
+    } else {
+        format!("{line}; read recently on {}", labels(&found.readers))
     }
 }

@@ -89,7 +89,8 @@ async fn add(AddArgs { token, expires }: AddArgs, context: &mut Context) -> Outc
 }
 
 async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
-    let (now, mut users) = (whoami(context).await?.time, users(context).await?.users);
+    let now = whoami(context).await?.time;
+    let mut users = users(context).await?.users;
     users.retain(|user| owner.is_none_or(|name| user.name == name));
     if let Some(name) = owner.filter(|_| users.is_empty()) {
         let why =

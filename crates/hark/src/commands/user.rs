@@ -101,9 +101,10 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     // Contact the node before prompting, so that the user does not type a password in vain.
     let before = whoami(context).await?;
     // Fetch these now: once the first user exists, the requests need a login.
-    let notes = match before.login == "off" {
-        true => first_user_notes(context).await?,
-        false => Vec::new(),
+    let notes = if before.login == "off" {
+        first_user_notes(context).await?
+    } else {
+        Vec::new()
     };
     let file = args.new.password_file.as_deref();
     let user = CreateUserRequest {
@@ -138,13 +139,10 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
 async fn first_user_notes(context: &Context) -> Outcome<Vec<String>> {
     let rules: AclsAnswer = call(context, &Request::get(&["admin", "acls"])).await?;
     let is_open = |rule: &Acl| rule.principal == ANONYMOUS && rule.effect == EffectName::Allow;
-    let effect = match rules.acls.iter().any(is_open) {
-        true => {
-            "hark: this is the first user. Clients without a login keep the rights that `hark acl list anonymous` shows, until you remove those rules"
-        }
-        false => {
-            "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD"
-        }
+    let effect = if rules.acls.iter().any(is_open) {
+        "hark: this is the first user. Clients without a login keep the rights that `hark acl list anonymous` shows, until you remove those rules"
+    } else {
+        "hark: this is the first user, so clients have to log in from now on: set HARK_USER and HARK_PASSWORD"
     };
     let cluster: ClusterAnswer = call(context, &Request::get(&["admin", "nodes"])).await?;
     let down = cluster
@@ -219,9 +217,10 @@ fn note_if(has_no_administrator: bool) {
 }
 
 fn with_body(request: Request, body: &impl serde::Serialize, has_password: bool) -> Request {
-    match has_password {
-        true => request.json(body).secret(),
-        false => request.json(body),
+    if has_password {
+        request.json(body).secret()
+    } else {
+        request.json(body)
     }
 }
 

@@ -170,10 +170,8 @@ async fn every_kind_of_topic_keeps_its_offsets_in_a_smaller_and_a_larger_cluster
             let original = records(&source.nodes[0], topic, count).await;
             assert_eq!(records(reader, topic, count).await, original, "{topic}");
             let path = format!("/admin/topics/{topic}");
-            let (mut before, after) = (
-                source.nodes[0].get(&path).await.unwrap(),
-                reader.get(&path).await.unwrap(),
-            );
+            let mut before = source.nodes[0].get(&path).await.unwrap();
+            let after = reader.get(&path).await.unwrap();
             if topic == "plain" {
                 before["config"]["min_isr"] = json!(min_isr);
             }
@@ -212,7 +210,8 @@ async fn every_kind_of_topic_keeps_its_offsets_in_a_smaller_and_a_larger_cluster
 #[tokio::test]
 async fn a_deleted_topic_returns_to_its_cluster_and_no_cursor_skips_a_message() {
     let (temp, node) = single(&[]).await;
-    let (server, dir) = (node.url(), temp.path().join("backup"));
+    let server = node.url();
+    let dir = temp.path().join("backup");
     let restore = |options: &str| run(&server, &format!("restore {} {options}", dir.display()));
     publish(&node, "orders", 0..20).await;
     publish(&node, "other", 0..5).await;

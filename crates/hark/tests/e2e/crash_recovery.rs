@@ -31,7 +31,8 @@ async fn check_crash_recovery(store: &str) {
 
     let publisher = Publisher::start(&node.url(), TOPIC, &lines);
     for kill in 1..=KILLS {
-        let (before, end) = (published(&node, TOPIC).await, count * kill / (KILLS + 1));
+        let before = published(&node, TOPIC).await;
+        let end = count * kill / (KILLS + 1);
         publisher.release(end);
         until("more is published", async || {
             published(&node, TOPIC).await > before

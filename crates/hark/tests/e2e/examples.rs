@@ -44,7 +44,8 @@ fn examples(are_workers: bool) -> Vec<Example> {
         let blocks = blocks.map(|rest| rest.split_once("```").unwrap().0);
         let consumers = blocks.filter(|code| code.contains("consumer") && code.contains("print("));
         for code in consumers.filter(|code| code.contains("/take") == are_workers) {
-            let (page, code) = (page.clone(), code.to_owned());
+            let page = page.clone();
+            let code = code.to_owned();
             examples.push(Example { page, code });
         }
     }

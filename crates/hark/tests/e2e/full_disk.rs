@@ -85,7 +85,8 @@ async fn drain(root: &Path) {
     let topic =
         json!({"name": "jobs", "partitions": 1, "config": {"retention_policy": "consumed"}});
     node.post("/admin/topics", Some(topic)).await.unwrap();
-    let (client, job) = (http(), Bytes::from(vec![b'x'; 900_000]));
+    let client = http();
+    let job = Bytes::from(vec![b'x'; 900_000]);
     let url = node.url() + "/topics/jobs/records";
     let send = async || {
         let answer = client.post(&url).body(job.clone()).send().await;
@@ -142,7 +143,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
         publish(&node, "kept", "x").await.unwrap();
     }
     // Not as JSON, which is slow in an unoptimised build.
-    let (client, large) = (http(), Bytes::from(vec![b'x'; 900_000]));
+    let client = http();
+    let large = Bytes::from(vec![b'x'; 900_000]);
     let url = node.url() + "/topics/large/records";
     let send = || client.post(&url).body(large.clone()).send();
     while send().await.is_ok_and(|it| it.status().is_success()) {}

@@ -102,7 +102,8 @@ fn number(record: &Record) -> usize {
 }
 
 async fn commit(hark: &Hark, consumer: &str, cursor: String) -> Result<Done, tonic::Status> {
-    let (group, consumer) = ("g".to_owned(), consumer.to_owned());
+    let group = "g".to_owned();
+    let consumer = consumer.to_owned();
     hark.call(
         "Commit",
         CommitRequest {
@@ -196,10 +197,8 @@ async fn a_message_with_an_id_is_stored_once() {
     let sent = [("a", "other"), ("b", "1"), (&long, "2"), ("b", "1")];
     let outcomes = publish_all(&hark, sent.map(|(id, text)| with_id(id, text)).to_vec()).await;
     let place = |it: Result<Receipt, String>| it.map(|it| (it.offset, it.duplicate));
-    let (reused, invalid) = (
-        Err("id_reused".to_owned()),
-        Err("invalid_request".to_owned()),
-    );
+    let reused = Err("id_reused".to_owned());
+    let invalid = Err("invalid_request".to_owned());
     let expected = [reused, Ok((1, false)), invalid, Ok((1, true))];
     assert_eq!(Vec::from_iter(outcomes.into_iter().map(place)), expected);
 }
@@ -249,7 +248,8 @@ async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
         }
     };
     let (sent, expected): (Vec<_>, Vec<_>) = (0..12_000).map(request).unzip();
-    let (hark, mut places) = (Hark::of(&node), SortedMap::new());
+    let hark = Hark::of(&node);
+    let mut places = SortedMap::new();
     let outcomes = publish_all(&hark, sent).await;
     assert!(
         outcomes
@@ -278,10 +278,8 @@ async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_messages_pass_and_larger_ones_are_refused() {
     let (_dir, node) = single(&["--max-message-bytes", "16MiB"]).await;
-    let (hark, large) = (
-        Hark::of(&node),
-        Vec::from_iter((0..15_u32 << 20).map(|n| (n % 251) as u8)),
-    );
+    let hark = Hark::of(&node);
+    let large = Vec::from_iter((0..15_u32 << 20).map(|n| (n % 251) as u8));
     hark.publish(message("t", large.clone())).await.unwrap();
     let sent = [large.clone(), vec![0; 17 << 20], b"small".to_vec()].map(|it| message("t", it));
     let outcomes = publish_all(&hark, sent.into()).await;
@@ -396,7 +394,8 @@ async fn a_group_shares_partitions_and_continues_at_its_commits() {
     };
     publish_all(&hark, Vec::from_iter((0..20).map(spread))).await;
     let [mut a, mut b] = streams;
-    let ((of_a, cursor), (of_b, _)) = (records(&mut a, 10).await, records(&mut b, 10).await);
+    let (of_a, cursor) = records(&mut a, 10).await;
+    let (of_b, _) = records(&mut b, 10).await;
     assert!(of_a.iter().all(|it| it.partition != of_b[0].partition));
 
     // Only `a` commits. After `b` leaves, `a` receives `b`'s records, and none of its own again.

@@ -77,7 +77,8 @@ async fn messages_with_ids_keep_their_order_and_a_reused_id_fails_alone() {
         with_id("a", "1"),
         with_id("b", "3"),
     ];
-    let (mut pending, mut outcomes) = (Vec::new(), Vec::new());
+    let mut pending = Vec::new();
+    let mut outcomes = Vec::new();
     for message in sent {
         pending.push(producer.enqueue(message).await);
     }

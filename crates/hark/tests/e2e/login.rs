@@ -49,7 +49,8 @@ async fn the_first_user_enables_logins_and_the_admin_token_always_works() {
         .login("alice", "first")
         .fails(5, "last_user");
 
-    let (file, before) = (it.node.data.join("admin.token"), it.admin_token());
+    let file = it.node.data.join("admin.token");
+    let before = it.admin_token();
     it.node.kill();
     it.node.up().await.unwrap();
     assert_eq!(publish(&it.node, None).await, 401);
@@ -96,7 +97,8 @@ async fn a_reachable_node_without_logins_warns() {
     let mut node = crate::fixtures::node(&dir.path().join("node"));
     node.http.set_ip([0, 0, 0, 0].into());
     node.up().await.unwrap();
-    let (status, warning) = (node.status().await.unwrap(), "there is no login");
+    let status = node.status().await.unwrap();
+    let warning = "there is no login";
     assert_eq!(status.login.as_deref(), Some("off"));
     assert!(status.warnings[0].contains(warning));
     until("it warns", async || node.printed().contains(warning)).await;
@@ -265,9 +267,10 @@ async fn logins_follow_their_precedence_and_errors_show_no_secret() {
         it.add_user(name, "read t");
     }
     let of_bob = it.admin("token add ci --for bob").ok();
-    let (of_bob, write) = (of_bob.trim(), |name, text| {
+    let of_bob = of_bob.trim();
+    let write = |name, text| {
         std::fs::write(it.path(name), text).unwrap();
-    });
+    };
     write("password", PASSWORD);
     write(
         "user.toml",

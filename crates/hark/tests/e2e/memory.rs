@@ -111,7 +111,8 @@ async fn readers_stalled_in_a_backlog_of_small_records_do_not_exhaust_memory() {
             // Longer than response headers or an error, so the read must include records.
             let mut records = [0; 2000];
             let read = timeout(DEADLINE, reader.read_exact(&mut records)).await;
-            let (ended, printed) = (node.exit_status(), || node.printed());
+            let ended = node.exit_status();
+            let printed = || node.printed();
             assert!(
                 matches!(read, Ok(Ok(_))),
                 "{path}: {read:?}, {ended:?}\n{}",
@@ -217,7 +218,8 @@ async fn slow_kafka_clients(node: &Node) -> [JoinHandle<()>; 3] {
         let length = u32::try_from(10 + body.len()).unwrap().to_be_bytes();
         [&length[..], &[0, key, 0, version, 0, 0, 0, 1, 0, 0], body].concat()
     };
-    let (one, most) = (1_u32.to_be_bytes(), i32::MAX.to_be_bytes());
+    let one = 1_u32.to_be_bytes();
+    let most = i32::MAX.to_be_bytes();
     // The replica id, the wait, the least and most bytes, the isolation level; then partition 0 of one topic at offset 0.
     let limits = [&[0xff; 4][..], &one, &one, &most, &[0]].concat();
     let partition = [&one[..], b"\0\x05large", &one, &[0; 12], &most].concat();

@@ -126,7 +126,8 @@ impl Proxy {
     }
 
     fn start(self, it: &Secured, front: SocketAddr) -> Process {
-        let (file, site) = (it.path("proxy.conf"), self.configuration(it, front));
+        let file = it.path("proxy.conf");
+        let site = self.configuration(it, front);
         let mut command = test_support::program(self.name());
         let (configuration, output) = match self {
             Self::Nginx => {

@@ -61,10 +61,8 @@ fn every_address_may_have_a_host_name() {
             Node::spawn(command(&format!("serve --data {data}"), "serve", &settings))
         };
         let first = serve("first", &[]);
-        let (http, peer) = (
-            named(&first.banner["address"]),
-            named(&first.banner["peer"]),
-        );
+        let http = named(&first.banner["address"]);
+        let peer = named(&first.banner["peer"]);
         let others = [
             ("peers", &*peer),
             ("discovery", &url),

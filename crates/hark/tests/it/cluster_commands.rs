@@ -33,7 +33,8 @@ fn clients_fail_over_when_their_only_configured_server_dies() {
     let (directory, nodes) = cluster();
     nodes[0].ok("topic create t");
     let (leader, other) = leader_and_other(&nodes, "t");
-    let (acks, count) = (directory.path().join("acks"), (2 * HALF).to_string());
+    let acks = directory.path().join("acks");
+    let count = (2 * HALF).to_string();
     let follow = ["sub", "t", "--from", "earliest", "-n", &count, "-t", "60"];
     let (mut follower, mut read) = start(other, &follow);
     let publish = ["pub", "t", "--acks-file", acks.to_str().unwrap()];

@@ -101,8 +101,9 @@ fn an_invalid_server_url_exits_with_78() {
 
 #[test]
 fn client_options_override_variables_which_override_the_file() {
-    let (by_option, by_environment, by_file) =
-        (unreachable_url(), unreachable_url(), unreachable_url());
+    let by_option = unreachable_url();
+    let by_environment = unreachable_url();
+    let by_file = unreachable_url();
     let (_directory, config) = directory_with(&format!("[client]\nserver = '{by_file}'\n"));
     let asked = |option: bool, environment: bool| {
         let mut command = hark("status");
@@ -169,7 +170,8 @@ fn secret(path: &Path, text: &str) {
 #[test]
 fn a_bad_key_is_noticed_before_anything_is_written() {
     let directory = test_support::memory_dir().unwrap();
-    let (keys, data) = (directory.path().join("keys"), directory.path().join("data"));
+    let keys = directory.path().join("keys");
+    let data = directory.path().join("data");
     secret(&keys, "1:secret");
     let mut command = hark_serve("");
     command.arg("--data").arg(&data);
@@ -190,7 +192,9 @@ fn saved(text: &str) -> [Vec<u8>; 3] {
 fn files_in_windows_encodings_are_accepted() {
     let directory = test_support::memory_dir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (config, keys, peers) = (path("hark.toml"), path("keys"), path("peers.json"));
+    let config = path("hark.toml");
+    let keys = path("keys");
+    let peers = path("peers.json");
     let files = [
         (&config, "# mine\n[serve]\nnode-name = 'n'\n".to_owned()),
         (&keys, format!("# mine\n1:{}\n", "0a".repeat(32))),

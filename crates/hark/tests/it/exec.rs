@@ -42,7 +42,9 @@ fn a_command_gets_the_bytes_and_the_metadata_of_its_message() {
         let mut sub = node.hark(&format!("sub jobs --from earliest -n 1 {group} --exec"));
         let answer = run(sub.arg(command).current_dir(directory));
         let expected = "jobs\n0\n0\na b;'$(touch wrong)\n{\"h\":\"1\"}\n1\n";
-        let (code, stdout, stderr) = (answer.code, answer.stdout, answer.stderr);
+        let code = answer.code;
+        let stdout = answer.stdout;
+        let stderr = answer.stderr;
         assert_eq!((code, &*stdout, &*stderr), (Some(0), expected, "told\n"));
         assert_eq!(fs::read(directory.join("got")).unwrap(), bytes);
         fs::remove_file(directory.join("got")).unwrap();

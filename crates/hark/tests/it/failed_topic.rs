@@ -65,7 +65,8 @@ fn a_failed_message_is_stored_without_the_parts_that_do_not_fit() {
         ),
     ];
     for (number, (options, bad, omitted)) in cases.into_iter().enumerate() {
-        let (topic, failed) = (format!("t{number}"), format!("failed{number}"));
+        let topic = format!("t{number}");
+        let failed = format!("failed{number}");
         node.ok(&format!("topic create {topic} --max-message-bytes 2MiB"));
         if !options.is_empty() {
             node.ok(&format!("topic create {failed} {options}"));

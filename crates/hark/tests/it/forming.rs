@@ -44,7 +44,8 @@ fn check_one_cluster(nodes: &[Node]) -> Vec<u64> {
 }
 
 fn check_one_system(nodes: &[Node]) {
-    let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
+    let first = &nodes[0];
+    let last = &nodes[nodes.len() - 1];
     first.ok("topic create t --partitions 6");
     first.ok("pub t hello");
     let read = last.ok("sub t --from earliest --count 1");

@@ -31,7 +31,8 @@ pub(crate) fn brokers(address: &str) -> Vec<String> {
         let _id = take(4);
         let length = number(take(2));
         let host = String::from_utf8(take(length)).unwrap();
-        let (port, _null_rack) = (number(take(4)), take(2));
+        let port = number(take(4));
+        let _null_rack = take(2);
         format!("{host} {port}")
     };
     (0..count).map(broker).collect()

@@ -44,7 +44,8 @@ fn until_all_alive(node: &Node, count: usize) {
 #[test]
 fn load_spreads_its_count_over_all_nodes_and_analyze_agrees() {
     let (dir, nodes) = cluster();
-    let (node, dir) = (&nodes[0], dir.path());
+    let node = &nodes[0];
+    let dir = dir.path();
     node.ok("topic create led -p 4");
     node.ok("topic create gossiped --mode gossip");
     until_all_alive(node, nodes.len());
@@ -125,10 +126,8 @@ fn logs_of_several_processes_are_compared() {
     // Duplicate one message, corrupt one, and delete the oldest records.
     let last = node.ok("last t --json");
     let last: Value = serde_json::from_str(&last).unwrap();
-    let (key, message) = (
-        last["key"].as_str().unwrap(),
-        last["message"].as_str().unwrap(),
-    );
+    let key = last["key"].as_str().unwrap();
+    let message = last["message"].as_str().unwrap();
     node.ok(&["pub", "t", message, "-k", key]);
     node.ok(&["pub", "t", &message.replace(" w0 ", " w1 "), "-k", key]);
     let target = format!("{}/admin/topics/t/delete-records", node.url);
@@ -146,7 +145,8 @@ fn logs_of_several_processes_are_compared() {
 #[test]
 fn a_paused_node_counts_as_unavailable_and_an_interrupt_still_reports() {
     let (dir, node) = node();
-    let (dir, log) = (dir.path(), dir.path().join("log"));
+    let log = dir.path().join("log");
+    let dir = dir.path();
     let load = piped(&mut command(&node, dir, "load -d 1h -r 500 --log log"));
     until_logged(&log, "acknowledged");
     node.signal(Signal::STOP);

@@ -100,7 +100,8 @@ fn a_node_that_fails_to_start_reports_the_cause() {
 fn no_setting_of_serve_is_dropped_silently() {
     let directory = test_support::memory_dir().unwrap();
     let local = Local(directory.path());
-    let (config, base) = (directory.path().join("hark.toml"), free_base(1).to_string());
+    let config = directory.path().join("hark.toml");
+    let base = free_base(1).to_string();
     let up = |settings: &str, variables: &[(&str, &str)]| {
         std::fs::write(&config, format!("[serve]\n{settings}")).unwrap();
         let mut up = hark(&format!("local up --nodes 1 --base-port {base}"));

@@ -36,7 +36,8 @@ impl LossyProxy {
         // The threads are detached; each connection's threads exit when it closes.
         thread::spawn(move || {
             for client in listener.incoming() {
-                let (client, state) = (client.unwrap(), Arc::clone(&shared));
+                let client = client.unwrap();
+                let state = Arc::clone(&shared);
                 thread::spawn(move || state.carry(&client));
             }
         });

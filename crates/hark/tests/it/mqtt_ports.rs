@@ -34,7 +34,8 @@ fn upgrade(address: &str, path: &str, headers: &str) -> (TcpStream, String) {
         "GET {path} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n\r\n"
     );
-    let (mut stream, mut head) = (send(address, request.as_bytes()), String::new());
+    let mut stream = send(address, request.as_bytes());
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         head.extend(read::<1>(&mut stream).map(char::from));
     }

@@ -193,7 +193,8 @@ fn a_topic_keeps_its_totals_when_partitions_or_mode_change() {
             "",
             "a repeat changes nothing"
         );
-        let (list, described) = (node.json("topic list"), node.json("topic describe news"));
+        let list = node.json("topic list");
+        let described = node.json("topic describe news");
         for topic in [&list["topics"][0], &described] {
             assert_eq!(
                 (&topic["records"], &topic["created"]),

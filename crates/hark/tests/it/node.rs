@@ -163,7 +163,8 @@ fn an_encrypted_directory_requires_its_key() {
 fn a_lost_or_older_hark_db_is_refused_and_nothing_is_lost() {
     let (directory, first) = node();
     let data = directory.path().join("data");
-    let (database, backup) = (data.join("hark.db"), directory.path().join("backup"));
+    let database = data.join("hark.db");
+    let backup = directory.path().join("backup");
     let newest = directory.path().join("newest");
 
     first.ok("pub old kept");

@@ -72,7 +72,8 @@ fn keyed(count: usize) -> (String, SortedMap<String, Vec<String>>) {
     let mut keys: SortedMap<String, Vec<String>> = SortedMap::new();
     let mut text = String::new();
     for n in 0..count {
-        let (key, message) = (format!("k{}", n % 13), format!("line {n}"));
+        let key = format!("k{}", n % 13);
+        let message = format!("line {n}");
         text.push_str(&format!("{key}:{message}\n"));
         keys.entry(key).or_default().push(message);
     }
@@ -83,7 +84,8 @@ fn keyed(count: usize) -> (String, SortedMap<String, Vec<String>>) {
 fn publisher_and_followers_survive_a_killed_node() {
     let (data, mut node) = restartable_node();
     node.ok("topic create t");
-    let (acks, count) = (data.path().join("acks"), (2 * HALF).to_string());
+    let acks = data.path().join("acks");
+    let count = (2 * HALF).to_string();
     let follow = format!("sub t --from earliest -n {count} -t 60");
     let alone = node.begin(&follow);
     let member = node.begin(&format!("{follow} --group g --consumer c"));
@@ -206,7 +208,8 @@ fn a_publisher_that_gives_up_reports_stored_and_uncertain_lines() {
     until_acknowledged(&acks, 2);
     input.write_all(b"three\n").unwrap();
     let answer = finish(publisher).exits(1);
-    let (printed, why) = (answer.stdout, answer.stderr);
+    let printed = answer.stdout;
+    let why = answer.stderr;
     assert!(why.contains("line 3 of the input"), "{why}");
     assert!(printed.starts_with("published 2 lines"), "{printed}");
     assert!(printed.contains("1 more line sent"), "{printed}");
@@ -228,7 +231,8 @@ fn a_publisher_fails_when_its_topic_is_deleted_or_replaced() {
         input.write_all(b"two\n").unwrap();
         drop(input);
         let answer = finish(publisher).exits(code);
-        let (printed, why) = (answer.stdout, answer.stderr);
+        let printed = answer.stdout;
+        let why = answer.stderr;
         assert!(why.contains("line 2") && why.contains(name), "{why}");
         assert!(
             printed.starts_with("published 1 line ") && !printed.contains("more"),

@@ -128,7 +128,8 @@ fn a_broker_restarts_and_serves_new_topics_while_the_other_is_down() {
 fn spaces_separate_peers_in_every_source() {
     for source in ["option", "variable", "file"] {
         let pair = Pair::new();
-        let (list, mut serve) = (pair.peer.join(" "), pair.serve(0));
+        let list = pair.peer.join(" ");
+        let mut serve = pair.serve(0);
         let settings = format!("[serve]\npeers = '{list}'");
         fs::write(pair.directory.path().join("hark.toml"), settings).unwrap();
         match source {

@@ -29,8 +29,10 @@ impl Proxy {
         thread::spawn(move || {
             for client in listener.incoming() {
                 count.fetch_add(1, Ordering::SeqCst);
-                let (client, node) = (client.unwrap(), TcpStream::connect(&address).unwrap());
-                let (from, to) = (node.try_clone().unwrap(), client.try_clone().unwrap());
+                let client = client.unwrap();
+                let node = TcpStream::connect(&address).unwrap();
+                let from = node.try_clone().unwrap();
+                let to = client.try_clone().unwrap();
                 thread::spawn(move || copy(&from, &to, false));
                 thread::spawn(move || copy(&client, &node, is_earlier_release));
             }
@@ -72,8 +74,10 @@ fn publish_to_many(node: &Node) -> Vec<String> {
 #[test]
 fn many_topics_need_few_connections() {
     let (_directory, node) = node();
-    let (expected, proxy) = (publish_to_many(&node), Proxy::to(&node, false));
-    let (count, exec) = (format!("-n {TOPICS}"), "--exec printenv${IFS}HARK_TOPIC");
+    let expected = publish_to_many(&node);
+    let proxy = Proxy::to(&node, false);
+    let count = format!("-n {TOPICS}");
+    let exec = "--exec printenv${IFS}HARK_TOPIC";
     for options in [
         format!("{count} --group a"),
         format!("{count} {exec}"),
@@ -112,7 +116,8 @@ fn an_earlier_release_is_read_with_a_connection_for_each_topic() {
         publish(&node, topic, "m");
     }
     let readers = CONSUMER_MODES.map(|way| {
-        let (mut command, proxy) = (sub(&node, "t.* -f earliest", way), Proxy::to(&node, true));
+        let mut command = sub(&node, "t.* -f earliest", way);
+        let proxy = Proxy::to(&node, true);
         (
             Running::start(command.env("HARK_SERVER", &proxy.url)),
             proxy,

@@ -79,7 +79,8 @@ fn the_count_covers_all_topics_and_a_group_resumes_after_it() {
             let words = format!("t.* -f earliest -t 60 {end}");
             run(&mut sub(&node, &words, way)).exits(0).stdout
         };
-        let (first, rest) = (read("-n 25"), read("--until end"));
+        let first = read("-n 25");
+        let rest = read("--until end");
         assert_eq!(first.lines().count(), 25, "{way:?}");
         let all = if way.contains(&"--group") {
             first + &rest

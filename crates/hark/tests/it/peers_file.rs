@@ -78,7 +78,8 @@ fn editing_the_file_keeps_the_ids_of_members() {
         let mut swapped = machines.serve("A", &[&["--data=N"], check].concat());
         run(&mut swapped).exits(5).warns("start it with --id N");
     }
-    let (n, a) = (machines.start("N", &[]), machines.start("A", &[]));
+    let n = machines.start("N", &[]);
+    let a = machines.start("A", &[]);
     assert_eq!([m.id(), n.id(), a.id()], [0, 1, 2]);
 
     until_succeeds(&m, "node drain A");

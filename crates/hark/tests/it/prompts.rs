@@ -43,8 +43,10 @@ impl Terminal {
             .stdin(stream())
             .stdout(stream())
             .stderr(stream());
-        let (keyboard, screen) = (File::from(master), Arc::<Mutex<Vec<u8>>>::default());
-        let (mut output, shown) = (keyboard.try_clone().unwrap(), Arc::clone(&screen));
+        let keyboard = File::from(master);
+        let screen = Arc::<Mutex<Vec<u8>>>::default();
+        let mut output = keyboard.try_clone().unwrap();
+        let shown = Arc::clone(&screen);
         thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(length @ 1..) = output.read(&mut buffer) {

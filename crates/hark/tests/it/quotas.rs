@@ -14,7 +14,8 @@ fn admin_json(node: &Node, args: &str) -> Value {
 
 #[test]
 fn quotas_are_set_listed_removed_and_restored() {
-    let ((_data, first), (_other_data, second)) = (node(), node());
+    let (_data, first) = node();
+    let (_other_data, second) = node();
     first.ok("quota set * connections=5 bytes_in_per_second=1MiB groups=1");
     first.ok("quota set ann connections=unlimited queues=2");
     first.ok("quota set bob topics=0");

@@ -8,10 +8,8 @@ use crate::support::{Node, Running, cluster, free_address, hark, run, unreachabl
 fn ready_finds_the_node_from_its_settings_and_needs_no_login() {
     let directory = test_support::memory_dir().unwrap();
     let node = Node::start(&directory.path().join("data"), "--require-login");
-    let (address, config) = (
-        node.url.trim_start_matches("http://"),
-        directory.path().join("toml"),
-    );
+    let address = node.url.trim_start_matches("http://");
+    let config = directory.path().join("toml");
     let every = address.replace("127.0.0.1", "0.0.0.0");
     fs::write(
         &config,
@@ -43,7 +41,8 @@ fn a_node_that_returns_is_in_sync_only_when_it_has_caught_up() {
     follower.stop();
     nodes[0].ok("load t -n 200 --size 512KiB --receivers 0");
 
-    let (address, data) = (free_address(), directory.path().join(format!("d{at}")));
+    let address = free_address();
+    let data = directory.path().join(format!("d{at}"));
     let mut serve = hark(&format!("serve --http {address} --peer-address {peer}"));
     let _follower = Running::start(serve.arg("--data").arg(data).args(["--log-level", "error"]));
     run(&mut hark(&format!(

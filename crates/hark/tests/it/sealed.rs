@@ -160,7 +160,8 @@ fn key_rotation_reaches_running_commands_and_keeps_old_messages_readable() {
 fn a_wrong_key_is_refused_before_anything_is_published_and_no_secret_is_repeated() {
     let it = KeyFixture::new();
     let read = |name| fs::read_to_string(it.dir.path().join(name)).unwrap();
-    let (file, public) = (read("ours"), read("ours.pub"));
+    let file = read("ours");
+    let public = read("ours.pub");
     let secret = file.lines().last().unwrap();
     fs::write(it.dir.path().join("open"), &file).unwrap();
     fs::set_permissions(

@@ -95,10 +95,8 @@ fn a_secret_given_instead_of_a_file_name_is_not_echoed() {
 fn no_error_quotes_a_secret_in_a_file() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path();
-    let (peers, fleet) = (
-        format!("{SERVE} --peers-file file"),
-        "fleet status --dry-run -f file",
-    );
+    let peers = format!("{SERVE} --peers-file file");
+    let fleet = "fleet status --dry-run -f file";
     for (line, text) in [
         ("status --config file", "SECRET"),
         (

@@ -176,10 +176,8 @@ pub(crate) struct Running {
 impl Running {
     pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let (output, lines) = (
-            child.stdout.take().unwrap(),
-            Arc::<Mutex<Vec<_>>>::default(),
-        );
+        let output = child.stdout.take().unwrap();
+        let lines = Arc::<Mutex<Vec<_>>>::default();
         let printed = Arc::clone(&lines);
         let keep = move |line: Result<_, _>| printed.lock().unwrap().push(line.unwrap());
         thread::spawn(move || BufReader::new(output).lines().for_each(keep));
@@ -355,7 +353,8 @@ pub(crate) fn node() -> (TempDir, Node) {
 
 /// Starts three nodes with the ids 0 to 2, in the directories `d0` to `d2`. `{name}` in `options` becomes A, B or C.
 pub(crate) fn cluster_with(options: &str) -> (TempDir, Vec<Node>) {
-    let (directory, mut nodes) = (test_support::memory_dir().unwrap(), Vec::<Node>::new());
+    let directory = test_support::memory_dir().unwrap();
+    let mut nodes = Vec::<Node>::new();
     for (id, name) in ["A", "B", "C"].into_iter().enumerate() {
         let mut options = options.replace("{name}", name);
         if let Some(first) = nodes.first() {

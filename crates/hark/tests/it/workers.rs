@@ -26,7 +26,8 @@ impl Worker {
         let mut sub = member(node, "").stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(sub.stdout.take().unwrap());
         let is_killed: Arc<Mutex<bool>> = Arc::default();
-        let (handled, killed) = (Arc::clone(handled), Arc::clone(&is_killed));
+        let handled = Arc::clone(handled);
+        let killed = Arc::clone(&is_killed);
         let program = spawn(move || {
             for line in output.lines() {
                 sleep(work);

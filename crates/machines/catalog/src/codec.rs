@@ -87,7 +87,8 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<CommandOutcome, Refusal>, De
 impl Catalog {
     /// Encodes a snapshot. Equal catalogs have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let (format, mut to) = (self.format(), Writer::default());
+        let format = self.format();
+        let mut to = Writer::default();
         to.u8(format).put(self);
         if format > VERSION {
             self.write_additions(format, &mut to);

@@ -81,7 +81,8 @@ impl Catalog {
 
     /// Checks that a new topic of this name can claim `filter`.
     pub fn check_mqtt_claim(&self, name: &TopicName, filter: &str) -> Result<(), Refusal> {
-        let (name, filter) = (name.as_str(), parse_mqtt_filter(filter)?);
+        let name = name.as_str();
+        let filter = parse_mqtt_filter(filter)?;
         let name_bytes_max = TOPIC_NAME_BYTES_MAX - RETAINED_SUFFIX.len();
         let claims = &self.properties.mqtt_claims;
         let overlapping = claims.iter().find(|(_, other)| other.overlaps(&filter));

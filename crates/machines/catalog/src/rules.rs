@@ -65,15 +65,17 @@ impl Catalog {
         if self.version < VERSION_OF_IMPORTS {
             return check_count("rules", self.rule_count(), ACLS_MAX);
         }
-        match is_mqtt(rule) {
-            true => check_count("rules for MQTT names", self.acls.mqtt, MQTT_ACLS_MAX),
-            false => check_count("rules", self.rule_count() - self.acls.mqtt, ACLS_MAX),
+        if is_mqtt(rule) {
+            check_count("rules for MQTT names", self.acls.mqtt, MQTT_ACLS_MAX)
+        } else {
+            check_count("rules", self.rule_count() - self.acls.mqtt, ACLS_MAX)
         }?;
-        match self.acls.bytes + size(rule) <= RULE_BYTES_MAX {
-            true => Ok(()),
-            false => Err(Refusal::Limit(ExceededLimit::Other(format!(
+        if self.acls.bytes + size(rule) <= RULE_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(Refusal::Limit(ExceededLimit::Other(format!(
                 "the rules of a cluster have at most {RULE_BYTES_MAX} bytes of names; replace similar rules by one with {{user}}"
-            )))),
+            ))))
         }
     }
 }

@@ -131,7 +131,8 @@ fn within<T: PartialOrd + fmt::Display>(
     if value.is_none_or(|value| bounds.contains(&value)) {
         return Ok(());
     }
-    let (min, max) = (bounds.start(), bounds.end());
+    let min = bounds.start();
+    let max = bounds.end();
     Err(Refusal::Invalid(format!(
         "{setting} must lie between {min} and {max}"
     )))

@@ -179,9 +179,10 @@ impl Catalog {
         };
         let links = self.ids_of(topic).len() as u32;
         let counts = &mut self.deleted_by_creator;
-        let replaced = match counts.contains_key(&creator) || counts.size() < DELETERS_MAX {
-            true => None,
-            false => counts.iter().min_by_key(|it| it.1).map(|it| it.0.clone()),
+        let replaced = if counts.contains_key(&creator) || counts.size() < DELETERS_MAX {
+            None
+        } else {
+            counts.iter().min_by_key(|it| it.1).map(|it| it.0.clone())
         };
         let replaced = replaced.as_ref().unwrap_or(&creator);
         let count = counts.get(replaced).copied().unwrap_or(0);

@@ -376,7 +376,8 @@ impl Coordinator {
         };
         event(group, &mut cx);
         group.prune_users();
-        let (before, is_vacant) = (group.armed, group.is_vacant());
+        let before = group.armed;
+        let is_vacant = group.is_vacant();
         let wanted = if is_vacant { None } else { group.wake() };
         group.armed = wanted;
         let bytes = if is_vacant { 0 } else { group.bytes() };

@@ -170,7 +170,8 @@ impl DeliveryTracker {
         to: &InstanceId,
         group: &impl GroupLookup,
     ) -> bool {
-        let (mut reader, mut is_free) = (Consumer::default(), true);
+        let mut reader = Consumer::default();
+        let mut is_free = true;
         for partition in partitions {
             is_free &= self.acquire(now, *partition, to, &mut reader, group);
         }
@@ -202,11 +203,13 @@ impl DeliveryTracker {
             if first.0 != start {
                 *first = (start, now);
             }
-            let (offsets, wanted) = (start..offsets.end, None);
+            let offsets = start..offsets.end;
+            let wanted = None;
             consumer.holds.insert(id, Hold { offsets, wanted });
         }
         if claim.after.is_none() && delivery.records > 0 {
-            let (records, is_paced) = (delivery.records, grant.is_paced);
+            let records = delivery.records;
+            let is_paced = grant.is_paced;
             consumer.batch = Some((Batch { records, is_paced }, delivery.cursor.clone()));
         }
         true
@@ -234,9 +237,10 @@ impl DeliveryTracker {
                 self.has_released |= consumer.commit(*partition, *next);
                 let first = self.first_uncommitted.get(partition);
                 if first.is_some_and(|(offset, _)| next > offset) {
-                    match consumer.holds.contains_key(partition) {
-                        true => self.first_uncommitted.insert(*partition, (*next, now)),
-                        false => self.first_uncommitted.remove(partition),
+                    if consumer.holds.contains_key(partition) {
+                        self.first_uncommitted.insert(*partition, (*next, now))
+                    } else {
+                        self.first_uncommitted.remove(partition)
                     };
                 }
             }
@@ -328,7 +332,8 @@ impl DeliveryTracker {
             if !self.readers.contains_key(&id)
                 && let Some(start) = group.commit(id).filter(|start| *start < end)
             {
-                let (offsets, wanted) = (start..end, None);
+                let offsets = start..end;
+                let wanted = None;
                 consumer.holds.insert(id, Hold { offsets, wanted });
                 self.readers.insert(id, claim.consumer.clone());
             }

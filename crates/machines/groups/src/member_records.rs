@@ -36,7 +36,8 @@ struct LatestWrite {
 impl MemberRecords {
     pub(crate) fn restore(&mut self, id: MemberId, state: &Arc<ReconcilingMember>) {
         self.count(Some(state));
-        let (slot, latest) = (Slot::new(Some(state.clone())), None);
+        let slot = Slot::new(Some(state.clone()));
+        let latest = None;
         self.by_id.insert(id, MemberRecord { slot, latest });
     }
 

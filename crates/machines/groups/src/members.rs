@@ -228,7 +228,8 @@ impl Members {
         let mut revoke_by = None;
         if let Some((new, old)) = member.reconciliation.as_mut().zip(old.reconciliation) {
             revoke_by = new.revoke_by.map(|it| old.revoke_by.unwrap_or(it));
-            (new.revoke_by, new.matched_at) = (revoke_by, old.matched_at);
+            new.revoke_by = revoke_by;
+            new.matched_at = old.matched_at;
         }
         self.insert(member);
         revoke_by

@@ -10,7 +10,7 @@ pub fn discovery_url(identifier: &str) -> String {
 /// Returns the URL of the keys, from the document at the [`discovery_url`].
 pub fn keys_url(identifier: &str, document: &[u8]) -> Result<String, String> {
     let document: Object = serde_json::from_slice(document).unwrap_or_default();
-    let (Some(issuer), Some(url)) = (text_of(&document, "issuer"), text_of(&document, "jwks_uri"))
+    let Some((issuer, url)) = text_of(&document, "issuer").zip(text_of(&document, "jwks_uri"))
     else {
         return Err("it is no OpenID configuration with 'issuer' and 'jwks_uri'".to_owned());
     };

@@ -65,12 +65,13 @@ fn of_json(json: &Value) -> Result<Vec<IssuerKey>, &'static str> {
         Some(Value::Array(keys)) => keys.as_slice(),
         _ => std::slice::from_ref(json),
     };
-    match keys.iter().any(|key| key.get("d").is_some()) {
-        true => Err(PRIVATE),
-        false => Ok(keys
+    if keys.iter().any(|key| key.get("d").is_some()) {
+        Err(PRIVATE)
+    } else {
+        Ok(keys
             .iter()
             .filter_map(|it| of_jwk(it.as_object()?))
-            .collect()),
+            .collect())
     }
 }
 

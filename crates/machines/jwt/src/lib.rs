@@ -61,7 +61,8 @@ impl<'a> Jwt<'a> {
         let [Some(header), Some(claims), Some(_), None] = [(); 4].map(|()| parts.next()) else {
             return Err(JwtError::Malformed);
         };
-        let (header, claims) = (object(header)?, object(claims)?);
+        let header = object(header)?;
+        let claims = object(claims)?;
         let algorithm = text_of(&header, "alg").and_then(|it| it.parse::<Algorithm>().ok());
         let algorithm = algorithm.filter(|it| it.family() != AlgorithmFamily::Hmac);
         Ok(Self {

@@ -10,7 +10,8 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
     verifier_factory: |algorithm, key| {
-        let (algorithm, key) = (*algorithm, key.kind().clone());
+        let algorithm = *algorithm;
+        let key = key.kind().clone();
         Ok(Box::new(RingVerifier { algorithm, key }))
     },
     // Only the library's functions that export keys use these.

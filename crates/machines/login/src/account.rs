@@ -65,18 +65,20 @@ coded! { CredentialFormat:
 /// Returns the version that all nodes need for a user's name and keys, or 0 if release 0.3.0 can read them.
 pub fn version_for_user(name: &str, account: &Account) -> u8 {
     let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
-    match name.contains(':') || credentials.any(|it| it.iterations == SINGLE_DIGEST) {
-        true => VERSION_OF_IMPORTS,
-        false => 0,
+    if name.contains(':') || credentials.any(|it| it.iterations == SINGLE_DIGEST) {
+        VERSION_OF_IMPORTS
+    } else {
+        0
     }
 }
 
 impl Account {
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Writer::<CredentialFormat>::default();
-        let version = match self.has_imported_keys() {
-            true => VERSION_OF_IMPORTED_KEYS,
-            false => VERSION,
+        let version = if self.has_imported_keys() {
+            VERSION_OF_IMPORTED_KEYS
+        } else {
+            VERSION
         };
         to.u8(version).put(&self.is_admin);
         match &self.password {
@@ -91,14 +93,16 @@ impl Account {
 
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
         let is_imported = credential.first() == Some(&VERSION_OF_IMPORTED_KEYS);
-        let mut from = Reader::<CredentialFormat>::new(credential).version(match is_imported {
-            true => VERSION_OF_IMPORTED_KEYS,
-            false => VERSION,
+        let mut from = Reader::<CredentialFormat>::new(credential).version(if is_imported {
+            VERSION_OF_IMPORTED_KEYS
+        } else {
+            VERSION
         })?;
         let is_admin = from.get()?;
-        let password = match is_imported {
-            true => Some(read_imported_keys(&mut from)?),
-            false => from.get()?,
+        let password = if is_imported {
+            Some(read_imported_keys(&mut from)?)
+        } else {
+            from.get()?
         };
         let mut tokens: Vec<TokenEntry> = from.last()?;
         let has_marker = (tokens.first()).is_some_and(|it| *it == TokenEntry::marker(it.created));
@@ -148,7 +152,8 @@ impl Coded<CredentialFormat> for PasswordKeys {
     }
 
     fn read(from: &mut Reader<'_, CredentialFormat>) -> Result<Self, DecodeError> {
-        let (salt, iterations) = (from.raw(SALT_BYTES)?, from.get()?);
+        let salt = from.raw(SALT_BYTES)?;
+        let iterations = from.get()?;
         from.check(iterations != SINGLE_DIGEST, "iteration count")?;
         let read = |mechanism| read_credential(from, mechanism, salt, iterations);
         let credentials = ScramMechanism::ALL.into_iter().map(read);
@@ -167,7 +172,9 @@ impl Coded<CredentialFormat> for ScramCredential {
     }
 
     fn read(from: &mut Reader<'_, CredentialFormat>) -> Result<Self, DecodeError> {
-        let (mechanism, salt, iterations) = (from.get()?, from.sized()?, from.get()?);
+        let mechanism = from.get()?;
+        let salt = from.sized()?;
+        let iterations = from.get()?;
         read_credential(from, mechanism, salt, iterations)
     }
 }

@@ -242,7 +242,8 @@ mod tests {
 
     #[test]
     fn rules_that_the_login_mode_ignores_get_a_warning() {
-        let (open, rule) = (catalog(&[], &[]), rule("deny anonymous write topic t"));
+        let open = catalog(&[], &[]);
+        let rule = rule("deny anonymous write topic t");
         assert!(rule_warnings(&rule, &open, false)[0].contains("once the cluster has a user"));
         assert!(rule_warnings(&rule, &open, true)[0].contains("--require-login"));
     }

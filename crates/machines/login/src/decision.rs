@@ -206,9 +206,10 @@ impl UserRights {
             (Some(names), _) => names,
         };
         self.check_names(operation, names)?;
-        match operation == Write && source.claim.is_none() {
-            true => self.check_default_write(catalog, names),
-            false => Ok(()),
+        if operation == Write && source.claim.is_none() {
+            self.check_default_write(catalog, names)
+        } else {
+            Ok(())
         }
     }
 

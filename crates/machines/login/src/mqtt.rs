@@ -61,9 +61,10 @@ fn replace(level: &str, user: Option<&str>, client: Option<&str>) -> Option<Stri
         if index > 0 {
             text.push_str(user?);
         }
-        match part.contains(CLIENT) {
-            true => text.push_str(&part.replace(CLIENT, client?)),
-            false => text.push_str(part),
+        if part.contains(CLIENT) {
+            text.push_str(&part.replace(CLIENT, client?));
+        } else {
+            text.push_str(part);
         }
     }
     Some(text)

@@ -178,11 +178,12 @@ pub fn check_user_name(name: &str) -> Result<(), ValidationError> {
 /// Refuses a password that could not be used to log in.
 pub fn check_password(password: &str) -> Result<(), ValidationError> {
     check_length("a password", password, PASSWORD_BYTES_MAX)?;
-    match Token::parse(password.trim()).is_some() || is_jwt(password.trim()) {
-        true => Err(ValidationError(
+    if Token::parse(password.trim()).is_some() || is_jwt(password.trim()) {
+        Err(ValidationError(
             "a password must not look like a token".to_owned(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -193,11 +194,12 @@ pub fn check_token_name(name: &str) -> Result<(), ValidationError> {
 
 /// Refuses a new name that contains a token or a secret key, because names are stored and listed.
 pub fn check_no_credential(name: &str) -> Result<(), ValidationError> {
-    match redact::contains_credential(name) {
-        true => Err(ValidationError(
+    if redact::contains_credential(name) {
+        Err(ValidationError(
             "a name must not contain a token or a secret key".to_owned(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

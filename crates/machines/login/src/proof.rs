@@ -110,9 +110,10 @@ impl LoginProof {
             Err(_) => bytes.iter().copied().map(from_windows_1252).collect(),
         });
         let (user, password) = text.split_once(':')?;
-        Some(match password.contains(':') {
-            true => Self::Joined(Secret(text)),
-            false => Self::of_password(user, password),
+        Some(if password.contains(':') {
+            Self::Joined(Secret(text))
+        } else {
+            Self::of_password(user, password)
         })
     }
 }
@@ -161,7 +162,8 @@ mod tests {
     #[test]
     fn headers_are_read_as_clients_write_them() {
         let (token, text) = Token::generate("ann", &CountingEntropy::default());
-        let (token, text) = (Some(LoginProof::Token(token)), text.exposed());
+        let token = Some(LoginProof::Token(token));
+        let text = text.exposed();
         let basic = |login: &str| format!("Basic {}", STANDARD_PAD_INDIFFERENT.encode(login));
         let password = |user, password| Some(LoginProof::of_password(user, password));
         let rows = [

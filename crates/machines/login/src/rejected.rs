@@ -127,10 +127,8 @@ mod tests {
     fn a_failed_login_is_cached_by_network_name_password_and_keys() {
         let entropy = CountingEntropy::default();
         let [keys, changed] = [(); 2].map(|()| PasswordKeys::new("new", &entropy));
-        let (mut rejected, old) = (
-            RejectedLogins::new(&entropy),
-            LoginProof::of_password("ann", "old"),
-        );
+        let mut rejected = RejectedLogins::new(&entropy);
+        let old = LoginProof::of_password("ann", "old");
         rejected.record(START, attempt("2001:db8::1", &old, Some(&keys)));
         let rows = [
             ("2001:db8::1", "ann", "old", Some(&keys), true),

@@ -387,7 +387,8 @@ pub(crate) mod tests {
         let rules = Vec::from_iter(RULES.trim().lines().map(rule));
         let rules = Rules::new(&rules);
         for line in CHECKS.trim().lines() {
-            let (asked, topic) = (rule(line), &mut None);
+            let asked = rule(line);
+            let topic = &mut None;
             let resource = match &asked.resource {
                 Pattern::Topic(name) => Resource::Topic(topic.insert(name.parse().unwrap())),
                 Pattern::Group(name) => Resource::Group(name),

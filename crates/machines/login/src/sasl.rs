@@ -254,7 +254,8 @@ mod tests {
 
     /// Returns the example exchange in section 3 of RFC 7677.
     fn example(header: &str) -> ScramExchange {
-        let (mechanism, salt) = (ScramMechanism::Sha256, "W22ZaJ0SNY7soEsUEjb6gQ==");
+        let mechanism = ScramMechanism::Sha256;
+        let salt = "W22ZaJ0SNY7soEsUEjb6gQ==";
         let bytes = STANDARD.decode(salt).unwrap();
         let salted = mechanism.salt_password("pencil", &bytes, 4096);
         let first = format!("{header}n=user,r=rOprNGfwEbeRWgbNEkqO");

@@ -257,7 +257,8 @@ impl PasswordKeys {
 /// Omits the keys, which would allow offline guessing.
 impl fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, iterations) = (self.mechanism.name(), self.iterations);
+        let name = self.mechanism.name();
+        let iterations = self.iterations;
         write!(f, "{name} with {iterations} iterations")
     }
 }

@@ -159,11 +159,12 @@ fn check_qualified(principal: &str) -> Result<(), ValidationError> {
     let is_issuer = issuer_of(principal).is_some_and(|it| check_issuer_name(it).is_ok());
     let qualified = principal.strip_prefix(ROLE_PREFIX).unwrap_or(principal);
     let name = qualified.split_once(':').unwrap_or_default().1;
-    match is_issuer && !name.is_empty() && !name.contains('*') && name.trim_end() == name {
-        true => Ok(()),
-        false => Err(ValidationError(
+    if is_issuer && !name.is_empty() && !name.contains('*') && name.trim_end() == name {
+        Ok(())
+    } else {
+        Err(ValidationError(
             "the names of an issuer are ISSUER:USER, ISSUER:* and role:ISSUER:ROLE, with the issuer in lower case and no other '*'".to_owned(),
-        )),
+        ))
     }
 }
 
@@ -190,7 +191,8 @@ mod tests {
 
     #[test]
     fn no_two_users_share_a_name() {
-        let (mut names, mut seen) = (vec![String::new()], HashMap::new());
+        let mut names = vec![String::new()];
+        let mut seen = HashMap::new();
         for _ in 0..6 {
             let longer =
                 |name: &String| ["a", ":", "_", ".", "2E", "5F"].map(|it| format!("{name}{it}"));

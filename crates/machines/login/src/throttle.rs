@@ -96,7 +96,9 @@ mod tests {
 
     #[test]
     fn login_delays_grow_with_failures_and_expire() {
-        let (mut throttle, mut now, client) = (Throttle::default(), START, ip("192.0.2.1"));
+        let mut throttle = Throttle::default();
+        let mut now = START;
+        let client = ip("192.0.2.1");
         let pauses = [(); 13].map(|()| {
             throttle.failed(now, client, "ann");
             let pause = throttle.pause(now, client, "ann");
@@ -136,7 +138,9 @@ mod tests {
 
     #[test]
     fn a_flood_of_names_neither_grows_the_table_nor_frees_its_sender() {
-        let (mut throttle, mut now, client) = (Throttle::default(), START, ip("192.0.2.1"));
+        let mut throttle = Throttle::default();
+        let mut now = START;
+        let client = ip("192.0.2.1");
         for n in 0..2 * LOGINS_REMEMBERED_MAX {
             now = now.after(Duration::from_millis(1));
             throttle.failed(now, client, &n.to_string());

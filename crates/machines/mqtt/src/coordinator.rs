@@ -180,7 +180,8 @@ impl Coordinator {
                 continue;
             };
             if self.publishing.insert(client.clone()) {
-                let (user, connection) = (header.user, header.connection);
+                let user = header.user;
+                let connection = header.connection;
                 // An earlier coordinator may have seen the connection end.
                 self.closed.insert(connection);
                 self.hold(Output::PublishWill(DueWill {
@@ -210,9 +211,10 @@ impl Coordinator {
             return;
         };
         change(&mut header);
-        self.write(match header.will.is_none() && header.has_ended(self.time) {
-            true => StateRecord::Ended(client.clone()),
-            false => StateRecord::Header(client.clone(), header),
+        self.write(if header.will.is_none() && header.has_ended(self.time) {
+            StateRecord::Ended(client.clone())
+        } else {
+            StateRecord::Header(client.clone(), header)
         });
     }
 

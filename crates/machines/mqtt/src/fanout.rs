@@ -318,8 +318,10 @@ impl Fanout {
 
     /// Attaches a lagging subscriber to the live read, and returns true, if it has reached it.
     fn rejoin(&mut self, id: SubscriberId) -> bool {
-        let (Some(Some(subscriber)), Some(live)) = (self.subscribers.get_mut(id.0), &self.live)
-        else {
+        let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
+            return false;
+        };
+        let Some(live) = &self.live else {
             return false;
         };
         subscriber.has_begun()

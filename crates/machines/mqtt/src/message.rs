@@ -137,7 +137,8 @@ impl Message {
     pub fn to_record(&self, publisher: Bytes, now: Timestamp) -> Record {
         let mut headers = Vec::with_capacity(3);
         let mut add = |name: &'static [u8], value: Bytes| {
-            let (name, value) = (Bytes::from_static(name), Some(value));
+            let name = Bytes::from_static(name);
+            let value = Some(value);
             headers.push(Header { name, value });
         };
         let qos = match self.qos {
@@ -254,7 +255,8 @@ impl ParsedRecord {
             qos: Qos::AtLeastOnce,
             ..Message::default()
         };
-        let (mut properties, mut publisher) = (Properties::default(), None);
+        let mut properties = Properties::default();
+        let mut publisher = None;
         let mut is_will = false;
         let mut retained_copy = None;
         for header in &record.headers {
@@ -311,9 +313,10 @@ pub fn publisher_of(record: &Record) -> Option<&[u8]> {
 fn user_header((name, value): &(ByteString, ByteString)) -> Header {
     let name = name.as_bytes();
     Header {
-        name: match is_reserved(name) {
-            true => [ESCAPE, name].concat().into(),
-            false => name.clone(),
+        name: if is_reserved(name) {
+            [ESCAPE, name].concat().into()
+        } else {
+            name.clone()
         },
         value: Some(value.as_bytes().clone()),
     }
@@ -336,9 +339,10 @@ fn is_reserved(header: &[u8]) -> bool {
 /// Returns a header as a string that no client refuses. One with U+0000 is taken for binary data.
 fn text(bytes: &[u8]) -> Option<ByteString> {
     let text = str::from_utf8(bytes).ok().filter(|it| !it.contains('\0'))?;
-    let text: ByteString = match has_disallowed(text) {
-        true => text.replace(is_disallowed, "\u{FFFD}").into(),
-        false => text.into(),
+    let text: ByteString = if has_disallowed(text) {
+        text.replace(is_disallowed, "\u{FFFD}").into()
+    } else {
+        text.into()
     };
     Some(text).filter(|it| it.len() <= FIELD_BYTES_MAX)
 }
@@ -357,10 +361,8 @@ mod tests {
     use super::*;
 
     fn header(name: &[u8], value: Option<&[u8]>) -> Header {
-        let (name, value) = (
-            Bytes::copy_from_slice(name),
-            value.map(Bytes::copy_from_slice),
-        );
+        let name = Bytes::copy_from_slice(name);
+        let value = value.map(Bytes::copy_from_slice);
         Header { name, value }
     }
 

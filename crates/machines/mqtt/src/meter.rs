@@ -49,7 +49,8 @@ impl MemoryMeter {
     /// Returns a meter for the messages of one read, which a user may have although the memory is used up. The user gets no
     /// other one until they are dropped, so its slow subscribers cannot stop those of other users.
     pub fn overdraw(&self, tenant: &Tenant) -> Option<Self> {
-        let (id, slots) = (tenant.name()?.as_ptr().addr(), &self.totals.overdrawn_by);
+        let id = tenant.name()?.as_ptr().addr();
+        let slots = &self.totals.overdrawn_by;
         if slots.iter().any(|it| it.load(Relaxed) == id) {
             return None;
         }

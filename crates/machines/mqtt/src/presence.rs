@@ -258,9 +258,10 @@ impl Cause {
     }
 
     fn info_of(&self, connection: ConnectionId) -> ConnectionInfo {
-        match self.connection.is_none_or(|it| it == connection) {
-            true => self.info,
-            false => ConnectionInfo::default(),
+        if self.connection.is_none_or(|it| it == connection) {
+            self.info
+        } else {
+            ConnectionInfo::default()
         }
     }
 

@@ -53,7 +53,8 @@ impl RestoredTopicIds {
             }
         }
         // The client may have used these packet ids for new messages since, which would be dropped as repeats.
-        (progress.received, progress.intents) = (Vec::new(), Vec::new());
+        progress.received = Vec::new();
+        progress.intents = Vec::new();
     }
 
     fn relocate_cursor(&self, topic: &TopicName, cursor: &mut Cursor) {

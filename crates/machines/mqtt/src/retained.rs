@@ -106,14 +106,17 @@ impl RetainedIndex {
         let new = Retained {
             position: Position::of(source.link, delivered),
             timestamp,
-            expires: match is_deletion {
-                false => expiry_of(record).unwrap_or_else(never),
-                true if source.may_reorder => never(),
-                true => forgotten_at(timestamp),
+            expires: if !is_deletion {
+                expiry_of(record).unwrap_or_else(never)
+            } else if source.may_reorder {
+                never()
+            } else {
+                forgotten_at(timestamp)
             },
-            size: match is_deletion {
-                true => 0,
-                false => u32::try_from(record.size()).unwrap_or(u32::MAX),
+            size: if is_deletion {
+                0
+            } else {
+                u32::try_from(record.size()).unwrap_or(u32::MAX)
             },
             tenant,
         };

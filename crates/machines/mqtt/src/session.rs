@@ -62,7 +62,8 @@ pub struct Session {
 
 impl Session {
     pub fn new(now: Instant, stored: StoredSession, home: Home, options: Options) -> Self {
-        let (header, progress) = (stored.header, stored.progress);
+        let header = stored.header;
+        let progress = stored.progress;
         let mut saver = Saver::new(now, header.expiry.is_persistent());
         let seed = header.connection.seed();
         let mut window = Window::new(
@@ -107,7 +108,8 @@ impl Session {
             Input::Stored(outcomes) => self.receiver.on_stored(outcomes, &mut self.saver),
             Input::Located(starts) => self.on_located(now, starts),
             Input::Deliver(deliveries) => {
-                let (subscriptions, has_replays) = (&self.subscriptions, self.has_replays());
+                let subscriptions = &self.subscriptions;
+                let has_replays = self.has_replays();
                 for delivery in deliveries {
                     let entry = &delivery.entry;
                     if (self.sent_values).admit_message(now, entry, subscriptions, has_replays) {
@@ -171,9 +173,10 @@ impl Session {
 
     /// Returns the number of deliveries that the session takes now. Resends and retained messages come first.
     pub fn wanted(&self) -> usize {
-        match self.is_reading || self.window.has_unsent() || self.next_replay().is_some() {
-            true => 0,
-            false => self.room(),
+        if self.is_reading || self.window.has_unsent() || self.next_replay().is_some() {
+            0
+        } else {
+            self.room()
         }
     }
 
@@ -273,9 +276,10 @@ impl Session {
         if self.is_reading || max == 0 {
             return None;
         }
-        let read = match self.window.has_unsent() {
-            true => Output::Reread(self.window.unsent(max)),
-            false => Output::ReadRetained(self.next_replay()?.clone(), max),
+        let read = if self.window.has_unsent() {
+            Output::Reread(self.window.unsent(max))
+        } else {
+            Output::ReadRetained(self.next_replay()?.clone(), max)
         };
         self.is_reading = true;
         Some(read)
@@ -287,9 +291,10 @@ impl Session {
 
     /// Returns the free part of the window. It counts as full until earlier messages have been passed to the client.
     fn room(&self) -> usize {
-        match self.is_closing || self.saver.has_unsent_message() {
-            true => 0,
-            false => self.window.room(),
+        if self.is_closing || self.saver.has_unsent_message() {
+            0
+        } else {
+            self.window.room()
         }
     }
 

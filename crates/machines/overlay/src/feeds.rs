@@ -220,7 +220,8 @@ impl EdgeFeeds {
             match replies.get(place) {
                 Some(PushReply::Refuses) => {
                     self.stop(peer, log.topic);
-                    let (by, topic) = (peer, log.topic);
+                    let by = peer;
+                    let topic = log.topic;
                     self.outputs.push_back(Output::Refused { by, topic });
                 }
                 Some(PushReply::Has(end)) if *end != from => {

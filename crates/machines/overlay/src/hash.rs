@@ -4,7 +4,8 @@ use model::{NodeId, PartitionId, mix};
 
 pub(crate) fn of_partition(partition: PartitionId) -> u64 {
     let id = u128::from_be_bytes(*partition.topic.as_bytes());
-    let (high, low) = ((id >> 64) as u64, id as u64);
+    let high = (id >> 64) as u64;
+    let low = id as u64;
     mix(mix(mix(high) ^ low) ^ u64::from(partition.index.0))
 }
 

@@ -94,7 +94,8 @@ impl Members {
 
     /// Returns the position of `to` in the tree rooted at `root`, assuming that all members are reachable.
     pub fn place(&self, root: Peer, to: Peer) -> Option<TreePosition> {
-        let (mut parent, mut depth) = (root, 1);
+        let mut parent = root;
+        let mut depth = 1;
         loop {
             let level = level_between(parent, to);
             let next = self.subcube(parent, level).next().filter(|_| level > 0)?;
@@ -106,7 +107,8 @@ impl Members {
                     depth,
                 });
             }
-            (parent, depth) = (next, depth + 1);
+            parent = next;
+            depth += 1;
         }
     }
 }

@@ -117,7 +117,8 @@ impl<K: DenseKey, V> DenseMap<K, V> {
     /// # Panics
     /// May panic if the range ends before it starts.
     pub fn range(&self, range: RangeInclusive<K>) -> impl DoubleEndedIterator<Item = (K, &V)> {
-        let (first, last) = (locate(*range.start()), locate(*range.end()));
+        let first = locate(*range.start());
+        let last = locate(*range.end());
         let blocks = self.blocks.range(first.0..=last.0);
         blocks.flat_map(move |(id, block)| {
             let bits = block.bits & mask::<K>(*id, first, last);
@@ -171,7 +172,8 @@ impl<K: DenseKey> DenseSet<K> {
     }
 
     pub(crate) fn range(&self, range: RangeInclusive<K>) -> impl Iterator<Item = K> {
-        let (first, last) = (locate(*range.start()), locate(*range.end()));
+        let first = locate(*range.start());
+        let last = locate(*range.end());
         let blocks = self.blocks.range(first.0..=last.0);
         blocks.flat_map(move |(id, bits)| keys(*id, bits & mask::<K>(*id, first, last)))
     }
@@ -312,7 +314,9 @@ mod tests {
     proptest! {
         #[test]
         fn the_map_and_the_set_behave_like_a_b_tree(steps in vec((any::<bool>(), key(), key()), 0..300)) {
-            let (mut map, mut set, mut tree) = (DenseMap::default(), DenseSet::default(), SortedMap::new());
+            let mut map = DenseMap::default();
+            let mut set = DenseSet::default();
+            let mut tree = SortedMap::new();
             for (value, (inserts, key, other)) in steps.into_iter().enumerate() {
                 if inserts {
                     set.insert(key);

@@ -93,7 +93,8 @@ impl FromStr for Lease {
 }
 
 fn parse_hex(digits: &[u8]) -> Option<u64> {
-    let (mut number, mut is_valid) = (0, (1..=16).contains(&digits.len()));
+    let mut number = 0;
+    let mut is_valid = (1..=16).contains(&digits.len());
     for digit in digits {
         is_valid &= digit.is_ascii_hexdigit();
         // Bit 6 is set in letters, whose low bits count from 1.

@@ -52,14 +52,17 @@ impl Loader {
                 return;
             }
         }
-        let (write, is_snapshot, is_last) = (record.write, record.is_snapshot, record.is_last);
+        let write = record.write;
+        let is_snapshot = record.is_snapshot;
+        let is_last = record.is_last;
         self.parts.push(record);
         if !is_last {
             return;
         }
         let parts = core::mem::take(&mut self.parts);
         if is_snapshot {
-            (self.stored, self.has_gap) = (Some(Stored::default()), false);
+            self.stored = Some(Stored::default());
+            self.has_gap = false;
         }
         match &mut self.stored {
             Some(stored)

@@ -122,7 +122,9 @@ impl Members {
         awaited.retain(|it| member.topics.contains(it));
         tracked.awaited = awaited;
         if member.epoch == 0 || member.assignment != assignment {
-            (self.epoch, member.epoch, member.assignment) = (next, next, assignment);
+            self.epoch = next;
+            member.epoch = next;
+            member.assignment = assignment;
         }
         Ok(member.epoch)
     }

@@ -147,7 +147,8 @@ impl OpenMessages {
         offsets: &Range<Offset>,
     ) -> impl DoubleEndedIterator<Item = MessageNumber> + use<'_> {
         let last = offsets.end.get().checked_sub(1).and_then(Offset::new);
-        let (first, last) = (offsets.start, last.filter(|it| offsets.start <= *it));
+        let first = offsets.start;
+        let last = last.filter(|it| offsets.start <= *it);
         let found = self.positions.get(&partition).zip(last).into_iter();
         found.flat_map(move |(it, last)| it.range(first..=last))
     }
@@ -199,9 +200,10 @@ impl OpenMessages {
         let follows = |a: &Message, b: &Message| {
             a.partition == b.partition && a.offset.checked_add(1) == Some(b.offset) && may_join(b)
         };
-        match messages.first().is_some_and(may_join) {
-            true => messages.chunk_by(follows).next().map_or(1, <[_]>::len),
-            false => 1,
+        if messages.first().is_some_and(may_join) {
+            messages.chunk_by(follows).next().map_or(1, <[_]>::len)
+        } else {
+            1
         }
     }
 
@@ -378,7 +380,8 @@ impl OpenMessages {
         let Some(key) = key else { return };
         let line = (key, Rank::Leased, FIRST)..=(key, Rank::Queued, LAST);
         let mut line = self.index.lines.range(line).map(|(_, _, number)| *number);
-        let (head, second) = (line.next(), line.next());
+        let head = line.next();
+        let second = line.next();
         self.switch(head, MessageState::Blocked, MessageState::Ready);
         self.switch(second, MessageState::Ready, MessageState::Blocked);
     }

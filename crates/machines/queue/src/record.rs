@@ -133,7 +133,8 @@ impl Record {
     }
 
     pub(crate) fn split(write: u64, is_snapshot: bool, changes: Vec<Change>) -> Vec<Self> {
-        let (mut changes, mut records) = (changes.into_iter(), Vec::new());
+        let mut changes = changes.into_iter();
+        let mut records = Vec::new();
         while changes.len() > 0 {
             let part = changes.by_ref().take(CHANGES_PER_RECORD_MAX).collect();
             records.push(Self {

@@ -226,7 +226,8 @@ impl Replica {
     /// Returns the actual and the minimum ISR size, if the ISR is too small to commit new records.
     pub fn isr_shortfall(&self) -> Option<(usize, usize)> {
         let term = self.term.as_ref()?;
-        let (there, min_isr) = (term.isr.len(), self.min_isr(term));
+        let there = term.isr.len();
+        let min_isr = self.min_isr(term);
         (there < min_isr).then_some((there, min_isr))
     }
 
@@ -269,9 +270,12 @@ impl Replica {
             **node != self.me && now.since(last_fetch) >= since
         };
         let can_spare = self.can_commit_with(term.isr.iter().filter(|it| !is_silent(it)).count());
-        let is_counted = |node: &&NodeId| match term.isr.contains(node) {
-            true => can_spare,
-            false => term.pending_isr.contains(node) || term.joining.contains(node),
+        let is_counted = |node: &&NodeId| {
+            if term.isr.contains(node) {
+                can_spare
+            } else {
+                term.pending_isr.contains(node) || term.joining.contains(node)
+            }
         };
         let counted = term.replicas.iter().filter(is_counted);
         counted.filter(is_silent).copied().collect()
@@ -325,12 +329,14 @@ impl Replica {
     ) -> Option<Vec<NodeId>> {
         let committed = self.committed;
         let term = self.term.as_mut()?;
-        let (mut wanted, mut joining) = (Vec::new(), Vec::new());
+        let mut wanted = Vec::new();
+        let mut joining = Vec::new();
         for node in &term.replicas {
             let is_in = term.isr.contains(node);
-            let grace = match term.followers.lags_but_fetches(*node, now) && is_receiving(*node) {
-                true => grace.max(TRANSFER_GRACE),
-                false => grace,
+            let grace = if term.followers.lags_but_fetches(*node, now) && is_receiving(*node) {
+                grace.max(TRANSFER_GRACE)
+            } else {
+                grace
             };
             let lag_max = LAG_TIME_MAX + if is_in { grace } else { Duration::ZERO };
             let is_new = is_in && now.since(term.began) < lag_max;

@@ -150,7 +150,8 @@ mod tests {
         // The leader appends one record between two fetches, which are 100 ms apart.
         for (fetches_behind, keeps_up) in [(0, true), (1, true), (8, true), (25, true), (31, false)]
         {
-            let (mut followers, node) = (Followers::default(), NodeId(1));
+            let mut followers = Followers::default();
+            let node = NodeId(1);
             for step in 100..300 {
                 let now = Instant::ZERO.after(Duration::from_millis(100 * step));
                 let [end, own_end] =

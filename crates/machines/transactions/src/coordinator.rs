@@ -199,7 +199,8 @@ impl Coordinator {
                 id: id.clone(),
                 request,
             });
-            let (id, state) = (id.clone(), entry.state);
+            let id = id.clone();
+            let state = entry.state;
             request
                 .into_iter()
                 .chain([StateRecord::State { id, state }])
@@ -247,9 +248,10 @@ impl Coordinator {
             self.release(id, state);
         }
         for held in core::mem::take(&mut self.held) {
-            match held.request.id() == Some(id) {
-                true => self.serve(held),
-                false => self.held.push_back(held),
+            if held.request.id() == Some(id) {
+                self.serve(held);
+            } else {
+                self.held.push_back(held);
             }
         }
     }
@@ -266,7 +268,8 @@ impl Coordinator {
             let entry = held.request.id().and_then(|id| self.ids.get(id));
             match entry.filter(|_| held.until <= self.now) {
                 Some(entry) => {
-                    let (token, result) = (held.token, Err(Error::Concurrent(entry.state.serial)));
+                    let token = held.token;
+                    let result = Err(Error::Concurrent(entry.state.serial));
                     self.out
                         .send_after(entry.written, Output::Reply { token, result });
                 }
@@ -311,12 +314,13 @@ impl Coordinator {
     }
 
     fn next_incarnation(&mut self, producer: Producer) -> Producer {
-        match producer.epoch < self.options.epoch_max {
-            true => Producer {
+        if producer.epoch < self.options.epoch_max {
+            Producer {
                 epoch: ProducerEpoch(producer.epoch.0 + 1),
                 ..producer
-            },
-            false => self.new_producer(),
+            }
+        } else {
+            self.new_producer()
         }
     }
 

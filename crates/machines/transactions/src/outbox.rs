@@ -28,9 +28,10 @@ impl Outbox {
     }
 
     pub(crate) fn send_after(&mut self, write: WriteId, output: Output) {
-        match write <= self.persisted {
-            true => self.ready.push_back(output),
-            false => self.waiting.entry(write).or_default().push(output),
+        if write <= self.persisted {
+            self.ready.push_back(output);
+        } else {
+            self.waiting.entry(write).or_default().push(output);
         }
     }
 

@@ -93,7 +93,8 @@ pub const fn routed_like(id: ProducerId, coordinator: PartitionIndex) -> Produce
 impl TransactionalId {
     /// Returns the id of a request. Each user has ids of their own, and so do clients without a login.
     pub fn of_request(user: Option<&str>, id: &str) -> Result<Self, InvalidId> {
-        let (user, id) = (user.unwrap_or_default(), id.parse::<Self>()?);
+        let user = user.unwrap_or_default();
+        let id = id.parse::<Self>()?;
         Ok(Self(
             alloc::format!("{REQUEST_MARK}{user}{REQUEST_MARK}{id}").into(),
         ))

@@ -229,9 +229,12 @@ impl Cluster for NodeCluster {
         let catalog = self.control.view();
         let status = self.control.status();
         let majority = self.majority(&status);
-        let release = |node| match node == self.me {
-            true => Some(Release::own().version),
-            false => self.links.peers().release(node).map(|it| it.version),
+        let release = |node| {
+            if node == self.me {
+                Some(Release::own().version)
+            } else {
+                self.links.peers().release(node).map(|it| it.version)
+            }
         };
         let me = self.me;
         let view = &self.seen();
@@ -248,9 +251,10 @@ impl Cluster for NodeCluster {
                 since,
                 round_trip,
                 release: release(node.id),
-                neighbours: match node.is_edge() {
-                    true => Vec::new(),
-                    false => cube.neighbours(node.id),
+                neighbours: if node.is_edge() {
+                    Vec::new()
+                } else {
+                    cube.neighbours(node.id)
                 },
                 role: role(node, &status),
                 is_controller: controller == Some(node.id),
@@ -311,15 +315,18 @@ impl NodeCluster {
         }
         let presence = self.links.presence(node.id);
         let since = presence.map_or_else(Timestamp::default, |it| it.since_wall);
-        match presence.is_some_and(|it| it.is_connected) {
-            true => (
+        if presence.is_some_and(|it| it.is_connected) {
+            (
                 environment::Liveness::Alive,
                 since,
                 self.links.round_trip(node.id),
-            ),
-            false if node.id == self.me => (environment::Liveness::Alive, since, None),
-            false if node.is_edge() => (environment::Liveness::Away, since, None),
-            false => (environment::Liveness::Down, since, None),
+            )
+        } else if node.id == self.me {
+            (environment::Liveness::Alive, since, None)
+        } else if node.is_edge() {
+            (environment::Liveness::Away, since, None)
+        } else {
+            (environment::Liveness::Down, since, None)
         }
     }
 
@@ -361,9 +368,10 @@ impl NodeCluster {
     }
 
     fn describe_loss(&self, silent: &[NodeId]) -> String {
-        match self.is_edge() {
-            true => majority::AWAY.to_owned(),
-            false => majority::lost(silent),
+        if self.is_edge() {
+            majority::AWAY.to_owned()
+        } else {
+            majority::lost(silent)
         }
     }
 

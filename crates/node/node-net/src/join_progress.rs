@@ -108,9 +108,10 @@ impl JoinProgress {
         }
         let (alive, silent) = round.split(me, voters);
         if alive.len() > silent.len() {
-            return Some(match round.members.is_empty() {
-                true => REGISTRATION.to_owned(),
-                false => self.waits_for_peers(),
+            return Some(if round.members.is_empty() {
+                REGISTRATION.to_owned()
+            } else {
+                self.waits_for_peers()
             });
         }
         if let Some(reason) = &round.missed_recovery {

@@ -37,7 +37,8 @@ impl AccessPlan {
 
     /// Returns the login options. Writes a new admin token, so that a token copied into a backup stops working.
     pub(crate) fn login_options(&self, data: &Path) -> LoginOptions {
-        let (path, (token, text)) = (data.join(ADMIN_TOKEN), Token::generate("", &OsEntropy));
+        let path = data.join(ADMIN_TOKEN);
+        let (token, text) = Token::generate("", &OsEntropy);
         let line = Secret::from(format!("{}\n", text.exposed()));
         let local_token = match files::durable::replace(&path, line.exposed().as_bytes(), 0o600) {
             Ok(()) => Some(token),
@@ -59,7 +60,8 @@ impl AccessPlan {
 async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
     loop {
         sleep(POLL_INTERVAL).await;
-        let (files, now) = (tls.clone(), clock.wall());
+        let files = tls.clone();
+        let now = clock.wall();
         match tokio::task::spawn_blocking(move || files.reload(now)).await {
             Ok(Ok(true)) => {
                 let report = tls.report();

@@ -48,7 +48,8 @@ impl DiscoveryClient {
 
     /// Returns the host and port of the service.
     pub(crate) fn address(&self) -> Option<crate::PeerAddress> {
-        let (host, port) = (self.url.host_str()?, self.url.port_or_known_default()?);
+        let host = self.url.host_str()?;
+        let port = self.url.port_or_known_default()?;
         format!("{host}:{port}").parse().ok()
     }
 }
@@ -83,7 +84,8 @@ impl Client {
         id: NodeId,
         on_map: impl Fn(BrokerMap),
     ) {
-        let (mut has_failed, mut jitter) = (false, Rng::new(OsEntropy.u64()));
+        let mut has_failed = false;
+        let mut jitter = Rng::new(OsEntropy.u64());
         loop {
             let registered = self.register(Some(id)).await;
             if let (Err(why), false) = (&registered, has_failed) {

@@ -53,7 +53,8 @@ impl Doors {
 }
 
 fn door(plan: &NodePlan, own: &NodeAddresses, broker: &Broker, extra: &ExtraPorts) -> Door {
-    let (memory, files) = (plan.broker.memory, FileBudget::now());
+    let memory = plan.broker.memory;
+    let files = FileBudget::now();
     let limits = Limits {
         connections_max: files.clients.min(memory.connections),
         mqtt_connections_max: files.mqtt_clients().min(memory.mqtt_connections),

@@ -24,7 +24,8 @@ pub(crate) async fn connect_to_hubs(join: Arc<Join>) {
 }
 
 async fn follow_hub_list(join: &Join) {
-    let (mut tasks, mut running) = (JoinSet::new(), SortedMap::<NodeId, AbortHandle>::new());
+    let mut tasks = JoinSet::new();
+    let mut running = SortedMap::<NodeId, AbortHandle>::new();
     loop {
         let hubs = known_hubs(join);
         for (_, task) in running.extract_if(.., |hub, _| !hubs.contains(hub)) {
@@ -70,7 +71,8 @@ async fn keep_connected(links: Links, hub: NodeId) {
     let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut jitter = Rng::new(OsEntropy.u64());
     // The address that worked last comes first, and stays known when the address book drops its hint.
-    let (mut last_address, mut is_reported) = (None::<String>, false);
+    let mut last_address = None::<String>;
+    let mut is_reported = false;
     while !links.has_left_hubs() {
         let mut addresses = links.known_addresses(hub);
         addresses.retain(|address| last_address.as_ref() != Some(address));
@@ -85,7 +87,9 @@ async fn keep_connected(links: Links, hub: NodeId) {
                         backoff.reset();
                     }
                     links.check_other_hubs().await;
-                    (last_address, failure, is_reported) = (Some(address), reason, false);
+                    last_address = Some(address);
+                    failure = reason;
+                    is_reported = false;
                     break;
                 }
                 Err(error) => failure = error.to_string(),

@@ -26,15 +26,17 @@ pub(crate) async fn check_founder(
         claim.is_ok_and(|claim| Encryption::of(claim.boot) == Some(Encryption::On))
     };
     let keys = join_all(addresses.await.into_iter().map(has_key)).await;
-    match keys.contains(&true) {
-        true => Err(EncryptionRequired::NoKey),
-        false => Ok(()),
+    if keys.contains(&true) {
+        Err(EncryptionRequired::NoKey)
+    } else {
+        Ok(())
     }
 }
 
 /// Logs the nodes that do not encrypt although others do, whenever they change.
 pub(crate) async fn warn_while_mixed(control: Control) {
-    let (mut catalogs, mut logged) = (control.watch(), None);
+    let mut catalogs = control.watch();
+    let mut logged = None;
     loop {
         let unencrypted = catalogs.borrow_and_update().unencrypted_nodes();
         if let Some(nodes) = unencrypted.as_ref().filter(|_| unencrypted != logged) {

@@ -95,7 +95,8 @@ impl ExtraPorts {
     pub(crate) async fn open(wanted: Vec<WantedPort>, own: [u16; 2]) -> Self {
         let mut opened = Self::default();
         for port in wanted {
-            let (protocol, number) = (port.protocol, port.bind.port());
+            let protocol = port.protocol;
+            let number = port.bind.port();
             match port.open().await {
                 Ok(port) => opened.ports.push(port),
                 Err(error) => {
@@ -180,7 +181,8 @@ impl ExtraPorts {
 
 /// `rival` names the port of this node that has the same number, if there is one.
 fn warning(protocol: PortProtocol, error: &StartError, rival: Option<&str>) -> String {
-    let (name, option) = (protocol.name(), protocol.option());
+    let name = protocol.name();
+    let option = protocol.option();
     let by = rival.map_or_else(String::new, |it| format!(" as this node's {it} port"));
     match error {
         StartError::Listen {

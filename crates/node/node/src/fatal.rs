@@ -16,7 +16,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for a Raft failure, or a rejection by the catalog or by a member. Being suspected in gossip is not fatal.
 pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
-    let (mut catalogs, mut reported) = (control.watch(), SortedSet::new());
+    let mut catalogs = control.watch();
+    let mut reported = SortedSet::new();
     let failure = loop {
         if let Some(why) = control.status().failure {
             break StartError::Control(why);
@@ -27,9 +28,10 @@ pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
         let cluster = control.identity().member.map(|it| it.cluster);
         if let Some(cluster) = cluster.filter(|_| control.has_lost_history(&links.outdated_peers()))
         {
-            match links.is_edge() {
-                true => links.leave_hubs(cluster),
-                false => break StartError::LostHistory(cluster),
+            if links.is_edge() {
+                links.leave_hubs(cluster);
+            } else {
+                break StartError::LostHistory(cluster);
             }
         }
         let mut rejections = links.final_rejections();

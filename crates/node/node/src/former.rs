@@ -100,7 +100,8 @@ pub(crate) fn finish_moves(data: &Path) -> io::Result<()> {
 
 /// Starts the task that uploads and deletes all former data of the node.
 pub(crate) fn spawn_upload(tasks: &mut JoinSet<()>, plan: &NodePlan, broker: &Broker) {
-    let (data, sealer) = (plan.data.clone(), plan.sealer.clone());
+    let data = plan.data.clone();
+    let sealer = plan.sealer.clone();
     tasks.spawn(upload(data, sealer, broker.clone()));
 }
 

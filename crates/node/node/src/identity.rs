@@ -36,7 +36,8 @@ impl ClusterPlan {
 
     /// Fixes the id that the cluster has chosen. Returns false if the node has no certificate for it.
     pub fn select_certificate(&mut self, id: NodeId) -> bool {
-        (self.wanted, self.is_id_tentative) = (Some(id), false);
+        self.wanted = Some(id);
+        self.is_id_tentative = false;
         self.load_security().is_ok()
     }
 
@@ -64,7 +65,8 @@ impl ClusterPlan {
                 None => self.wanted != Some(id) && address == Some(&listed.to_string()),
             });
             if let Some((owner, _)) = owner {
-                let (owner, name) = (owner.clone(), entry.name.clone());
+                let owner = owner.clone();
+                let name = entry.name.clone();
                 return Err(StartError::DirectoryOfOtherName { id, owner, name });
             }
             is_renumbered = self.is_id_tentative || name == Some(&entry.name);
@@ -72,7 +74,8 @@ impl ClusterPlan {
         if self.wanted.is_some_and(|wanted| wanted != id) && !is_renumbered {
             return Err(Refusal::OtherId { registered: id }.into());
         }
-        (self.wanted, self.is_id_tentative) = (Some(id), false);
+        self.wanted = Some(id);
+        self.is_id_tentative = false;
         Ok(())
     }
 
@@ -83,7 +86,8 @@ impl ClusterPlan {
         let Some(directory) = self.directory.clone() else {
             return Ok(Security::loopback());
         };
-        let (security, site) = (Security::load(&directory, self.wanted)?, self.site);
+        let security = Security::load(&directory, self.wanted)?;
+        let site = self.site;
         let Some(certified) = security.node() else {
             return Ok(security);
         };
@@ -128,7 +132,8 @@ mod tests {
         ];
         for (position, name, address, is_accepted) in cases {
             let mut plan = NodePlan::standalone(Path::new("d")).cluster;
-            (plan.wanted, plan.is_id_tentative) = (Some(NodeId(position)), true);
+            plan.wanted = Some(NodeId(position));
+            plan.is_id_tentative = true;
             plan.entry = Some(PeersEntry {
                 file: "peers.json".into(),
                 name: "B".to_owned(),

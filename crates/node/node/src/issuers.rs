@@ -69,9 +69,10 @@ async fn client(url: &Url) -> Result<reqwest::Client, String> {
         .dns_resolver(Arc::new(NodeResolver))
         .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none());
-    let builder = match is_loopback(url) {
-        true => builder.no_proxy(),
-        false => builder,
+    let builder = if is_loopback(url) {
+        builder.no_proxy()
+    } else {
+        builder
     };
     builder.build().map_err(cause)
 }

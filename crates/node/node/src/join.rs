@@ -160,7 +160,8 @@ impl Join {
     /// cluster still depends on its founder.
     pub(crate) async fn wait_for_voters(&self) {
         let is_due = || {
-            let (catalog, status) = (self.control.view(), self.control.status());
+            let catalog = self.control.view();
+            let status = self.control.status();
             let hubs = catalog.hubs().filter(|it| !it.fenced).count();
             hubs >= VOTERS_FOR_FAILOVER
                 && (status.voters.len() < VOTERS_FOR_FAILOVER || !status.stable)
@@ -175,7 +176,8 @@ impl Join {
     /// Returns a function that describes what the node is waiting for, for clients that connect before it has a
     /// cluster.
     pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
-        let (formation, control) = (self.formation.clone(), self.control.clone());
+        let formation = self.formation.clone();
+        let control = self.control.clone();
         let connection = self.progress.waits_for_peers();
         move || match &formation {
             Some(_) if control.identity().member.is_some() => connection.clone(),
@@ -297,7 +299,8 @@ impl Join {
     /// Waits until the local catalog contains this boot. If that takes long, also probes the peers: a node that was
     /// removed just after joining gets no catalog updates, and learns of its removal only from their rejections.
     async fn wait_for_catalog(&self) -> Result {
-        let (mine, boot) = (self.control.identity().node(), self.control.boot());
+        let mine = self.control.identity().node();
+        let boot = self.control.boot();
         let mut views = self.control.watch();
         let seen = views.wait_for(|catalog| {
             let node = mine.and_then(|id| catalog.node(id));

@@ -261,7 +261,8 @@ impl BoundPort {
 
 /// Binds all local addresses among `addresses` to one port. Returns the first bound address and the sockets.
 fn bind_all(addresses: &[SocketAddr]) -> io::Result<(SocketAddr, Vec<TcpSocket>)> {
-    let (mut first, mut sockets) = (None::<SocketAddr>, Vec::new());
+    let mut first = None::<SocketAddr>;
+    let mut sockets = Vec::new();
     for mut address in addresses.iter().copied() {
         address.set_port(first.unwrap_or(address).port());
         match bind(address) {
@@ -341,7 +342,8 @@ mod tests {
     async fn a_bound_port_refuses_connections_until_it_listens() {
         let any_port = "127.0.0.1:0".parse().unwrap();
         let first = BoundPort::bind("http", &any_port).await.unwrap();
-        let (local, same) = (first.local, ListenAddress::Ip(first.local));
+        let local = first.local;
+        let same = ListenAddress::Ip(first.local);
         let early = TcpStream::connect(local).await;
         assert_eq!(early.unwrap_err().kind(), ErrorKind::ConnectionRefused);
         let second = BoundPort::bind("http", &same).await.unwrap();

@@ -63,7 +63,8 @@ impl Membership {
         };
 
         update_member_list(&control.view(), links);
-        let (gossip, exchange) = (links.gossip(), Arc::new(links.clone()));
+        let gossip = links.gossip();
+        let exchange = Arc::new(links.clone());
         gossip.run(
             self.inbox,
             options,
@@ -84,7 +85,8 @@ pub(crate) async fn follow_member_list(control: Control, links: Links) {
 }
 
 fn update_member_list(catalog: &Catalog, links: &Links) {
-    let (book, gossip) = (links.book(), links.gossip());
+    let book = links.book();
+    let gossip = links.gossip();
     let listed = |node: &Arc<Node>| {
         Some(RegisteredMember {
             id: node.id,

@@ -82,7 +82,8 @@ impl Node {
         let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
         former::finish_moves(&plan.data).map_err(StartError::during("move former data"))?;
-        let (own, clock) = (ports.own, SystemClock::new());
+        let own = ports.own;
+        let clock = SystemClock::new();
         let mut tasks = JoinSet::new();
 
         // Load the node's identity, then start outgoing connections and Raft.
@@ -177,7 +178,9 @@ impl Node {
     }
 
     async fn run(mut self, stop: LocalBoxFuture<'_, ()>, on_event: OnEvent<'_>) -> Result {
-        let (broker, control, links) = (&self.broker, &self.control, &self.links);
+        let broker = &self.broker;
+        let control = &self.control;
+        let links = &self.links;
         let reported = self
             .registration
             .report(broker, control, self.doors.door.clone(), on_event);
@@ -226,14 +229,16 @@ async fn start_control(
 
 /// Keeps the way open by which other nodes call this one: its connections on an edge node, otherwise its name.
 async fn stay_reachable(join: Arc<Join>, own: PeerAddress) {
-    match join.control.is_edge() {
-        true => crate::edge::connect_to_hubs(join).await,
-        false => membership::watch_name(own).await,
+    if join.control.is_edge() {
+        crate::edge::connect_to_hubs(join).await;
+    } else {
+        membership::watch_name(own).await;
     }
 }
 
 fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {
-    let (control, links) = (cluster.control.clone(), cluster.links.clone());
+    let control = cluster.control.clone();
+    let links = cluster.links.clone();
     tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
     if control.is_edge() {
         return;
@@ -320,7 +325,8 @@ impl Registration {
 
 /// Returns a callback that adds the addresses in a discovery map to the address book.
 fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
-    let (catalogs, links) = (control.watch(), links.clone());
+    let catalogs = control.watch();
+    let links = links.clone();
     move |map| {
         for broker in map.brokers {
             if let (Some(id), Ok(address)) = (broker.id, broker.peer.parse()) {
@@ -348,7 +354,8 @@ mod tests {
             node.registration.wait().await.unwrap(),
             JoinOutcome::Founded
         );
-        let (links, catalogs) = (node.links.clone(), node.control.watch());
+        let links = node.links.clone();
+        let catalogs = node.control.watch();
         node.run_until(Box::pin(async {}), &mut |_| ControlFlow::Continue(()))
             .await
             .unwrap();

@@ -192,7 +192,8 @@ pub(crate) fn is_local(mut address: SocketAddr) -> bool {
 /// Returns true if two listeners would compete for connections. `[::]` also accepts IPv4.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let covers = |wide: SocketAddr, narrow: SocketAddr| {
-        let (wide, narrow) = (wide.ip().to_canonical(), narrow.ip().to_canonical());
+        let wide = wide.ip().to_canonical();
+        let narrow = narrow.ip().to_canonical();
         wide == narrow || wide.is_unspecified() && (wide.is_ipv6() || narrow.is_ipv4())
     };
     one.port() != 0 && one.port() == other.port() && (covers(one, other) || covers(other, one))
@@ -240,7 +241,8 @@ mod tests {
             ("[::ffff:127.0.0.1]:1", "127.0.0.1:1", true),
         ];
         for (one, other, expected) in cases {
-            let (one, other) = (one.parse().unwrap(), other.parse().unwrap());
+            let one = one.parse().unwrap();
+            let other = other.parse().unwrap();
             let both = [overlap(one, other), overlap(other, one)];
             assert_eq!(both, [expected; 2], "{one} {other}");
         }

@@ -87,7 +87,8 @@ impl HttpPort {
             return done.map(|()| self);
         }
         let (main, extra) = self.listen(plan).await?;
-        let (origins, waits_for) = (plan.origins.clone(), join.waits_for());
+        let origins = plan.origins.clone();
+        let waits_for = join.waits_for();
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
         // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.

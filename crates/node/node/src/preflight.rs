@@ -76,9 +76,10 @@ fn unless_released<T>(bound: Result<T>, is_released: impl Fn(u16) -> bool) -> Re
 
 /// Fails if a process holds the lock of the data directory.
 fn check_unlocked(data: &Path) -> Result {
-    match data.join(NODE_LOCK).exists() {
-        true => storage::lock(data).map(drop),
-        false => Ok(()),
+    if data.join(NODE_LOCK).exists() {
+        storage::lock(data).map(drop)
+    } else {
+        Ok(())
     }
 }
 
@@ -103,18 +104,20 @@ async fn check_identity(plan: &mut NodePlan, is_running: bool) -> Result {
         Err(error) => return Err(error),
     };
     plan.cluster.identify(&plan.data, Some(&state))?;
-    match is_running {
-        true => Ok(()),
-        false => broker::bind(copy.path(), &state.claim()).map_err(StartError::BrokerDatabase),
+    if is_running {
+        Ok(())
+    } else {
+        broker::bind(copy.path(), &state.claim()).map_err(StartError::BrokerDatabase)
     }
 }
 
 /// Checks the certificate of a member whose id cannot be read, if the settings fix that id.
 fn check_without_databases(plan: &mut NodePlan) -> Result {
     let cluster = &mut plan.cluster;
-    match cluster.wanted.is_some() && !cluster.is_id_tentative {
-        true => cluster.identify(&plan.data, None).map(drop),
-        false => Ok(()),
+    if cluster.wanted.is_some() && !cluster.is_id_tentative {
+        cluster.identify(&plan.data, None).map(drop)
+    } else {
+        Ok(())
     }
 }
 

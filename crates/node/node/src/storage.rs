@@ -158,9 +158,10 @@ impl PendingStore {
             return Self::Deferred(disk).finish(plan).await.map(Self::Open);
         }
         // The cluster may refuse a new node that has no key. Opening the store would make it unencrypted for good.
-        Ok(match !has_store && plan.encryption() == Encryption::Off {
-            true => Self::Deferred(disk),
-            false => Self::Recovering(recover(plan, disk)),
+        Ok(if !has_store && plan.encryption() == Encryption::Off {
+            Self::Deferred(disk)
+        } else {
+            Self::Recovering(recover(plan, disk))
         })
     }
 
@@ -186,7 +187,8 @@ impl PendingStore {
 
 /// Opens the store on a blocking thread, because recovery may take long.
 fn recover(plan: &NodePlan, disk: Arc<RealDisk>) -> JoinHandle<Result<Arc<dyn Store>>> {
-    let (data, engine) = (plan.data.clone(), plan.engine);
+    let data = plan.data.clone();
+    let engine = plan.engine;
     let sealer = plan.sealer.clone();
     spawn_blocking(move || open(engine, &data, disk, sealer))
 }
@@ -199,7 +201,8 @@ pub(crate) async fn open_broker(
 ) -> Result<Broker> {
     let mut options = plan.broker.clone();
     options.has_lost_records = crate::former::has_rejoined(&plan.data);
-    let (clock, entropy) = (Arc::new(clock), Arc::new(OsEntropy));
+    let clock = Arc::new(clock);
+    let entropy = Arc::new(OsEntropy);
     Broker::open(&plan.data, store, cluster, options, clock, entropy)
         .await
         .map_err(StartError::Broker)

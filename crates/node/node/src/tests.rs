@@ -24,7 +24,8 @@ fn a_hint_is_tried_until_the_node_registers_again() {
     assert!(book.everywhere(&catalog).into_iter().eq(everywhere));
 
     let mut again = registration(1, 1, "moved-again:1");
-    (again.known_boots, again.boot) = (vec![again.boot], BootId::from_bytes([2; 16]));
+    again.known_boots = vec![again.boot];
+    again.boot = BootId::from_bytes([2; 16]);
     catalog.apply(&Command::Register(again)).unwrap();
     assert_eq!(book.addresses(NodeId(1), &catalog), ["moved-again:1"]);
 }

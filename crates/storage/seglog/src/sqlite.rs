@@ -321,7 +321,8 @@ impl Store for SqliteStore {
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
         let sealer = self.sealer.as_deref();
-        let (mut next, mut frames) = (offsets.start, Vec::new());
+        let mut next = offsets.start;
+        let mut frames = Vec::new();
         for batch in batches {
             let batch = batch.map_err(|error| StoreError::Damaged(error.to_string()))?;
             let frame = Frame::store(partition, batch, sealer);

@@ -27,9 +27,10 @@ pub(crate) fn full(error: &Error) -> Error {
 }
 
 pub(crate) fn of_io(error: io::Error) -> Error {
-    let code = match files::durable::is_full(&error) {
-        true => ffi::SQLITE_FULL,
-        false => ffi::SQLITE_IOERR,
+    let code = if files::durable::is_full(&error) {
+        ffi::SQLITE_FULL
+    } else {
+        ffi::SQLITE_IOERR
     };
     failure(code, error.to_string())
 }

@@ -128,9 +128,12 @@ impl StateDb {
         let erased = rewritten.and_then(|()| self.merge_log());
         // The rewrite has dropped the free pages.
         self.keep_room();
-        erased.map_err(|error| match self.is_out_of_space(&error) {
-            true => full(&error),
-            false => error,
+        erased.map_err(|error| {
+            if self.is_out_of_space(&error) {
+                full(&error)
+            } else {
+                error
+            }
         })
     }
 

@@ -131,10 +131,8 @@ impl Cluster {
                 let nodes = view.nodes.iter().filter(is);
                 nodes.map(|node| node.id.into()).collect()
             };
-            let (alive, fenced) = (
-                ids_where(|it| it.liveness == "alive"),
-                ids_where(|it| it.fenced),
-            );
+            let alive = ids_where(|it| it.liveness == "alive");
+            let fenced = ids_where(|it| it.fenced);
             if alive != *ids || !fenced.is_disjoint(ids) {
                 let why = format!("node {id} sees {alive:?} alive and {fenced:?} fenced");
                 return Err(Failure::failed(why));
@@ -162,7 +160,8 @@ pub fn formation_obstacle(cluster: &ClusterAnswer, all: usize) -> Option<String>
     }
     // Draining and fenced nodes do not become voters.
     let fit = count(|node| node.liveness == "alive" && node.state == "active" && !node.fenced);
-    let (voters, wanted) = (count(|node| node.role == "voter"), voters_among(fit));
+    let voters = count(|node| node.role == "voter");
+    let wanted = voters_among(fit);
     if voters < wanted {
         return Some(format!("{voters} of {wanted} voters are chosen"));
     }

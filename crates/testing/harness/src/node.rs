@@ -203,11 +203,13 @@ impl Node {
 
 async fn send(request: RequestBuilder) -> Outcome<String> {
     let answer = request.send().await.while_doing("ask the node")?;
-    let (status, url) = (answer.status(), answer.url().clone());
+    let status = answer.status();
+    let url = answer.url().clone();
     let text = answer.text().await.while_doing("read the node's answer")?;
-    match status.is_success() {
-        true => Ok(text),
-        false => Err(Failure::failed(format!("{url}: {status} {text}"))),
+    if status.is_success() {
+        Ok(text)
+    } else {
+        Err(Failure::failed(format!("{url}: {status} {text}")))
     }
 }
 

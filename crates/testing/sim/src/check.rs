@@ -72,8 +72,9 @@ pub(crate) fn ensure(
     invariant: &'static str,
     detail: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
-    match holds {
-        true => Ok(()),
-        false => Err(Violation::new(invariant, detail())),
+    if holds {
+        Ok(())
+    } else {
+        Err(Violation::new(invariant, detail()))
     }
 }

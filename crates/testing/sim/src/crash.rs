@@ -92,7 +92,8 @@ pub fn explore_all(seed: u64, steps: usize, only: Option<u64>) -> Result<CrashRe
 }
 
 fn watch(driver: &Driver, run: CrashRun, progress: &Arc<Mutex<Progress>>) {
-    let (history, progress) = (Arc::clone(&driver.history), Arc::clone(progress));
+    let history = Arc::clone(&driver.history);
+    let progress = Arc::clone(progress);
     driver.disk.observe(Some(Box::new(move |disk, op| {
         let mut progress = progress.lock();
         let chosen = match run.only {

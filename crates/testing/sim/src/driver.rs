@@ -140,7 +140,10 @@ impl Driver {
     }
 
     fn append(&mut self, slot: usize, records: u32, value_bytes: usize) -> Result<(), Violation> {
-        let (Some((place, partition)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, partition)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         if self.history.lock().at(place).new_end.is_some() {
@@ -153,7 +156,8 @@ impl Driver {
             now: timestamp(self.now_ms),
         };
         let (id, batch) = self.history.lock().appending(place, shape);
-        let (history, disk) = (Arc::clone(&self.history), self.disk.another_process());
+        let history = Arc::clone(&self.history);
+        let disk = self.disk.another_process();
         let done = Box::new(move |result| history.lock().done(id, result, disk.op_count()));
         match log.append(partition, batch, done) {
             Ok(()) => self.history.lock().taken(),
@@ -183,7 +187,10 @@ impl Driver {
     }
 
     fn drop_partition(&mut self, slot: usize) -> Result<(), Violation> {
-        let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, id)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         self.history.lock().at(place).presence = Presence::Leaving;
@@ -199,7 +206,10 @@ impl Driver {
     }
 
     fn delete_before(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
-        let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, id)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         let before = {
@@ -226,7 +236,10 @@ impl Driver {
 
     /// Truncates a partition. Records past the new end may survive a crash only until the call returns.
     fn truncate(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
-        let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, id)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         let waits = || self.history.lock().at(place).has_waiting();
@@ -257,7 +270,10 @@ impl Driver {
 
     /// Rewrites finished segments with the same records. This must be invisible to readers, even after a crash.
     fn rewrite(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
-        let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, id)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         let up_to = share(self.history.lock().at(place), percent);
@@ -303,7 +319,8 @@ impl Driver {
         for (place, id) in (0..SLOTS).filter_map(|slot| self.partition(slot)) {
             let start = log.bounds(id).or_violate(S2)?.start;
             let mut history = self.history.lock();
-            let (least, most) = (history.at(place).start, history.at(place).start_max);
+            let least = history.at(place).start;
+            let most = history.at(place).start_max;
             ensure((least..=most).contains(&start), S2, || {
                 format!(
                     "{id}: retention moved the start from {least} to {start}, allowed was {most}"
@@ -316,7 +333,10 @@ impl Driver {
 
     /// Checks that a read returns exactly the appended bytes, and only acked records.
     fn read(&mut self, slot: usize, percent: u64) -> Result<(), Violation> {
-        let (Some((place, id)), Some(log)) = (self.partition(slot), &self.log) else {
+        let Some((place, id)) = self.partition(slot) else {
+            return Ok(());
+        };
+        let Some(log) = &self.log else {
             return Ok(());
         };
         let mut history = self.history.lock();
@@ -345,7 +365,8 @@ impl Driver {
             self.ops_seen = op.number + 1;
             self.trace.note(format_args!("  {op}"));
         }
-        let (acks, at) = (self.history.lock().acks.len(), self.disk.elapsed());
+        let acks = self.history.lock().acks.len();
+        let at = self.disk.elapsed();
         self.trace.note(format_args!("  {acks} acks at {at:?}"));
     }
 }

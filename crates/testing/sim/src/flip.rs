@@ -148,7 +148,8 @@ fn reads_are_exact_or_damaged(log: &Log, expected: &PartitionContents) -> Result
             expected.bounds
         )
     })?;
-    let (mut at, mut reported) = (bounds.start, false);
+    let mut at = bounds.start;
+    let mut reported = false;
     while at < bounds.end {
         match log.read(id, at, 3_000) {
             Ok(batches) => {

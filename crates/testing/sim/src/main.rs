@@ -191,7 +191,8 @@ fn every_crash(args: &Args) -> Result<(), String> {
     let command = format!("crash --seed {} --steps {}", args.seed, args.disk_steps());
     let report = crash::explore_all(args.seed, args.disk_steps(), args.op);
     let report = report.map_err(|violation| failed(&violation, &command))?;
-    let (points, recoveries) = (report.crash_points, report.recoveries);
+    let points = report.crash_points;
+    let recoveries = report.recoveries;
     println!("crash: {points} crash points, {recoveries} recoveries, all invariants hold");
     Ok(())
 }
@@ -210,7 +211,8 @@ fn every_flip(args: &Args) -> Result<(), String> {
 }
 
 fn every_chaos(args: &Args) -> Result<(), String> {
-    let (mut lives, mut acks) = (0, 0);
+    let mut lives = 0;
+    let mut acks = 0;
     for report in run_seeds(args, "chaos", chaos::run)? {
         lives += report.lives;
         acks += report.acks;
@@ -223,7 +225,10 @@ fn every_chaos(args: &Args) -> Result<(), String> {
 }
 
 fn every_pure(args: &Args) -> Result<(), String> {
-    let (mut commands, mut starts, mut terms, mut refused) = (0, 0, 0, 0);
+    let mut commands = 0;
+    let mut starts = 0;
+    let mut terms = 0;
+    let mut refused = 0;
     for report in run_seeds(args, "pure", pure::run)? {
         commands += report.commands;
         starts += report.starts;
@@ -238,7 +243,10 @@ fn every_pure(args: &Args) -> Result<(), String> {
 }
 
 fn every_cluster(args: &Args) -> Result<(), String> {
-    let (mut agreed, mut acknowledged, mut starts, mut leaders) = (0, 0, 0, 0);
+    let mut agreed = 0;
+    let mut acknowledged = 0;
+    let mut starts = 0;
+    let mut leaders = 0;
     let mut faults = whole::Faults::default();
     for report in run_seeds(args, "cluster", whole::run)? {
         agreed += report.agreed;
@@ -257,7 +265,8 @@ fn every_cluster(args: &Args) -> Result<(), String> {
 fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
     let reports = run_seeds(args, scenario.name(), |seed| scenario.run(seed))?;
     let sum = |count: fn(&Report) -> u64| reports.iter().map(count).sum::<u64>();
-    let (starts, acked) = (sum(|it| it.starts), sum(|it| it.acknowledged));
+    let starts = sum(|it| it.starts);
+    let acked = sum(|it| it.acknowledged);
     let slowest = reports.iter().map(|it| it.convergence).max();
     let summary = match scenario {
         Scenario::Replicas => format!(

@@ -72,7 +72,8 @@ struct World {
 pub fn run(seed: u64) -> Result<u32, Violation> {
     let mut world = World::new(seed);
     // Each seed has its own faults, so that many have none and must be dense throughout.
-    let (has_disk_faults, has_absences) = (seed % 2 == 1, seed % 4 >= 2);
+    let has_disk_faults = seed % 2 == 1;
+    let has_absences = seed % 4 >= 2;
     let mut appends = 0;
     for _ in 0..STEPS {
         world.now = world.now.after(STEP);
@@ -201,7 +202,8 @@ impl World {
 
     /// Asks the reachable replicas for their ends. Returns the furthest end, and whether no later offset was used.
     fn recover(&mut self, at: usize) -> (Offset, bool) {
-        let (link, (end, last_epoch)) = (&self.links[at], self.disk.logs[at]);
+        let link = &self.links[at];
+        let (end, last_epoch) = self.disk.logs[at];
         if link.mode == Mode::Leader {
             return (link.replicas[0], true);
         }
@@ -209,10 +211,12 @@ impl World {
             .replicas
             .map(|end| (self.random.below(3) > 0).then_some(end));
         let furthest = answers.into_iter().flatten().fold(end, Ord::max);
-        let replicas = match answers.contains(&None) {
-            _ if furthest > end => ReplicaComparison::SomeAhead,
-            true => ReplicaComparison::SomeSilent,
-            false => ReplicaComparison::NoneAhead,
+        let replicas = if furthest > end {
+            ReplicaComparison::SomeAhead
+        } else if answers.contains(&None) {
+            ReplicaComparison::SomeSilent
+        } else {
+            ReplicaComparison::NoneAhead
         };
         let log = OwnLogState {
             created: link.created,
@@ -237,11 +241,13 @@ impl World {
         } else {
             self.recover(at)
         };
-        let first = match is_proven {
-            true => end.max(start),
+        let first = if is_proven {
+            end.max(start)
+        } else if at + 1 < self.links.len() {
             // A jump after the change would give late messages, which the node republishes in the successor.
-            false if at + 1 < self.links.len() => return Ok(false),
-            false => OriginEpoch::after(end, self.now).first_offset(),
+            return Ok(false);
+        } else {
+            OriginEpoch::after(end, self.now).first_offset()
         };
         let offsets = first..first.saturating_add(1 + self.random.below(999));
         let reused = self
@@ -256,7 +262,8 @@ impl World {
         })?;
         self.disk.logs[at] = (offsets.end, Some(self.disk.continuity.epoch()));
         let link = &mut self.links[at];
-        (link.is_open_in_this_boot, link.may_jump) = (true, false);
+        link.is_open_in_this_boot = true;
+        link.may_jump = false;
         if link.mode == Mode::Leader {
             link.replicas = [offsets.end; 2];
         }

@@ -87,7 +87,8 @@ impl World {
             if needed > free {
                 break;
             }
-            (free, at) = (free - needed, to);
+            free -= needed;
+            at = to;
         }
         Ok(at - position)
     }

@@ -79,7 +79,8 @@ impl World {
         self.operate(OpKind::Rename, from, |world, op| {
             op.to = Some(Arc::from(to));
             op.inode = world.find(from).ok_or(io::ErrorKind::NotFound)?;
-            let ((from_dir, from_name), (to_dir, to_name)) = (tree::split(from), tree::split(to));
+            let (from_dir, from_name) = tree::split(from);
+            let (to_dir, to_name) = tree::split(to);
             let target = world.dir_at(to_dir)?;
             let mut removed = Some(from_name.to_owned());
             if world.dir_at(from_dir)? != target {

@@ -117,7 +117,8 @@ fn a_fault_fires_once_on_the_matching_path() {
     let disk = disk_with("a", b"x");
     write(&disk, "b", b"x");
     disk.fail(OpKind::Read, "b", 1);
-    let (a, b) = (disk.open("a").unwrap(), disk.open("b").unwrap());
+    let a = disk.open("a").unwrap();
+    let b = disk.open("b").unwrap();
     let mut byte = [0];
     a.read_at(&mut byte, 0).unwrap();
     b.read_at(&mut byte, 0).unwrap();
@@ -158,7 +159,8 @@ fn a_full_disk_refuses_growth_only_and_recovers() {
 #[test]
 fn the_lock_is_exclusive_and_released_on_drop() {
     let disk = SimDisk::new(1);
-    let (first, second) = (disk.another_process(), disk.another_process());
+    let first = disk.another_process();
+    let second = disk.another_process();
     first.lock("lock").unwrap();
     assert_eq!(
         second.lock("lock").unwrap_err().kind(),

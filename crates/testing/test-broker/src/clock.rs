@@ -59,9 +59,10 @@ impl Clock for TestClock {
 
     fn wall(&self) -> Timestamp {
         let wall = Timestamp::from_millis(self.wall.load(Ordering::SeqCst).cast_signed()).unwrap();
-        match self.is_wall_running {
-            true => wall.after(self.started.elapsed()),
-            false => wall,
+        if self.is_wall_running {
+            wall.after(self.started.elapsed())
+        } else {
+            wall
         }
     }
 }

@@ -45,7 +45,8 @@ impl TestBroker {
     pub async fn start(options: BrokerOptions) -> Self {
         let dir = data_dir();
         let store = open_log(dir.path());
-        let (clock, entropy) = (TestClock::running(), Arc::new(OsEntropy));
+        let clock = TestClock::running();
+        let entropy = Arc::new(OsEntropy);
         let cluster = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone());
         let cluster = cluster.await.unwrap();
         let opened = Broker::open(
@@ -68,7 +69,9 @@ impl TestBroker {
 
 /// Changes a topic to gossip mode as the releases before dense offsets did, so that its offsets jump.
 pub async fn switch_with_a_jump(cluster: &StandaloneCluster, id: TopicId, at: Timestamp) {
-    let (next, mode, places) = (TopicId::from_bytes([0xAB; 16]), Mode::Gossip, Vec::new());
+    let next = TopicId::from_bytes([0xAB; 16]);
+    let mode = Mode::Gossip;
+    let places = Vec::new();
     let switch = Command::SwitchMode {
         id,
         next,

@@ -49,9 +49,10 @@ pub fn poll_interval(started: Instant) -> Duration {
 pub fn memory_dir() -> std::io::Result<tempfile::TempDir> {
     const TMPFS: &str = "/dev/shm";
     let free_bytes = rustix::fs::statvfs(TMPFS).map_or(0, |it| it.f_bavail * it.f_frsize);
-    match free_bytes >= 4 << 30 {
-        true => tempfile::tempdir_in(TMPFS).or_else(|_| tempfile::tempdir()),
-        false => tempfile::tempdir(),
+    if free_bytes >= 4 << 30 {
+        tempfile::tempdir_in(TMPFS).or_else(|_| tempfile::tempdir())
+    } else {
+        tempfile::tempdir()
     }
 }
 

@@ -120,7 +120,8 @@ pub fn fill_disk(file: &Path) {
 /// Creates the file system, and runs the test in a child process that has it mounted.
 fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
     let folder = tempfile::tempdir()?;
-    let (image, root) = (folder.path().join("image"), folder.path().join("root"));
+    let image = folder.path().join("image");
+    let root = folder.path().join("root");
     std::fs::create_dir(&root)?;
     File::create(&image)?.set_len(file_system.image_bytes())?;
     let mut options = format!("-o size={IMAGE_BYTES}");

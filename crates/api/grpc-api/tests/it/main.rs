@@ -16,13 +16,12 @@ const FILES: [&str; 3] = [
 
 #[test]
 fn the_generated_code_is_current() {
-    let (generated, committed) = (tempfile::tempdir().unwrap(), Path::new("src/generated"));
+    let generated = tempfile::tempdir().unwrap();
+    let committed = Path::new("src/generated");
     generate(generated.path());
     for entry in fs::read_dir(generated.path()).unwrap().map(Result::unwrap) {
-        let (bytes, path) = (
-            fs::read(entry.path()).unwrap(),
-            committed.join(entry.file_name()),
-        );
+        let bytes = fs::read(entry.path()).unwrap();
+        let path = committed.join(entry.file_name());
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             fs::write(&path, &bytes).unwrap();
         }
@@ -46,9 +45,14 @@ fn generate(to: &Path) {
 
 /// Writes a file's descriptor into `to`, and returns the source code of its `SCHEMA` entry.
 fn entry(file: &FileDescriptorProto, to: &Path) -> String {
-    let (name, package) = (file.name(), file.package());
-    let ([service], []) = (&file.service[..], &file.dependency[..]) else {
-        panic!("{name}: reflection expects one service, and no import");
+    let name = file.name();
+    let package = file.package();
+    assert!(
+        file.dependency.is_empty(),
+        "{name}: reflection expects no import"
+    );
+    let [service] = &file.service[..] else {
+        panic!("{name}: reflection expects one service");
     };
     let mut file = file.clone();
     // Keep only source locations with comments, which `grpcurl describe` shows.

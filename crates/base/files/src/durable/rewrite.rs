@@ -90,7 +90,8 @@ mod tests {
         }
 
         fn sync(&self) -> io::Result<()> {
-            let (cache, mut disk) = (self.cache.borrow(), self.disk.borrow_mut());
+            let cache = self.cache.borrow();
+            let mut disk = self.disk.borrow_mut();
             for (at, dirty) in self.dirty.borrow_mut().iter_mut().enumerate() {
                 if std::mem::take(dirty) {
                     disk[at] = cache[at];

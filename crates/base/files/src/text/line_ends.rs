@@ -55,9 +55,11 @@ impl LineEnds {
             && std::mem::take(&mut self.is_after_return)
             && let Some(rest) = piece.strip_prefix(b"\n")
         {
-            (piece, self.has_line_feed) = (rest, true);
+            piece = rest;
+            self.has_line_feed = true;
         }
-        let (mut converted, mut from) = (Cow::Borrowed(piece), 0);
+        let mut converted = Cow::Borrowed(piece);
+        let mut from = 0;
         for at in memchr_iter(b'\r', piece).filter(|at| piece.get(at + 1) != Some(&b'\n')) {
             self.scan(piece.get(from..at).unwrap_or_default());
             from = at + 1;
@@ -66,8 +68,10 @@ impl LineEnds {
                 && let Some(byte) = converted.to_mut().get_mut(at)
             {
                 *byte = b'\n';
-                (self.position, self.depth) = (Position::LineStart, 0);
-                (self.has_return, self.is_after_return) = (true, from == piece.len());
+                self.position = Position::LineStart;
+                self.depth = 0;
+                self.has_return = true;
+                self.is_after_return = from == piece.len();
             } else {
                 self.step(b'\r');
             }
@@ -79,7 +83,9 @@ impl LineEnds {
     /// Advances over `text`. Only its last line matters, so a stream without CRs costs almost nothing.
     fn scan(&mut self, mut text: &[u8]) {
         if let Some(end) = memrchr(b'\n', text) {
-            (self.position, self.depth, self.has_line_feed) = (Position::LineStart, 0, true);
+            self.position = Position::LineStart;
+            self.depth = 0;
+            self.has_line_feed = true;
             text = text.get(end + 1..).unwrap_or_default();
         }
         loop {

@@ -53,7 +53,8 @@ pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), ExposedFileE
         let others = getgroups().unwrap_or_default();
         getegid().as_raw() == group || others.iter().any(|own| own.as_raw() == group)
     };
-    let (mode, group) = (metadata.mode() & 0o7777, metadata.gid());
+    let mode = metadata.mode() & 0o7777;
+    let group = metadata.gid();
     let verdict = check_mode(mode, group, is_own);
     let mut acl = [0; ACL_BYTES_MAX];
     if let Err(ExposedFileError::ToGroup { .. }) = verdict
@@ -75,7 +76,8 @@ fn check_acl(
 ) -> Result<(), ExposedFileError> {
     let mask = (mode & GROUP) >> 3;
     for &[tag_0, tag_1, rights, _, id @ ..] in entries.as_chunks::<8>().0 {
-        let (tag, id) = (u16::from_le_bytes([tag_0, tag_1]), u32::from_le_bytes(id));
+        let tag = u16::from_le_bytes([tag_0, tag_1]);
+        let id = u32::from_le_bytes(id);
         let (kind, id) = match tag {
             _ if u32::from(rights) & mask == 0 => continue,
             ACL_USER if !users.contains(&id) => ("user", id),

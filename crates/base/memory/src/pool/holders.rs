@@ -102,7 +102,8 @@ impl Holders {
         if taker.used().saturating_sub(pending) + bytes <= taker.bytes_max_now() {
             return None;
         }
-        let (now, held) = (Instant::now(), taker.held());
+        let now = Instant::now();
+        let held = taker.held();
         // A user evicts smaller ones only if it has no holders of its own to wait for.
         let has_holders = (self.users.get(&taker.id()))
             .is_some_and(|it| it.all.keys().any(|number| Some(*number) != own));
@@ -111,9 +112,10 @@ impl Holders {
             if it.user.is_allowed(0) || has_holders && size < held {
                 return None;
             }
-            let divisor = match taker.has_user() && size > held + bytes {
-                true => TENURE_DIVISOR,
-                false => 1,
+            let divisor = if taker.has_user() && size > held + bytes {
+                TENURE_DIVISOR
+            } else {
+                1
             };
             Some((size, Reverse(it.oldest(now, divisor, own)?), *id))
         });
@@ -123,7 +125,8 @@ impl Holders {
 
     /// Selects the oldest holder whose tenure has passed.
     pub(super) fn select_oldest(&mut self) -> Option<Victim> {
-        let (now, users) = (Instant::now(), self.users.iter());
+        let now = Instant::now();
+        let users = self.users.iter();
         let candidates = users.filter_map(|(id, it)| Some((it.oldest(now, 1, None)?, *id)));
         let (number, id) = candidates.min()?;
         self.ask(id, number)

@@ -134,9 +134,10 @@ impl Platform for Linux {
 
     fn process_memory(&self, pid: u32) -> Option<MemoryUse> {
         // In a PID namespace, `/proc` may number this process differently.
-        let path = match pid == std::process::id() {
-            true => "/proc/self/statm".to_owned(),
-            false => format!("/proc/{pid}/statm"),
+        let path = if pid == std::process::id() {
+            "/proc/self/statm".to_owned()
+        } else {
+            format!("/proc/{pid}/statm")
         };
         let text = fs::read_to_string(path).ok()?;
         let mut pages = text.split(' ').map(|pages| pages.parse::<u64>().ok());

@@ -27,9 +27,10 @@ impl Platform for Portable {
     fn allocate(&self, file: &File, _offset: u64, len: u64) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(file)?;
         // Some network file systems report a total size of 0, which means unknown.
-        match disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < len {
-            true => Err(Errno::NOSPC.into()),
-            false => Ok(()),
+        if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < len {
+            Err(Errno::NOSPC.into())
+        } else {
+            Ok(())
         }
     }
 

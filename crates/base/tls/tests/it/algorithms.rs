@@ -44,7 +44,8 @@ fn the_error_names_an_unsupported_signature_or_authority() {
     let by_rsa = |options| format!("cp rsa.crt trusted; CA=rsa issue {options}");
     let by_new = |key| format!("authority ca {key}; cp ca.crt trusted; issue");
     let pss = |salt| format!("-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:{salt}");
-    let (usual_salt, long_salt) = (pss("digest"), pss("max"));
+    let usual_salt = pss("digest");
+    let long_salt = pss("max");
     let rows: [Row<'_>; _] = [
         ("issue -sha384", "", None),
         ("issue -sha512", "ECDSA and SHA-512", REISSUED),

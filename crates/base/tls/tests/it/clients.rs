@@ -23,7 +23,8 @@ fn the_user_is_the_only_common_name_or_the_end_of_a_directory_path() {
             r"printf '[req]\ndistinguished_name=req\nstring_mask=MASK:{mask}' > config; REQUEST='-config config'"
         )
     };
-    let (bmp, teletex) = (mask("0x800"), mask("0x4"));
+    let bmp = mask("0x800");
+    let teletex = mask("0x4");
     let principal = "EXTENSIONS='subjectAltName=otherName:msUPN;UTF8:ann@example.com'";
     let rows = [
         ("", "/O=shop/CN=ann", Some("ann")),

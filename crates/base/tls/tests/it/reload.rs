@@ -20,7 +20,8 @@ struct Mount(TempDir);
 fn issue(name: &str, (from, until): (i32, i32), issuer: Option<&Issued>) -> Issued {
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (date_time_ymd(from, 1, 1), date_time_ymd(until, 1, 1));
+    params.not_before = date_time_ymd(from, 1, 1);
+    params.not_after = date_time_ymd(until, 1, 1);
     if name != "node" {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     }
@@ -73,7 +74,8 @@ impl Mount {
 #[test]
 fn a_new_certificate_is_used_once_its_key_is_there() {
     let [old, new] = [2040, 2041].map(|until| issue("node", (2020, until), None));
-    let ((mount, tls), now) = (Mount::serve(&[&old], &[]), year(2030));
+    let (mount, tls) = Mount::serve(&[&old], &[]);
+    let now = year(2030);
     assert_eq!(tls.reload(now), Ok(false));
 
     mount.update(&[&new], &old.key, &[]);
@@ -93,7 +95,8 @@ fn a_valid_chain_is_not_replaced_by_an_invalid_one() {
     let [old, expired, early] =
         [(2020, 2040), (2020, 2021), (2035, 2050)].map(|it| issue("node", it, Some(&root)));
     let under_stale = issue("node", (2020, 2050), Some(&stale));
-    let ((mount, tls), now) = (Mount::serve(&[&old], &[]), year(2030));
+    let (mount, tls) = Mount::serve(&[&old], &[]);
+    let now = year(2030);
     let rows = [
         (
             &[&expired][..],
@@ -124,10 +127,8 @@ fn a_valid_chain_is_not_replaced_by_an_invalid_one() {
 fn the_expiry_is_the_earliest_of_the_chain_and_the_authorities() {
     let root = issue("root", (2020, 2060), None);
     let [middle, renewed] = [2035, 2055].map(|until| issue("middle", (2020, until), Some(&root)));
-    let (leaf, users) = (
-        issue("node", (2020, 2050), Some(&middle)),
-        issue("users", (2020, 2033), None),
-    );
+    let leaf = issue("node", (2020, 2050), Some(&middle));
+    let users = issue("users", (2020, 2033), None);
     let rows = [
         (
             &[&leaf, &middle, &root][..],

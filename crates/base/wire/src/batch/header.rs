@@ -84,9 +84,10 @@ impl BatchHeader {
     /// Returns the producer of a batch whose records belong to a transaction.
     #[inline]
     pub const fn transactional_producer(&self) -> Option<Producer> {
-        match self.is_transactional && !self.is_control {
-            true => self.producer,
-            false => None,
+        if self.is_transactional && !self.is_control {
+            self.producer
+        } else {
+            None
         }
     }
 }
@@ -300,7 +301,8 @@ impl Fields {
                 base_sequence: Sequence::from_wire(base_sequence)?,
             })
         };
-        let (id, epoch) = (producer_id, producer_epoch);
+        let id = producer_id;
+        let epoch = producer_epoch;
         producer().map(Some).ok_or(BatchError::Producer {
             id,
             epoch,

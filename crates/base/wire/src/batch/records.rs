@@ -147,9 +147,10 @@ impl Records {
     }
 
     fn slice(&self, place: Range<usize>) -> Bytes {
-        match self.has_contents {
-            true => self.payload.slice(place),
-            false => Bytes::new(),
+        if self.has_contents {
+            self.payload.slice(place)
+        } else {
+            Bytes::new()
         }
     }
 

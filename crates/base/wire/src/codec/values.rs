@@ -215,7 +215,8 @@ impl<F: Format, T: Coded<F> + Ord> Coded<F> for SortedSet<T> {
     }
 
     fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError> {
-        let (mut set, items) = (Self::new(), Vec::<T>::read(from)?);
+        let mut set = Self::new();
+        let items = Vec::<T>::read(from)?;
         from.check(!F::SORTED_SETS || items.is_sorted_by(|a, b| a < b), "set")?;
         set.extend(items);
         Ok(set)

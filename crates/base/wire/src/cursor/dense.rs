@@ -50,7 +50,8 @@ pub(super) fn put(out: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<Vec<(PartitionIndex, Offset)>, ReadFault> {
     let indexes = read_indexes(reader)?;
     let mut positions = Vec::with_capacity(indexes.len());
-    let (mut offset, mut repeats) = (0_u64, 0_u64);
+    let mut offset = 0_u64;
+    let mut repeats = 0_u64;
     for index in indexes {
         if repeats > 0 {
             repeats -= 1;
@@ -75,7 +76,8 @@ fn read_indexes(reader: &mut Reader<'_>) -> Result<Vec<PartitionIndex>, ReadFaul
     if runs > (reader.remaining() / RUN_BYTES_MIN) as u64 {
         return Err(ReadFault::Length);
     }
-    let (mut indexes, mut next) = (Vec::new(), 0_u64);
+    let mut indexes = Vec::new();
+    let mut next = 0_u64;
     for _ in 0..runs {
         let first = next.checked_add(reader.unsigned()?);
         let first = first.ok_or(ReadFault::Varint)?;

@@ -151,7 +151,8 @@ impl MultiCursor {
         };
         let count = from.count()?;
         from.check(count <= FOLLOWED_TOPICS_MAX, "topic count")?;
-        let (mut topics, mut room) = (SortedMap::new(), FOLLOWED_PARTITIONS_MAX);
+        let mut topics = SortedMap::new();
+        let mut room = FOLLOWED_PARTITIONS_MAX;
         for _ in 0..count {
             let key = IdPrefix(from.get()?);
             let is_sorted = topics.last_key_value().is_none_or(|(last, _)| *last < key);
@@ -224,9 +225,11 @@ fn write_positions(to: &mut Writer, positions: &Positions) {
 
 fn read_positions(from: &mut Reader<'_>, room: usize) -> Result<Positions, DecodeError> {
     let header = from.count()?;
-    let (count, is_sparse) = (header / 2, header % 2 == 1);
+    let count = header / 2;
+    let is_sparse = header % 2 == 1;
     from.check(count <= room, "position count")?;
-    let (mut positions, mut next) = (Vec::new(), 0);
+    let mut positions = Vec::new();
+    let mut next = 0;
     for _ in 0..count {
         let index: u32 = if is_sparse { from.get()? } else { next };
         let is_valid = (next..PARTITIONS_PER_TOPIC_MAX).contains(&index);

@@ -203,7 +203,8 @@ fn every_flipped_bit_is_detected() {
 
 #[test]
 fn a_batch_is_placed_without_a_copy_when_nobody_shares_it() {
-    let (offset, epoch) = (Offset::new(1 << 40).unwrap(), LeaderEpoch(9));
+    let offset = Offset::new(1 << 40).unwrap();
+    let epoch = LeaderEpoch(9);
     let alone = small_batch();
     let address = alone.bytes().as_ptr();
     let placed = alone.placed_at(offset, epoch);

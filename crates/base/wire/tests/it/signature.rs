@@ -44,7 +44,8 @@ fn a_signed_batch_has_the_same_records_as_an_unsigned_one() {
 fn any_change_invalidates_the_signature() {
     let signed = small_batch().signed_by(sign);
     for (offset, epoch) in [(9, 0), (0, signed.header().leader_epoch.0 + 1)] {
-        let (offset, epoch) = (Offset::new(offset).unwrap(), LeaderEpoch(epoch));
+        let offset = Offset::new(offset).unwrap();
+        let epoch = LeaderEpoch(epoch);
         assert!(!is_genuine(&signed.clone().placed_at(offset, epoch)));
     }
     let mut bytes = signed.bytes().to_vec();

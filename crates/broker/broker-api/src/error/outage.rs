@@ -196,9 +196,10 @@ pub enum Outage {
 impl Outage {
     /// Returns the message, with the advice to retry exactly once.
     pub(super) fn with_advice(&self) -> String {
-        match self.advises_retry() {
-            true => self.to_string(),
-            false => format!("{self}; try again"),
+        if self.advises_retry() {
+            self.to_string()
+        } else {
+            format!("{self}; try again")
         }
     }
 

@@ -93,12 +93,14 @@ impl Gossip {
         if !self.may_exchange(self.node.id(), topic.id) {
             return Vec::new();
         }
-        let mut hubs = match self.is_stored_everywhere(topic) {
-            true => self.node.other_hubs(),
-            false => self.topics.replicas_and_substitutes(topic),
+        let mut hubs = if self.is_stored_everywhere(topic) {
+            self.node.other_hubs()
+        } else {
+            self.topics.replicas_and_substitutes(topic)
         };
         hubs.retain(|hub| *hub != self.node.id() && self.node.is_up(*hub));
-        let (catalog, sick) = (self.node.catalog(), self.node.sick_nodes());
+        let catalog = self.node.catalog();
+        let sick = self.node.sick_nodes();
         let substitutes = self.substitutes(topic);
         // Records do not get past a hub that cannot store them, or that is fenced and so cut off from the others.
         let drawbacks = |hub: &NodeId| {
@@ -114,7 +116,8 @@ impl Gossip {
     }
 
     fn due_attachments(&self) -> SortedMap<NodeId, Vec<Attach>> {
-        let (catalog, cluster) = (self.node.catalog(), &self.node.cluster);
+        let catalog = self.node.catalog();
+        let cluster = &self.node.cluster;
         let hubs = catalog.hubs().filter(|hub| self.node.is_up(hub.id));
         let sessions = SortedMap::from_iter(
             hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))),

@@ -61,7 +61,8 @@ impl Parents {
             choice.retry_at = None;
         }
         let former = choice.parent.take_if(|it| !candidates.contains(&it.hub));
-        (choice.candidates, choice.downloads) = (candidates, downloads);
+        choice.candidates = candidates;
+        choice.downloads = downloads;
         former.map(|it| it.hub)
     }
 
@@ -101,7 +102,8 @@ impl Parents {
     ) -> Vec<Attach> {
         let due = self.0.iter_mut().filter_map(|(topic, choice)| {
             let (hub, session) = choice.due(now, sessions)?;
-            let (topic, downloads) = (*topic, choice.downloads);
+            let topic = *topic;
+            let downloads = choice.downloads;
             choice.parent = Some(Parent {
                 hub,
                 session,
@@ -158,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_topic_attaches_only_when_it_has_something_to_send_or_to_receive() {
-        let (mut parents, hubs) = (Parents::default(), vec![NodeId(1), NodeId(2)]);
+        let mut parents = Parents::default();
+        let hubs = vec![NodeId(1), NodeId(2)];
         parents.set(TOPIC, hubs.clone(), false);
         assert_eq!(due(&mut parents, 0, 1), []);
         parents.set(TOPIC, hubs.clone(), true);

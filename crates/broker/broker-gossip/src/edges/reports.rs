@@ -28,9 +28,10 @@ struct Sent {
 
 impl Gossip {
     pub async fn exchange_edge_reports(self: Arc<Self>) {
-        match self.is_edge {
-            true => self.send_reports().await,
-            false => self.keep_reports().await,
+        if self.is_edge {
+            self.send_reports().await;
+        } else {
+            self.keep_reports().await;
         }
     }
 
@@ -54,7 +55,8 @@ impl Gossip {
     }
 
     async fn send_reports(&self) {
-        let (mut ticks, mut sent) = (every(CHECK_INTERVAL), SortedMap::<NodeId, Sent>::new());
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut sent = SortedMap::<NodeId, Sent>::new();
         loop {
             ticks.tick().await;
             let unsent_messages = self.unsent_messages();
@@ -96,7 +98,8 @@ impl Gossip {
         for (edge, report) in &saved {
             self.edges.reports.lock().entry(*edge).or_insert(*report);
         }
-        let (mut ticks, mut save_at) = (every(CHECK_INTERVAL), Instant::now());
+        let mut ticks = every(CHECK_INTERVAL);
+        let mut save_at = Instant::now();
         loop {
             ticks.tick().await;
             let reports = self.note_connected_edges();
@@ -112,7 +115,8 @@ impl Gossip {
 
     /// Updates the times at which the edge nodes were last seen, and returns all reports.
     fn note_connected_edges(&self) -> Vec<(NodeId, EdgeReport)> {
-        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let catalog = self.node.catalog();
+        let now = self.node.time();
         let mut reports = self.edges.reports.lock();
         reports.retain(|edge, _| !catalog.is_removed(*edge));
         let connected = reports.iter_mut().filter(|it| self.node.is_up(*it.0));

@@ -56,7 +56,8 @@ impl Gossip {
     }
 
     fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         let profiles = self.directory.registered();
         let own = self.own_subscriptions().into_iter();
         let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();

@@ -53,7 +53,8 @@ impl Gossip {
 
     /// Pulls the records that other nodes have. If they do not respond, consumers get only the local records.
     async fn catch_up(&self, topic: &GossipTopic) {
-        let (until, demand) = (Deadline::now() + CATCH_UP_TIMEOUT, &topic.gossip.demand);
+        let until = Deadline::now() + CATCH_UP_TIMEOUT;
+        let demand = &topic.gossip.demand;
         let Ok(mut last) = timeout_at(until, demand.asking.lock()).await else {
             return;
         };
@@ -88,7 +89,9 @@ impl Gossip {
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
         for (node, heads) in responses.iter().filter(|_| !is_complete) {
-            let (by, topic, heads) = ((*node).into(), topic.id, heads.clone());
+            let by = (*node).into();
+            let topic = topic.id;
+            let heads = heads.clone();
             self.feed_machine(Input::AnnounceResponse { by, topic, heads });
         }
         let is_whole = is_complete && !responses.is_empty();
@@ -116,7 +119,8 @@ impl Gossip {
         topic: &GossipTopic,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
-        let (heads, revision) = (topic.synced_ends(), topic.agreed().changed);
+        let heads = topic.synced_ends();
+        let revision = topic.agreed().changed;
         // An edge node asks only its parent, whose records it gets.
         let count = if self.is_edge {
             1

@@ -120,9 +120,10 @@ impl Gossip {
         }
         let update = self.directory.update(|own| {
             for topic in topics {
-                match is_on {
-                    true => own.subscriptions.insert(topic.clone(), self.id_of(topic)),
-                    false => own.subscriptions.remove(topic),
+                if is_on {
+                    own.subscriptions.insert(topic.clone(), self.id_of(topic))
+                } else {
+                    own.subscriptions.remove(topic)
                 };
             }
         });
@@ -152,9 +153,10 @@ impl Gossip {
     ) -> Result<(), TopicError> {
         let change = |own: &mut NodeProfile| {
             for entry in topics.iter().map(|topic| (node, topic.clone())) {
-                match is_on {
-                    true => own.pending.insert(entry),
-                    false => own.pending.remove(&entry),
+                if is_on {
+                    own.pending.insert(entry)
+                } else {
+                    own.pending.remove(&entry)
                 };
             }
         };
@@ -170,9 +172,10 @@ impl Gossip {
                 .any(|topic| it.pending.contains(&(node, topic.clone())))
         });
         for holder in holders.iter().map(|profile| profile.node) {
-            match holder == self.node.id() {
-                true => self.change_subscriptions(node, topics, false).await?,
-                false => self.change_remotely(holder, node, topics, false).await?,
+            if holder == self.node.id() {
+                self.change_subscriptions(node, topics, false).await?;
+            } else {
+                self.change_remotely(holder, node, topics, false).await?;
             }
         }
         Ok(!holders.is_empty())

@@ -99,9 +99,10 @@ impl PushBuilder {
 }
 
 fn share_of(part: &PushedRange, left: usize) -> usize {
-    match part.is_from_exact {
-        true => left,
-        false => left.min(UNCERTAIN_END_BYTES),
+    if part.is_from_exact {
+        left
+    } else {
+        left.min(UNCERTAIN_END_BYTES)
     }
 }
 

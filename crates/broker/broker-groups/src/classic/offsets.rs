@@ -46,10 +46,12 @@ impl Groups {
             return Ok(plan.failures);
         }
         // A commit without a member is a reset: it excludes all other commits, and voids earlier deliveries.
-        let (ledger, is_reset) = (coordinator.ledgers.of(group), fence.is_none());
-        let _lock = match is_reset {
-            true => (Some(ledger.commits.write().await), None),
-            false => (None, Some(ledger.commits.read().await)),
+        let ledger = coordinator.ledgers.of(group);
+        let is_reset = fence.is_none();
+        let _lock = if is_reset {
+            (Some(ledger.commits.write().await), None)
+        } else {
+            (None, Some(ledger.commits.read().await))
         };
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
         let mut gossiped = self.in_gossip_topics(&positions.collect());
@@ -88,7 +90,8 @@ impl Groups {
                 SortedMap::from_iter(topics.map(|topic| (topic.name.clone(), SortedMap::new())))
             }
         };
-        let (catalog, mut offsets) = (self.node.catalog(), PartitionMap::default());
+        let catalog = self.node.catalog();
+        let mut offsets = PartitionMap::default();
         for (name, indexes) in wanted {
             let Some(chain) = self.chain_named(&name) else {
                 // A commit in a topic that this node has not opened yet must not look like no commit.
@@ -97,9 +100,10 @@ impl Groups {
                 }
                 continue;
             };
-            let indexes: Vec<_> = match is_all {
-                true => (0..chain.partitions()).map(PartitionIndex).collect(),
-                false => indexes.into_keys().collect(),
+            let indexes: Vec<_> = if is_all {
+                (0..chain.partitions()).map(PartitionIndex).collect()
+            } else {
+                indexes.into_keys().collect()
             };
             let mut commits =
                 coordinator.commits_with_metadata(group, chain.logs_to_fetch(&indexes))?;
@@ -147,7 +151,8 @@ impl Groups {
                 .map_or_else(|| name.clone(), |it| catalog.public_name(it))
         };
         let subscribed: HashSet<TopicName> = subscribed.map(public_name).collect();
-        let (mut changes, mut failures) = (Changes::new(), Failures::default());
+        let mut changes = Changes::new();
+        let mut failures = Failures::default();
         for (name, indexes) in &partitions.0 {
             let chain = self.chain_named(name);
             for index in indexes.keys().copied() {
@@ -171,7 +176,8 @@ impl Groups {
     pub(super) fn plan_commit(&self, offsets: PartitionMap<Option<CommittedOffset>>) -> CommitPlan {
         let mut plan = CommitPlan::default();
         for (name, offsets) in offsets.0 {
-            let (chain, mut committed) = (self.chain_named(&name), SortedMap::new());
+            let chain = self.chain_named(&name);
+            let mut committed = SortedMap::new();
             for (index, offset) in offsets {
                 let at = offset.as_ref().map(|it| it.offset).unwrap_or_default();
                 let id = chain.as_ref().and_then(|it| it.log_to_commit(index, at));
@@ -207,7 +213,8 @@ impl Groups {
         if changes.is_empty() {
             return Ok(());
         }
-        let (mut set, mut deleted) = (Vec::new(), Vec::new());
+        let mut set = Vec::new();
+        let mut deleted = Vec::new();
         for (id, commit) in &changes {
             match commit {
                 Some(commit) => set.push((*id, commit.offset)),

@@ -95,7 +95,8 @@ impl<'a> Evidence<'a> {
         let positions = self.group.positions();
         let mut unknown = positions.filter_map(|it| Some((it, it.reason.as_ref()?)));
         let (position, why) = unknown.next()?;
-        let (place, more) = (place(position), others(unknown.count(), "partition"));
+        let place = place(position);
+        let more = others(unknown.count(), "partition");
         Some(DiagnosticFinding {
             reason: "partition_unavailable",
             message: format!("The group cannot read {place}{more}: {why}."),
@@ -108,7 +109,8 @@ impl<'a> Evidence<'a> {
             return None;
         }
         let topics = HashSet::<_>::from_iter(self.lagging.iter().map(|it| &it.position.topic));
-        let (topic, more) = (topics.iter().min()?, others(topics.len() - 1, "topic"));
+        let topic = topics.iter().min()?;
+        let more = others(topics.len() - 1, "topic");
         Some(DiagnosticFinding {
             reason: "no_members",
             message: format!(
@@ -175,7 +177,8 @@ impl<'a> Evidence<'a> {
 
     fn shared_name(&self) -> Option<DiagnosticFinding> {
         let mut shared = self.group.members.iter().filter(|member| member.is_shared);
-        let (consumer, more) = (name(shared.next()?), others(shared.count(), "name"));
+        let consumer = name(shared.next()?);
+        let more = others(shared.count(), "name");
         Some(DiagnosticFinding {
             reason: "shared_name",
             message: format!(
@@ -209,7 +212,8 @@ impl<'a> Evidence<'a> {
             (owner != stall.consumer).then_some((owner, stall))
         });
         let (owner, stall) = waits.next()?;
-        let (holder, more) = (&stall.consumer, others(waits.count(), "partition"));
+        let holder = &stall.consumer;
+        let more = others(waits.count(), "partition");
         Some(DiagnosticFinding {
             reason: "waiting_for_handover",
             message: format!(
@@ -229,7 +233,8 @@ impl<'a> Evidence<'a> {
             .filter(|it| it.is_predecessor)
             .map(|it| it.position);
         let mut blocking = earlier.filter(|it| waiting.contains(&it.topic));
-        let (place, more) = (place(blocking.next()?), blocking.count());
+        let place = place(blocking.next()?);
+        let more = blocking.count();
         Some(DiagnosticFinding {
             reason: "waiting_for_predecessor",
             message: format!(
@@ -259,7 +264,8 @@ impl<'a> Evidence<'a> {
     }
 
     fn idle_members(&self) -> Option<DiagnosticFinding> {
-        let (idle, members) = (self.idle_members, self.group.members.len());
+        let idle = self.idle_members;
+        let members = self.group.members.len();
         // Any busy group has some lag, so only a backlog of old messages shows that more readers would help.
         let long_ago = self.now.before(GROUP_STALL_TIME);
         let mut lagging = self.lagging.iter().filter(|_| idle > 0 && self.is_stable());
@@ -270,12 +276,11 @@ impl<'a> Evidence<'a> {
             message: format!(
                 "Topic '{topic}' has unread messages, but too few partitions to give {idle} of the {members} members any."
             ),
-            advice: match behind.is_gossip {
-                true => {
-                    "Publish through more nodes, because a gossip topic has one partition per node."
-                        .to_owned()
-                }
-                false => format!("Give topic '{topic}' at least {members} partitions."),
+            advice: if behind.is_gossip {
+                "Publish through more nodes, because a gossip topic has one partition per node."
+                    .to_owned()
+            } else {
+                format!("Give topic '{topic}' at least {members} partitions.")
             },
         })
     }
@@ -286,7 +291,8 @@ fn name(member: &GroupMember) -> &str {
 }
 
 fn place(position: &GroupCommit) -> String {
-    let (partition, topic) = (position.partition, &position.topic);
+    let partition = position.partition;
+    let topic = &position.topic;
     format!("partition {partition} of topic '{topic}'")
 }
 

@@ -41,7 +41,8 @@ impl Groups {
         poll: &MemberPoll<'_>,
         is_current: bool,
     ) -> Result<Joined, GroupError> {
-        let (coordinator, slot) = (poll.coordinator, &poll.slot);
+        let coordinator = poll.coordinator;
+        let slot = &poll.slot;
         let current = || {
             poll.names
                 .iter()
@@ -110,7 +111,8 @@ impl Groups {
                     .map(|it| (it.name.clone(), cursor)),
             );
         }
-        let (slot, newest) = (&poll.slot, self.newest_begun(poll, topics));
+        let slot = &poll.slot;
+        let newest = self.newest_begun(poll, topics);
         let mut sources = Vec::with_capacity(topics.len());
         for current in topics {
             let after = after.remove(&current.name);

@@ -143,7 +143,8 @@ impl Groups {
             )
         });
 
-        let (mut positions, mut unknown) = (Vec::new(), Vec::new());
+        let mut positions = Vec::new();
+        let mut unknown = Vec::new();
         let mut missed = MissedEnds::default();
         for (located, (source, partitions)) in join_all(located).await.into_iter().zip(&due) {
             let topic = &source.topic;

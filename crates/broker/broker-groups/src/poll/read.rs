@@ -46,7 +46,8 @@ impl Groups {
         };
         let until = wait_max.map_or(poll.deadline, |it| poll.deadline.min(Instant::now() + it));
         let read = async {
-            let (None, [lane], [topic]) = (poll.several, &mut *plan.lanes, &*plan.topics) else {
+            let sources = (poll.several, &mut *plan.lanes, &*plan.topics);
+            let (None, [lane], [topic]) = sources else {
                 let found = self.read_ready(poll, &mut plan.lanes, &plan.topics, until, memory);
                 return Ok(Box::pin(found).await);
             };
@@ -214,7 +215,8 @@ impl Groups {
                 && own.is_none()
                 && let Some(next) = self.read.advance(lane.topic.id, &positions())
             {
-                (cursor, has_advanced) = (next, true);
+                cursor = next;
+                has_advanced = true;
             } else if lane.topic.is_closed() {
                 // The assigned partitions are those that follow the closed logs.
                 page.assignment
@@ -253,9 +255,10 @@ impl Groups {
         topic: &MemberTopic,
         cursor: &Cursor,
     ) -> Vec<(PartitionId, Offset)> {
-        let (Some(from), granted) = (&topic.closed_from, &topic.grant.partitions) else {
+        let Some(from) = &topic.closed_from else {
             return Vec::new();
         };
+        let granted = &topic.grant.partitions;
         let commits = poll
             .coordinator
             .commits(&poll.slot.group, Some(granted.clone()));
@@ -286,7 +289,8 @@ impl MemberPoll<'_> {
         membership: &Arc<Membership>,
         topics: &[MemberTopic],
     ) -> Result<(), GroupError> {
-        let (coordinator, slot) = (self.coordinator, &self.slot);
+        let coordinator = self.coordinator;
+        let slot = &self.slot;
         // Records are withheld until a previous owner, or the member itself, commits.
         let is_withheld = |it: &MemberTopic| {
             it.grant.partitions.len() < it.assigned.len() || it.grant.max_records == 0

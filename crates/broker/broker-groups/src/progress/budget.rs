@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn beyond_the_budget_only_known_groups_advance() {
-        let (progress, topic) = (Progress::default(), TopicId::from_bytes([7; 16]));
+        let progress = Progress::default();
+        let topic = TopicId::from_bytes([7; 16]);
         let log = PartitionId {
             topic,
             index: PartitionIndex(0),

@@ -81,7 +81,8 @@ impl ProgressExchange {
             // One attempt, because a slow edge node must not delay every read. It pushes its progress anyway.
             self.progress.pulled_from.lock().insert(node);
         }
-        let (revision, heads) = (topic.agreed().changed, topic.synced_ends());
+        let revision = topic.agreed().changed;
+        let heads = topic.synced_ends();
         let request = exchange_heads(&self.remote, node, topic.id, revision, heads, true);
         let Ok(ahead) = request.await else {
             return;

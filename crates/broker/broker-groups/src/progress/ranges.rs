@@ -58,7 +58,9 @@ impl Progress {
     ) {
         let marks = self.groups.lock().get(name).cloned().unwrap_or_default();
         let range = |(log, offsets): (PartitionId, Range<Offset>)| {
-            let (resets, from, to) = (marks.get(&log)?.resets, offsets.start, offsets.end);
+            let resets = marks.get(&log)?.resets;
+            let from = offsets.start;
+            let to = offsets.end;
             Some(FinishedRange {
                 log,
                 resets,

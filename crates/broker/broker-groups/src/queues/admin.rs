@@ -51,7 +51,8 @@ impl QueueService {
     fn was_mistyped(&self, host: &QueueHost, take: &LeaseRequest) -> bool {
         let exists = |topic: &TopicName| self.topics.by_name(topic).is_some();
         let state = host.state.lock();
-        let (queue, reader) = (&state.queue, &state.reader);
+        let queue = &state.queue;
+        let reader = &state.reader;
         let is_abandoned = reader.has_had_take && reader.running_takes == 0;
         let is_blank = queue.cursor().awaits_topic()
             && queue.next_number() == MessageNumber::default()
@@ -174,7 +175,8 @@ impl QueueService {
             return Err(QueueError::NotQueue.into());
         }
         let _creation = self.usage.creation.lock();
-        let (tenant, budget) = (current_tenant(), self.usage.queue_budget());
+        let tenant = current_tenant();
+        let budget = self.usage.queue_budget();
         if let Err(shortage) = tenant.check_count(Quota::Queues, budget)
             && queues.get(&group).is_none()
         {
@@ -198,7 +200,8 @@ impl QueueService {
         host: &QueueHost,
         reset: &GroupReset,
     ) -> Result<GroupDescription, GroupError> {
-        let (topic, start) = (&reset.topic, &reset.start);
+        let topic = &reset.topic;
+        let start = &reset.start;
         if reset.partition.is_some() {
             return Err(QueueError::PartitionReset.into());
         }

@@ -35,7 +35,9 @@ impl QueueHost {
                 after.parse().map_err(|_| QueueError::InvalidPage)?,
             ),
         };
-        let (mut copies, mut cursor, until) = (Vec::new(), start, Instant::now() + SEARCH_TIME_MAX);
+        let mut copies = Vec::new();
+        let mut cursor = start;
+        let until = Instant::now() + SEARCH_TIME_MAX;
         while !wanted.is_empty() && Instant::now() < until {
             let Some((found, false)) = self.read_copies(&cursor, TAKE_RECORDS_MAX).await? else {
                 wanted.clear();
@@ -49,7 +51,8 @@ impl QueueHost {
             copies.extend(chosen.map(|it| message(cursor.topic(), it)));
         }
         let count = self.submit_choice(choice.disposal, open, copies).await?;
-        (choice.messages, choice.after) = (wanted.into_iter().collect(), Some(cursor.encode()));
+        choice.messages = wanted.into_iter().collect();
+        choice.after = Some(cursor.encode());
         let rest = (!choice.messages.is_empty()).then_some(choice);
         Ok(DisposalOutcome {
             done: self.redriven(count),
@@ -83,9 +86,10 @@ impl QueueHost {
         while Instant::now() < until
             && let Some((found, false)) = self.read_copies(&cursor, max).await?
         {
-            match found.records.is_empty() {
-                true => cursor = found.cursor,
-                false => max /= 4,
+            if found.records.is_empty() {
+                cursor = found.cursor;
+            } else {
+                max /= 4;
             }
         }
         self.call(Request::RedriveCopies {
@@ -104,7 +108,8 @@ impl QueueHost {
         };
         let mut numbers = Vec::new();
         wanted.retain(|(index, offset)| {
-            let (queue, before) = (&self.state.lock().queue, numbers.len());
+            let queue = &self.state.lock().queue;
+            let before = numbers.len();
             let logs = chain.log_ids_of(*index).into_iter();
             numbers.extend(logs.flat_map(|log| queue.numbers_at(log, *offset)));
             numbers.len() == before

@@ -48,7 +48,8 @@ impl QueueClient {
     /// Answers for leases. If the coordinator of a gossip topic's queue stays unavailable, reports them as lost: a worker
     /// that retried the answer would not return to taking messages from the fallback coordinator.
     pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, GroupError> {
-        let (group, count) = (answer.group.clone(), answer.leases.len());
+        let group = answer.group.clone();
+        let count = answer.leases.len();
         match self.send_answer(answer).await {
             Err(error) if is_failover(&error) && self.groups.queue_uses_fallback(&group) => {
                 Ok(vec![Err(LeaseError::Foreign); count])

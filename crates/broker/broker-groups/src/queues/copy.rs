@@ -14,7 +14,9 @@ pub(super) fn copy(
     failed: &OpenMessage,
     original: Delivered,
 ) -> Record {
-    let (partition, offset, mut record) = (original.partition, original.offset, original.record);
+    let partition = original.partition;
+    let offset = original.offset;
+    let mut record = original.record;
     // The headers of an earlier failure are replaced, so that a message that fails repeatedly does not grow.
     remove_facts(&mut record);
     rename(&mut record, ID_HEADER, &format!("{FAILURE_PREFIX}id"));

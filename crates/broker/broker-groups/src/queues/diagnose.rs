@@ -29,9 +29,10 @@ fn full(queue: &QueueDescription) -> Option<DiagnosticFinding> {
         return None;
     }
     let count = open.unfinished() + open.failed;
-    let limit = match count >= u64::from(queue.settings.max_open) * 3 / 4 {
-        true => "max_open",
-        false => "the node's memory",
+    let limit = if count >= u64::from(queue.settings.max_open) * 3 / 4 {
+        "max_open"
+    } else {
+        "the node's memory"
     };
     let (cause, advice) = match queue.blocker.filter(|it| it.blocked >= open.failed) {
         Some(it) => (

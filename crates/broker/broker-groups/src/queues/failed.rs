@@ -30,11 +30,13 @@ impl QueueHost {
     pub(super) async fn copy_failed_messages(&self) {
         loop {
             self.signals.message_failed.notified().await;
-            let (mut first, mut error) = (Some(MessageNumber::default()), None);
+            let mut first = Some(MessageNumber::default());
+            let mut error = None;
             while let Some(from) = first {
                 let _lock = self.failed_lock.lock().await;
                 let (next, copied) = Box::pin(self.copy_some(from)).await;
-                (first, error) = (next, error.or_else(|| copied.err()));
+                first = next;
+                error = error.or_else(|| copied.err());
             }
             let before = std::mem::replace(&mut self.state.lock().copy_error, error.clone());
             if let Some(why) = error {
@@ -63,7 +65,8 @@ impl QueueHost {
             let Some((copies, is_at_end)) = self.read_copies(&cursor, wanted).await? else {
                 break;
             };
-            let (records, cursor) = (copies.records.iter(), copies.cursor);
+            let records = copies.records.iter();
+            let cursor = copies.cursor;
             let messages = records.map(|it| message(cursor.topic(), it)).collect();
             let request = Request::RedriveCopies {
                 messages,
@@ -96,9 +99,10 @@ impl QueueHost {
         let Some((own, failed)) = self.topics().filter(|_| max > 0) else {
             return Ok(None);
         };
-        let cursor = match self.services.node.catalog().is_deleted(cursor.topic()) {
-            true => &Cursor::awaiting(),
-            false => cursor,
+        let cursor = if self.services.node.catalog().is_deleted(cursor.topic()) {
+            &Cursor::awaiting()
+        } else {
+            cursor
         };
         let read = QueueRead {
             partitions: None,
@@ -115,7 +119,8 @@ impl QueueHost {
         polled
             .records
             .retain(|it| copy::is_of(self.name.as_str(), &own, &it.record));
-        let (state, topic) = (self.state.lock(), polled.cursor.topic());
+        let state = self.state.lock();
+        let topic = polled.cursor.topic();
         let log = |index| PartitionId { topic, index };
         polled
             .records
@@ -139,7 +144,10 @@ impl QueueHost {
     /// Copies one batch of failed messages, from `first` on. Also returns the start of the next batch, if there is one.
     async fn copy_some(&self, first: MessageNumber) -> (Option<MessageNumber>, Result<(), String>) {
         let failed = first_page(self.state.lock().queue.failed(first), TAKE_RECORDS_MAX);
-        let (Some((own, target)), Some(last)) = (self.topics(), failed.last()) else {
+        let Some((own, target)) = self.topics() else {
+            return (None, Ok(()));
+        };
+        let Some(last) = failed.last() else {
             return (None, Ok(()));
         };
         if let Err(error) = self.services.check_failed_topic(Some(&target)) {
@@ -151,7 +159,9 @@ impl QueueHost {
             return (None, Err(error.to_string()));
         }
         let messages: Vec<_> = failed.iter().map(|it| it.message).collect();
-        let (mut copies, mut missing, mut result) = (Vec::new(), Vec::new(), Ok(()));
+        let mut copies = Vec::new();
+        let mut missing = Vec::new();
+        let mut result = Ok(());
         for (failed, lookup) in failed.iter().zip(self.look_up(&messages).await) {
             match lookup {
                 Lookup::Found(it) => copies.push((
@@ -206,7 +216,8 @@ impl QueueHost {
             return Ok(());
         }
         let records = copies.iter().map(|(_, record)| record.clone()).collect();
-        let (service, publish) = (&self.services.publish, Publish::new(topic, records));
+        let service = &self.services.publish;
+        let publish = Publish::new(topic, records);
         let published = service.publish_each(publish, Acks::Usual, Permit::Node);
         let published = published.await?;
         let receipts = copies.iter().zip(&published.receipts);
@@ -243,9 +254,10 @@ impl QueueService {
             return Ok(Cursor::awaiting());
         };
         let end = self.resolve(topic, ReadStart::Latest).await?;
-        match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
-            true => Err(FetchError::LeaderUnavailable(Outage::NoLeader)),
-            false => Ok(end),
+        if end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+            Err(FetchError::LeaderUnavailable(Outage::NoLeader))
+        } else {
+            Ok(end)
         }
     }
 }

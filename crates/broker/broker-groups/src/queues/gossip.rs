@@ -82,7 +82,8 @@ impl QueueService {
 impl QueueHost {
     /// Adopts the marks of other coordinators, and shares this queue's. Returns false if its topic is not a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
-        let (topics, progress) = (&self.services.topics, &self.services.progress);
+        let topics = &self.services.topics;
+        let progress = &self.services.progress;
         let topic = state.queue.topic().filter(|_| !self.is_stopped());
         let Some(topic) = topic.filter(|it| topics.gossip_by_name(it).is_some()) else {
             return false;
@@ -93,9 +94,10 @@ impl QueueHost {
             progress.define_queue(&self.name, Some((topic, state.queue.settings())));
         }
         self.adopt_marks(state);
-        let mut marks = Vec::from_iter(match is_fallback {
-            true => state.queue.done_before(),
-            false => state.queue.attempted_before(&state.marks),
+        let mut marks = Vec::from_iter(if is_fallback {
+            state.queue.done_before()
+        } else {
+            state.queue.attempted_before(&state.marks)
         });
         let is_own = |id: &PartitionId| {
             topics.is_or_became_gossip(id.topic)
@@ -148,7 +150,8 @@ mod tests {
 
     #[test]
     fn the_format_of_definitions_is_stable() {
-        let (topic, settings) = ("jobs".parse().unwrap(), Settings::default());
+        let topic = "jobs".parse().unwrap();
+        let settings = Settings::default();
         let defined = SharedQueue::default().revised(Some((&topic, &settings)));
         let deleted = defined.revised(None);
         let expected = [b"\x02\0\0\0\0\0\0\0\x01\x04jobs", &*settings.encode()].concat();

@@ -60,7 +60,8 @@ impl QueueHost {
         mut cursor: Cursor,
         max: usize,
     ) -> Result<(), GroupError> {
-        let (until, mut bytes) = (Instant::now() + SEARCH_TIME_MAX, 0);
+        let until = Instant::now() + SEARCH_TIME_MAX;
+        let mut bytes = 0;
         // A full page reads one more record, to learn whether it is the last.
         while let Some((copies, false)) = self
             .read_copies(&cursor, (max - page.messages.len()).max(1))

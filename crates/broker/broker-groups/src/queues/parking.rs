@@ -27,7 +27,8 @@ const READS_AT_ONCE: usize = 4;
 impl QueueHost {
     /// Returns the conditions for parking, if room is short and a key is busy enough.
     pub(super) fn wanted_parking(&self, state: &HostState) -> Option<ParkingPolicy> {
-        let (open, room) = (state.queue.open_count(), state.room());
+        let open = state.queue.open_count();
+        let room = state.room();
         let blocked_min = ((open + room) / BUSY_SHARE).max(BLOCKED_MIN) as u64;
         let is_needed = open >= room
             && state.queue.counts().blocked >= blocked_min
@@ -50,9 +51,10 @@ impl QueueHost {
     pub(super) async fn unpark_regularly(&self) {
         loop {
             self.signals.range_due.notified().await;
-            match Box::pin(self.unpark_due()).await {
-                true => tokio::task::yield_now().await,
-                false => sleep(RETRY_INTERVAL).await,
+            if Box::pin(self.unpark_due()).await {
+                tokio::task::yield_now().await;
+            } else {
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -83,7 +85,8 @@ impl QueueHost {
     }
 
     async fn unpark(&self, number: MessageNumber, range: ParkedRange) -> Result<bool, FetchError> {
-        let (id, from) = (range.partition, range.from);
+        let id = range.partition;
+        let from = range.from;
         let Some(name) = self.name_of(id.topic).await? else {
             return Ok(false);
         };
@@ -93,7 +96,8 @@ impl QueueHost {
         let mut end = next.min(range.to);
         let found = polled.records.iter().map(|it| (message(id.topic, it), it));
         let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
-        let (mut found, may_cache) = (Vec::from_iter(found), self.may_cache());
+        let mut found = Vec::from_iter(found);
+        let may_cache = self.may_cache();
         self.update(|state| {
             let room = state.room().max(1);
             end = found

@@ -166,15 +166,15 @@ impl QueueHost {
                 state.queue.set_parking(parking);
                 self.on_read(state, read, found);
             });
-            match must_pause {
-                true => drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await),
+            if must_pause {
+                drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await);
+            } else if has_passed_over {
                 // Each shared subscription passes over the messages of all others. A user's readers take turns at that, so that
                 // other tasks do not queue behind all of them.
-                false if has_passed_over => {
-                    let _first = self.services.idle_readers.enter(&tenant).await;
-                    yield_now().await;
-                }
-                false => yield_now().await,
+                let _first = self.services.idle_readers.enter(&tenant).await;
+                yield_now().await;
+            } else {
+                yield_now().await;
             }
         }
     }
@@ -206,12 +206,14 @@ impl QueueHost {
     pub(super) fn wake_reader(&self, state: &mut HostState) {
         let left_out = || self.crowding(state).map_or(0, |it| it.crowded.len());
         let is_left_out = |it: &PartitionIndex| state.reader.starved.binary_search(it).is_err();
-        let is_due = match state.reader.is_idle || !state.reader.starved.is_empty() {
-            true => self.wanted(state, false) > 0 || self.starved(state).iter().any(is_left_out),
-            false => state.reader.left_out > 0 && left_out() < state.reader.left_out,
+        let is_due = if state.reader.is_idle || !state.reader.starved.is_empty() {
+            self.wanted(state, false) > 0 || self.starved(state).iter().any(is_left_out)
+        } else {
+            state.reader.left_out > 0 && left_out() < state.reader.left_out
         };
         if is_due {
-            (state.reader.is_idle, state.reader.left_out) = (false, 0);
+            state.reader.is_idle = false;
+            state.reader.left_out = 0;
             state.reader.starved.clear();
             self.interrupt_reader();
         }
@@ -232,15 +234,17 @@ impl QueueHost {
         let wanted = wanted.min(room);
         // A single read must not fill the queue with one key before its messages can be parked.
         let wanted = wanted.min(state.room().div_ceil(2).max(READ_RECORDS_MIN));
-        match is_catching_up || state.reader.has_workers(self.services.node.now()) {
-            true => wanted,
-            false => wanted.min((state.queue.counts().unfinished() == 0).into()),
+        if is_catching_up || state.reader.has_workers(self.services.node.now()) {
+            wanted
+        } else {
+            wanted.min((state.queue.counts().unfinished() == 0).into())
         }
     }
 
     /// Returns the partitions that must be read for waiting takes, although the queue has enough messages of others.
     fn starved(&self, state: &HostState) -> Vec<PartitionIndex> {
-        let (starved, id) = (state.queue.starved(), state.queue.cursor().topic());
+        let starved = state.queue.starved();
+        let id = state.queue.cursor().topic();
         if starved.is_empty()
             || self.unreserved_room(state) == 0
             // To keep the order of keys, such a topic must be read in all its partitions.
@@ -311,10 +315,12 @@ impl QueueHost {
                 .records
                 .retain(|it| it.record.key.as_deref().is_some_and(matches));
         }
-        let (topic, all) = (polled.cursor.topic(), polled.records.iter());
+        let topic = polled.cursor.topic();
+        let all = polled.records.iter();
         let may_cache = self.may_cache();
         let copy = |it: &Delivered| may_cache(&it.record).then(|| detached(&it.record));
-        let (mut records, mut batches) = (Vec::with_capacity(all.len()), Vec::new());
+        let mut records = Vec::with_capacity(all.len());
+        let mut batches = Vec::new();
         for WholeBatch {
             first,
             partition: index,
@@ -408,7 +414,8 @@ impl QueueHost {
 fn complete_cursor(polled: &mut PollResponse, before: &Cursor) -> bool {
     let after = std::mem::replace(&mut polled.cursor, before.clone());
     if after.topic() != before.topic() {
-        (polled.records, polled.gaps) = (Vec::new(), Vec::new());
+        polled.records = Vec::new();
+        polled.gaps = Vec::new();
         return false;
     }
     for (index, position) in after.positions() {
@@ -418,7 +425,8 @@ fn complete_cursor(polled: &mut PollResponse, before: &Cursor) -> bool {
 }
 
 pub(super) fn message(topic: TopicId, delivered: &Delivered) -> Message {
-    let (index, record) = (delivered.partition, &delivered.record);
+    let index = delivered.partition;
+    let record = &delivered.record;
     Message {
         partition: PartitionId { topic, index },
         offset: delivered.offset,

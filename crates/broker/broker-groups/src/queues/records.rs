@@ -190,9 +190,10 @@ impl QueueHost {
                 if let Some(slot) = wanted.get_mut(&found.offset) {
                     let record = kept(&found.record);
                     let found = Delivered { record, ..*found };
-                    *slot = Lookup::Found(match is_copy {
-                        true => copy::original(found),
-                        false => found,
+                    *slot = Lookup::Found(if is_copy {
+                        copy::original(found)
+                    } else {
+                        found
                     });
                 }
             }
@@ -205,8 +206,9 @@ impl QueueHost {
 /// Returns a record to keep after its read. A copy releases the read buffer, so that the next read never waits for memory that
 /// this one holds. A record that fills a take stays in its buffer, where it counts towards a budget.
 pub(super) fn kept(record: &Record) -> Record {
-    match record.size() > TAKE_BYTES_MAX {
-        true => record.clone(),
-        false => detached(record),
+    if record.size() > TAKE_BYTES_MAX {
+        record.clone()
+    } else {
+        detached(record)
     }
 }

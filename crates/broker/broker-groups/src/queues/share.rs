@@ -47,14 +47,18 @@ impl QueueTable {
         main: &Arc<QueueHost>,
         topics: impl Iterator<Item = &'a TopicName>,
     ) -> Vec<Option<Arc<QueueHost>>> {
-        let (own, mut all) = (main.topic(), None);
+        let own = main.topic();
+        let mut all = None;
         let by_topic = || {
             let hosts = self.of_group(main).into_iter();
             SortedMap::from_iter(hosts.filter_map(|it| Some((it.topic()?, it))))
         };
-        let find = |topic: &TopicName| match own.as_ref() == Some(topic) {
-            true => Some(Arc::clone(main)),
-            false => all.get_or_insert_with(by_topic).get(topic).cloned(),
+        let find = |topic: &TopicName| {
+            if own.as_ref() == Some(topic) {
+                Some(Arc::clone(main))
+            } else {
+                all.get_or_insert_with(by_topic).get(topic).cloned()
+            }
         };
         topics.map(find).collect()
     }
@@ -219,7 +223,8 @@ impl QueueService {
         group: &GroupName,
         topic: &TopicName,
     ) -> Result<GroupName, GroupError> {
-        let (catalog, whole) = (self.node.catalog(), format!("{group}.{topic}"));
+        let catalog = self.node.catalog();
+        let whole = format!("{group}.{topic}");
         let partition = |name: &str| GROUPS.partition_of(&catalog, name.as_bytes());
         let is_free = |name: &GroupName| match coordinator.queues.get(name) {
             Some(it) => it.topic().is_none() && it.owner().as_deref() == Some(group.as_str()),

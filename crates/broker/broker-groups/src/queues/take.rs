@@ -118,7 +118,8 @@ impl QueueHost {
     pub(super) fn register_take(&self, state: &mut HostState) -> RunningTake<'_> {
         self.adopt_marks(state);
         state.reader.running_takes += 1;
-        (state.reader.last_take, state.reader.has_had_take) = (self.services.node.now(), true);
+        state.reader.last_take = self.services.node.now();
+        state.reader.has_had_take = true;
         RunningTake {
             host: self,
             waiting: None,
@@ -187,7 +188,8 @@ impl RunningTake<'_> {
             }
         };
         if let QueueReply::Leased(grants) = answer? {
-            (self.waiting, self.grants) = (None, grants);
+            self.waiting = None;
+            self.grants = grants;
         }
         Ok(())
     }
@@ -209,15 +211,18 @@ impl RunningTake<'_> {
         let (singles, batches) = self.take_cached(selection);
         let misses = singles.iter().filter(|(_, record)| record.is_none());
         let misses: Vec<_> = misses.map(|(grant, _)| grant.message).collect();
-        let mut read = match misses.is_empty() {
-            true => Vec::new().into_iter(),
-            false => Box::pin(host.look_up(&misses)).await.into_iter(),
+        let mut read = if misses.is_empty() {
+            Vec::new().into_iter()
+        } else {
+            Box::pin(host.look_up(&misses)).await.into_iter()
         };
         self.grants = Vec::new();
-        let (mut records, mut missing, mut unreadable) =
-            (Vec::with_capacity(singles.len()), Vec::new(), Vec::new());
+        let mut records = Vec::with_capacity(singles.len());
+        let mut missing = Vec::new();
+        let mut unreadable = Vec::new();
         for (grant, cached) in singles {
-            let (partition, offset) = (grant.message.partition.index, grant.message.offset);
+            let partition = grant.message.partition.index;
+            let offset = grant.message.offset;
             let cached = cached.map(|record| {
                 Lookup::Found(Delivered {
                     partition,
@@ -253,7 +258,9 @@ impl RunningTake<'_> {
     ) -> (Vec<(GrantedLease, Option<Record>)>, Vec<LeasedBatch>) {
         let selection = selection.filter(|it| it.max_with_batch > 0);
         let cache = &mut self.host.state.lock().cache;
-        let (mut singles, mut batches, mut done) = (Vec::new(), Vec::new(), 0);
+        let mut singles = Vec::new();
+        let mut batches = Vec::new();
+        let mut done = 0;
         while let Some(rest @ [grant, ..]) = self.grants.get(done..) {
             let partition = grant.message.partition.index;
             match cache.take(grant.lease.number) {

@@ -47,10 +47,12 @@ impl QueueHost {
             let Some(write) = self.state.lock().write.take() else {
                 continue;
             };
-            match self.log.is_committed(write.batches).await {
-                true if write.erases => return self.end_deletion(),
-                true => self.feed(Input::Persisted),
-                false => self.feed(Input::PersistFailed),
+            if !self.log.is_committed(write.batches).await {
+                self.feed(Input::PersistFailed);
+            } else if write.erases {
+                return self.end_deletion();
+            } else {
+                self.feed(Input::Persisted);
             }
             self.log.request_rewrite_if_due(self.services.node.now());
         }
@@ -101,9 +103,10 @@ impl QueueHost {
                 self.release_abandoned(state);
                 self.exchange_marks(state)
             });
-            match is_gossip {
-                true => sleep(GOSSIP_INTERVAL).await,
-                false => sleep(UPKEEP_INTERVAL).await,
+            if is_gossip {
+                sleep(GOSSIP_INTERVAL).await;
+            } else {
+                sleep(UPKEEP_INTERVAL).await;
             }
         }
     }

@@ -193,9 +193,10 @@ impl MqttFollower {
                 ..SubscriptionOptions::default()
             },
             filter,
-            retained: match self.position.lacks_retained {
-                true => RetainHandling::Always,
-                false => RetainHandling::Never,
+            retained: if self.position.lacks_retained {
+                RetainHandling::Always
+            } else {
+                RetainHandling::Never
             },
         });
         let subscribe = InboundPacket::Subscribe(PacketId::MIN, requests.collect());

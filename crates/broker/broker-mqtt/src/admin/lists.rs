@@ -261,7 +261,8 @@ impl Mqtt {
         topic: &TopicName,
         search: &RetainedSearch,
     ) -> Option<(Vec<RetainedSummary>, bool)> {
-        let (mut found, mut after) = (Vec::new(), search.after.as_deref().map(ByteString::from));
+        let mut found = Vec::new();
+        let mut after = search.after.as_deref().map(ByteString::from);
         loop {
             let max = search.max - found.len();
             let page = self.view_retained(topic, &search.rights, |view| match &search.scope {

@@ -113,7 +113,8 @@ impl MqttConnection {
 
     /// Holds the other topics back until the session has the default topic's present messages.
     pub(super) fn hold_claims(&mut self) {
-        let (sources, default) = (&self.sources, &self.sources.routes.default);
+        let sources = &self.sources;
+        let default = &self.sources.routes.default;
         let topic = self.service().topics.by_name(default);
         let local = topic.map(|it| local_end(&it));
         let known = sources.backlog.ends.iter().find(|it| it.0 == *default);
@@ -167,11 +168,15 @@ impl MqttConnection {
         let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(id));
         let read = &self.service().read;
         let topics = &self.service().topics;
-        cursor.is_none_or(|it| match it.topic() == end.topic() {
-            true => it.has_reached(end),
-            // The session has yet to begin in a topic that is newer than its cursor.
-            false if topics.has_no_topic(&it) => topics.has_no_topic(end),
-            false => !read.ids_ahead_of(it.topic()).contains(&end.topic()),
+        cursor.is_none_or(|it| {
+            if it.topic() == end.topic() {
+                it.has_reached(end)
+            } else if topics.has_no_topic(&it) {
+                // The session has yet to begin in a topic that is newer than its cursor.
+                topics.has_no_topic(end)
+            } else {
+                !read.ids_ahead_of(it.topic()).contains(&end.topic())
+            }
         })
     }
 }

@@ -34,11 +34,10 @@ pub(super) struct ConnectionBudget {
 
 /// Returns the memory that a subscription takes in one topic.
 pub(super) fn attached_size(filter: &Filter) -> usize {
-    match SharedSubscription::is_prefix_of(filter) {
-        true => MEMBERSHIP_BYTES,
-        false => {
-            SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
-        }
+    if SharedSubscription::is_prefix_of(filter) {
+        MEMBERSHIP_BYTES
+    } else {
+        SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
     }
 }
 
@@ -58,9 +57,10 @@ impl MqttConnection {
     /// Notes the size of all names that the client's topic aliases stand for. Fails if they have outgrown the budget.
     #[inline]
     pub fn set_alias_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
-        match bytes == self.budget.alias_bytes {
-            true => Ok(()),
-            false => self.resize(|it| it.alias_bytes = bytes),
+        if bytes == self.budget.alias_bytes {
+            Ok(())
+        } else {
+            self.resize(|it| it.alias_bytes = bytes)
         }
     }
 
@@ -101,9 +101,10 @@ impl MqttConnection {
     /// Counts the open QoS 2 publishes beyond the Receive Maximum, which MQTT 3 lacks. Fails if they have outgrown the budget.
     pub(super) fn count_open_ids(&mut self) -> Result<(), Refusal> {
         let bytes = self.id_bytes();
-        match bytes == self.budget.id_bytes {
-            true => Ok(()),
-            false => self.resize(|it| it.id_bytes = bytes),
+        if bytes == self.budget.id_bytes {
+            Ok(())
+        } else {
+            self.resize(|it| it.id_bytes = bytes)
         }
     }
 

@@ -70,7 +70,8 @@ impl fmt::Debug for Jobs {
 
 impl MqttConnection {
     pub(super) fn start_job(&mut self, output: Output) {
-        let (service, publisher) = (Arc::clone(self.service()), self.publisher.clone());
+        let service = Arc::clone(self.service());
+        let publisher = self.publisher.clone();
         let job: Job = match output {
             Output::Store(round) => {
                 let handle = Arc::clone(&self.registration.handle);
@@ -176,7 +177,9 @@ impl Mqtt {
     }
 
     async fn find_ends(&self, names: &[ByteString]) -> Result<Vec<Arc<Cursor>>, Refusal> {
-        let (routes, mut known, mut ends) = (self.routes(), StartCursors::new(), Vec::new());
+        let routes = self.routes();
+        let mut known = StartCursors::new();
+        let mut ends = Vec::new();
         for name in names {
             let topic = routes.topic_of(name);
             ends.push(match self.topics.by_name(topic) {
@@ -193,7 +196,8 @@ impl Mqtt {
         filters: &[Filter],
         mut room: Room,
     ) -> Result<Vec<Result<StartCursors, Refusal>>, Refusal> {
-        let (mut known, mut located) = (StartCursors::new(), Vec::new());
+        let mut known = StartCursors::new();
+        let mut located = Vec::new();
         for filter in filters {
             match self.locate_one(rights, filter, &mut room, &mut known).await {
                 Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
@@ -202,7 +206,8 @@ impl Mqtt {
                 starts => located.push(starts),
             }
         }
-        let (default, mut fallback) = (self.routes().default.clone(), None);
+        let default = self.routes().default.clone();
+        let mut fallback = None;
         for starts in located.iter_mut().flatten() {
             if starts.iter().all(|it| it.0 != default) {
                 if fallback.is_none() {

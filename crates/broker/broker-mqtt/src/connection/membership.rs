@@ -153,7 +153,8 @@ impl fmt::Debug for Memberships {
 
 impl MqttConnection {
     pub(super) fn join_share(&mut self, subscription: &Arc<Subscription>) {
-        let (routes, rights) = (self.service().routes(), &self.publisher.rights);
+        let routes = self.service().routes();
+        let rights = &self.publisher.rights;
         let Ok(Some(share)) = SharedSubscription::of(&subscription.filter) else {
             return;
         };
@@ -200,13 +201,16 @@ impl MqttConnection {
     }
 
     fn poll_takes(&mut self, cx: &mut Context<'_>) -> bool {
-        let (service, all) = (&self.registration.service, &mut self.memberships);
+        let service = &self.registration.service;
+        let all = &mut self.memberships;
         let max = self.session.wanted().min(TAKE_RECORDS);
         let may_take = all.ready.is_empty() && max > 0;
-        let (mut has_progressed, time) = (false, service.node.time());
+        let mut has_progressed = false;
+        let time = service.node.time();
         for member in &mut all.members {
             if member.taking.is_none() && may_take {
-                let (client, tenant) = (&self.registration.handle.client, &self.publisher.tenant);
+                let client = &self.registration.handle.client;
+                let tenant = &self.publisher.tenant;
                 member.taking = Some(member.take(service, client, tenant.clone(), max));
             }
             let Some(Poll::Ready((records, meter))) =
@@ -214,7 +218,8 @@ impl MqttConnection {
             else {
                 continue;
             };
-            (member.taking, has_progressed) = (None, true);
+            member.taking = None;
+            has_progressed = true;
             let routes = service.routes();
             let claim = routes.claim_of(&member.topic);
             for record in records {
@@ -242,7 +247,8 @@ impl MqttConnection {
 
 impl Member {
     fn take(&self, service: &Arc<Mqtt>, client: &str, tenant: Tenant, max_records: usize) -> Take {
-        let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
+        let service = Arc::clone(service);
+        let queue = Arc::clone(&self.queue);
         let (consumer, _) = client.split_at(client.floor_char_boundary(128));
         let topic = self.topic.clone();
         let mut take = LeaseRequest {
@@ -263,7 +269,8 @@ impl Member {
                 meter = service.until_overdraft(&tenant) => meter,
             };
             if meter.is_overdraft() {
-                (take.max_records, take.wait) = (1, Duration::ZERO);
+                take.max_records = 1;
+                take.wait = Duration::ZERO;
             }
             match on_behalf_of(tenant, service.queues.take(take)).await {
                 Ok(taken) if taken.records.is_empty() => {}
@@ -296,7 +303,8 @@ fn answer(service: &Arc<Mqtt>, leases: Vec<Lease>, verdict: &Verdict) -> BoxFutu
     leases
         .into_iter()
         .for_each(|(queue, lease)| by_queue.entry(queue).or_default().push(lease));
-    let (service, verdict) = (Arc::clone(service), verdict.clone());
+    let service = Arc::clone(service);
+    let verdict = verdict.clone();
     Box::pin(async move {
         for (queue, leases) in by_queue {
             for some in leases.chunks(TAKE_RECORDS_MAX) {

@@ -196,7 +196,9 @@ impl MqttConnection {
             self.handle()
                 .has_deliveries
                 .fetch_or(has_more || self.sources.feeds.len() > 1, SeqCst);
-            let (topic, time, rights) = (&feed.source.0, self.time(), &self.publisher.rights);
+            let topic = &feed.source.0;
+            let time = self.time();
+            let rights = &self.publisher.rights;
             deliveries.retain(|it| {
                 !it.entry.is_expired(time) && rights.may_read(topic, &it.entry.message.name)
             });

@@ -26,7 +26,8 @@ impl Mirror {
     pub(crate) fn mark(&self, client: &ClientId, closed: Option<ConnectionId>) {
         let mut marked = self.marked.lock();
         let mark = marked.entry(client.clone()).or_default();
-        (mark.changes, mark.closed) = (mark.changes + 1, closed.or(mark.closed));
+        mark.changes += 1;
+        mark.closed = closed.or(mark.closed);
         self.wake.notify_one();
     }
 

@@ -67,7 +67,8 @@ impl RetainedCache {
     pub(super) fn fill_slots(&self, slots: &mut [(Position, Option<Arc<SharedMessage>>)]) -> usize {
         let mut state = self.state.lock();
         self.note_use(&mut state);
-        let (contents, mut missing) = (&mut state.contents, 0);
+        let contents = &mut state.contents;
+        let mut missing = 0;
         for (position, slot) in slots.iter_mut().filter(|it| it.1.is_none()) {
             let Some(cached) = contents.messages.get_mut(position) else {
                 missing += 1;

@@ -177,9 +177,10 @@ impl Mqtt {
             return;
         }
         let batch = DecodedBatch::once(batch);
-        let records = match batch.is_ready() {
-            true => Ok(batch.records()),
-            false => Box::pin(self.node.on_disk(move |_| batch.records())).await,
+        let records = if batch.is_ready() {
+            Ok(batch.records())
+        } else {
+            Box::pin(self.node.on_disk(move |_| batch.records())).await
         };
         let Ok(Ok(mut records)) = records else {
             return;

@@ -65,7 +65,9 @@ impl Coded<RpcFormat> for NodeProfile {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (node, version, name) = (from.get()?, from.get()?, from.get()?);
+        let node = from.get()?;
+        let version = from.get()?;
+        let name = from.get()?;
         let subscriptions: Vec<(TopicName, Option<TopicId>)> = from.get()?;
         from.check(subscriptions.is_sorted_by(|a, b| a.0 < b.0), "profile")?;
         let pending: Vec<(NodeId, TopicName)> = from.get()?;

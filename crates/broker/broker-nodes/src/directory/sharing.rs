@@ -69,7 +69,8 @@ impl NodeDirectory {
 
     /// Waits briefly until the reachable nodes have this node's profile, so that a client sees its change on any of them.
     pub async fn until_shared(&self) {
-        let (me, version) = (self.node.id(), self.own().version);
+        let me = self.node.id();
+        let version = self.own().version;
         let is_awaited = |id: NodeId| {
             let is_up = self.node.is_up(id);
             let peers = self.peers.lock();
@@ -96,11 +97,15 @@ impl NodeDirectory {
         if profiles.is_empty() {
             return Vec::new();
         }
-        let (me, catalog, now) = (self.node.id(), self.node.catalog(), self.node.now());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
+        let now = self.node.now();
         let higher = catalog.nodes().filter(|node| node.id > me);
         let ring = higher.chain(catalog.nodes().filter(|node| node.id < me));
         let live: Vec<_> = ring.filter(|node| self.node.is_up(node.id)).collect();
-        let (mut peers, mut deliveries, mut successors) = (self.peers.lock(), Vec::new(), 0);
+        let mut peers = self.peers.lock();
+        let mut deliveries = Vec::new();
+        let mut successors = 0;
         for node in live {
             let peer = peers.entry(node.id).or_default();
             if peer.incarnation != node.incarnation {
@@ -116,11 +121,10 @@ impl NodeDirectory {
             if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
                 continue;
             }
-            let profiles = match is_successor {
-                true => peer.unacknowledged(profiles.values()),
-                false => {
-                    peer.unacknowledged([me, node.id].iter().filter_map(|id| profiles.get(id)))
-                }
+            let profiles = if is_successor {
+                peer.unacknowledged(profiles.values())
+            } else {
+                peer.unacknowledged([me, node.id].iter().filter_map(|id| profiles.get(id)))
             };
             if !profiles.is_empty() {
                 peer.is_call_running = true;
@@ -138,7 +142,8 @@ impl NodeDirectory {
         let profiles = delivery.profiles.iter().map(|it| NodeProfile::clone(it));
         let profiles = profiles.collect();
         let sent = self.call(delivery.to, Request::Profiles { profiles }).await;
-        let (now, mut peers) = (self.node.now(), self.peers.lock());
+        let now = self.node.now();
+        let mut peers = self.peers.lock();
         let peer = peers.get_mut(&delivery.to);
         let Some(peer) = peer.filter(|peer| peer.incarnation == delivery.incarnation) else {
             return;

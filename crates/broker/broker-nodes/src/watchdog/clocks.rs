@@ -91,9 +91,10 @@ impl Watchdog {
             let have_all_answered = self.compare_clocks().await;
             // Limit the fast retries, because a node may never respond.
             let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
-            match is_new && !have_all_answered {
-                true => sleep(STARTUP_INTERVAL).await,
-                false => sleep(COMPARE_INTERVAL).await,
+            if is_new && !have_all_answered {
+                sleep(STARTUP_INTERVAL).await;
+            } else {
+                sleep(COMPARE_INTERVAL).await;
             }
         }
     }
@@ -101,7 +102,8 @@ impl Watchdog {
     /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
     /// been compared. Unlike [`ClockSkewMonitor::began`], it accepts a jump of the local clock that lasts.
     pub fn cluster_time(&self) -> Option<(Timestamp, Timestamp)> {
-        let (now, wall) = (self.node.now(), self.node.clock.wall());
+        let now = self.node.now();
+        let wall = self.node.clock.wall();
         let elapsed = millis(now);
         let bounds = |ignores_silent: bool| {
             let mut known = self.clocks.known.lock();
@@ -113,9 +115,10 @@ impl Watchdog {
             time(earliest).zip(time(latest))
         };
         // A cluster can have a majority of its voters although most of its nodes are down.
-        let may_ignore_silent = match self.node.cluster.is_edge() {
-            true => now >= Instant::ZERO.after(EDGE_STARTUP_PERIOD),
-            false => now >= Instant::ZERO.after(STARTUP_PERIOD) && self.node.can_propose(),
+        let may_ignore_silent = if self.node.cluster.is_edge() {
+            now >= Instant::ZERO.after(EDGE_STARTUP_PERIOD)
+        } else {
+            now >= Instant::ZERO.after(STARTUP_PERIOD) && self.node.can_propose()
         };
         bounds(false).or_else(|| may_ignore_silent.then(|| bounds(true))?)
     }
@@ -138,7 +141,8 @@ impl Watchdog {
         known.votes.keep(&asked);
         known.answered.retain(|id, _| asked.contains(id));
         known.asked = asked;
-        let (wall, now) = (self.node.clock.wall(), self.node.now());
+        let wall = self.node.clock.wall();
+        let now = self.node.now();
         known.jumps.record(wall.as_millis() - millis(now), now);
         let set = known.votes.record_local(wall, now);
         if set.abs() >= SKEW_MIN_MS {
@@ -159,7 +163,8 @@ impl Watchdog {
             .iter()
             .filter(|node| !self.node.cluster.is_down(**node) && self.is_query_due(**node));
         let answered = join_all(up.map(|node| self.query_time(*node))).await;
-        let (wall, now) = (self.node.clock.wall(), self.node.now());
+        let wall = self.node.clock.wall();
+        let now = self.node.now();
         self.node.correct_clock(self.clocks.correction(wall, now));
         self.log_skew();
         answered.into_iter().all(|it| it)
@@ -176,7 +181,8 @@ impl Watchdog {
         let Some(time) = rpc::time(&self.remote, node).await else {
             return false;
         };
-        let (now, mut known) = (self.node.now(), self.clocks.known.lock());
+        let now = self.node.now();
+        let mut known = self.clocks.known.lock();
         known.votes.record_remote(node, time, asked, now);
         known.answered.insert(node, now);
         true

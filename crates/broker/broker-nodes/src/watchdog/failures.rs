@@ -79,7 +79,8 @@ impl Watchdog {
     }
 
     async fn report_failure(&self, node: NodeId, incarnation: Incarnation) {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let me = self.node.id();
+        let catalog = self.node.catalog();
         tracing::debug!(%node, "detected a failed node");
         match self.controller_other_than(node) {
             Some(controller) if controller == me => self.fence(node, incarnation).await,

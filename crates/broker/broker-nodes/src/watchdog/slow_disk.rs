@@ -47,14 +47,16 @@ impl SlowDiskDetector {
         let is_stuck = self.progress.started > progress.finished
             && self.progress.finished == progress.finished;
         let step = now.since(self.checked).min(STEP_MAX);
-        (self.stalled_for, self.strain) = match is_stuck {
-            true => (
+        (self.stalled_for, self.strain) = if is_stuck {
+            (
                 self.stalled_for + step,
                 self.stall_max.min(self.strain + step),
-            ),
-            false => (Duration::ZERO, self.strain.saturating_sub(step * RELIEF)),
+            )
+        } else {
+            (Duration::ZERO, self.strain.saturating_sub(step * RELIEF))
         };
-        (self.checked, self.progress) = (now, progress);
+        self.checked = now;
+        self.progress = progress;
         if self.strain >= self.stall_max {
             self.hold = match self.slow_until {
                 Some(until) if now < until => self.hold,
@@ -81,7 +83,8 @@ mod tests {
     /// seconds at which the verdict changed.
     fn changes(stalls: &[Range<u64>], paused: Range<u64>, grace: u64) -> Vec<u64> {
         let mut detector = SlowDiskDetector::new(Duration::from_secs(grace));
-        let (mut progress, mut was_slow) = (WriteProgress::default(), false);
+        let mut progress = WriteProgress::default();
+        let mut was_slow = false;
         let mut changes = Vec::new();
         for tick in (0..4 * 600).filter(|tick| !paused.contains(&(tick / 4))) {
             if !stalls.iter().any(|stall| stall.contains(&(tick / 4))) {
@@ -108,7 +111,8 @@ mod tests {
         for (checks_per_write, is_slow) in [(2, false), (3, false), (4, true), (6, true)] {
             let mut detector = SlowDiskDetector::new(Duration::ZERO);
             let mut verdicts = (0..100).map(|tick| {
-                let (finished, now) = (tick / checks_per_write, Duration::from_millis(250 * tick));
+                let finished = tick / checks_per_write;
+                let now = Duration::from_millis(250 * tick);
                 let started = finished + 1;
                 detector.check(
                     Instant::ZERO.after(now),

@@ -45,7 +45,8 @@ impl ClockReading {
         {
             return i64::try_from(passed.as_millis()).ok();
         }
-        let (time, earlier) = (self.time?, earlier.time?);
+        let time = self.time?;
+        let earlier = earlier.time?;
         Some(time.as_millis().saturating_sub(earlier.as_millis()))
     }
 }
@@ -238,7 +239,8 @@ mod tests {
     #[test]
     fn downtime_adds_to_ages_once_its_length_is_known() {
         let mut lifetime = after(&[0]);
-        let (now, old) = (lifetime.at(Instant::ZERO), RunTimePoint(5));
+        let now = lifetime.at(Instant::ZERO);
+        let old = RunTimePoint(5);
         for (known, away) in [
             (ClockReading::default(), 0),
             (time(5 * HOUR), 4 * HOUR),

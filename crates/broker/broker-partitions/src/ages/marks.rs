@@ -155,7 +155,8 @@ impl AgeMarks {
     }
 
     pub const fn mark_unsaved(&mut self) {
-        (self.is_changed, self.saved) = (true, None);
+        self.is_changed = true;
+        self.saved = None;
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -52,7 +52,8 @@ impl MetadataDb {
             AdoptionStage::Adopted => 1,
             AdoptionStage::Merged => 2,
         };
-        let (name, created) = (topic.name.as_str(), topic.created.as_millis());
+        let name = topic.name.as_str();
+        let created = topic.created.as_millis();
         self.change(|change| {
             change.execute_batch(TABLE)?;
             let insert = "INSERT OR REPLACE INTO provisional VALUES (?1, ?2, ?3, ?4)";

@@ -111,9 +111,11 @@ fn the_storage_boot_and_cluster_ids_are_stored() {
         .set_cluster(ClusterId::from_bytes([4; 16]))
         .unwrap();
     metadata.set_opened().unwrap();
-    let (storage, boot) = (StorageId::from_bytes([2; 16]), BootId::from_bytes([3; 16]));
+    let storage = StorageId::from_bytes([2; 16]);
+    let boot = BootId::from_bytes([3; 16]);
     metadata.set_boot(storage, boot).unwrap();
-    (expected.storage, expected.boot) = (storage, Some(boot));
+    expected.storage = storage;
+    expected.boot = Some(boot);
     expected.is_opened = true;
     assert_eq!(metadata.owner().unwrap(), expected);
 }

@@ -11,7 +11,8 @@ use crate::transaction_table::{AbortedRange, HiddenRunBlock, SavedTransactions, 
 impl MetadataDb {
     /// Returns `None` if the partition has never had a transaction, and an empty table if its snapshot is unusable.
     pub fn transactions(&self, id: PartitionId) -> rusqlite::Result<Option<TransactionTable>> {
-        let (database, key) = (self.database.lock(), (id.topic.as_bytes(), id.index.0));
+        let database = self.database.lock();
+        let key = (id.topic.as_bytes(), id.index.0);
         let query = "SELECT up_to, state FROM transactions WHERE topic = ?1 AND partition = ?2";
         let mut query = database.connection().prepare(query)?;
         let row = query.query_row(key, |row| {
@@ -35,7 +36,8 @@ impl MetadataDb {
         }
         let saved = &mut table.hidden.saved;
         visit_blocks(database.connection(), id, Offset::ZERO..up_to, |block| {
-            (saved.count, saved.end) = (saved.count + block.count, saved.end.max(block.end));
+            saved.count += block.count;
+            saved.end = saved.end.max(block.end);
         })?;
         Ok(Some(table))
     }
@@ -69,14 +71,16 @@ impl MetadataDb {
                 .prepare("DELETE FROM aborted WHERE topic = ?1 AND partition = ?2 AND marker >= ?3 AND marker < ?4")?;
             let mut insert = change.prepare("INSERT OR REPLACE INTO aborted VALUES (?1, ?2, ?3, ?4, ?5)")?;
             for one in saved {
-                let (topic, index) = (one.partition.topic.as_bytes(), one.partition.index.0);
+                let topic = one.partition.topic.as_bytes();
+                let index = one.partition.index.0;
                 if replace.execute(params![topic, index, one.up_to.to_wire(), one.state])? == 0 {
                     continue;
                 }
                 delete.execute(params![topic, index, 0, one.kept.0.max(one.compacted).to_wire()])?;
                 delete.execute(params![topic, index, one.kept.1.to_wire(), i64::MAX])?;
                 for it in &one.aborted {
-                    let (marker, first) = (it.marker.to_wire(), it.first.to_wire());
+                    let marker = it.marker.to_wire();
+                    let first = it.first.to_wire();
                     insert.execute(params![topic, index, marker, it.producer.0.cast_signed(), first])?;
                 }
                 save_blocks(change, one)?;
@@ -87,8 +91,10 @@ impl MetadataDb {
 }
 
 fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Result<()> {
-    let (id, (start, saved_until)) = (saved.partition, saved.kept);
-    let (topic, index) = (id.topic.as_bytes(), id.index.0);
+    let id = saved.partition;
+    let (start, saved_until) = saved.kept;
+    let topic = id.topic.as_bytes();
+    let index = id.index.0;
     let mut delete = database.prepare("DELETE FROM hidden WHERE topic = ?1 AND partition = ?2 AND formed_at >= ?3 AND formed_at < ?4")?;
     delete.execute(params![topic, index, 0, start.to_wire()])?;
     delete.execute(params![topic, index, saved_until.to_wire(), i64::MAX])?;
@@ -103,8 +109,9 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     })?;
     delete.execute(params![topic, index, 0, saved.compacted.to_wire()])?;
     for it in joined.iter().chain(&saved.blocks) {
-        let (formed_at, first, end) =
-            (it.formed_at.to_wire(), it.first.to_wire(), it.end.to_wire());
+        let formed_at = it.formed_at.to_wire();
+        let first = it.first.to_wire();
+        let end = it.end.to_wire();
         let count = it.count.cast_signed();
         let row = params![topic, index, formed_at, first, end, count, it.runs];
         let insert = "INSERT OR REPLACE INTO hidden VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";

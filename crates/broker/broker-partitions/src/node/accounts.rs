@@ -30,9 +30,10 @@ pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
     let current = catalog.user(name).and_then(|it| created(it));
     let is_of_token = catalog.issuer_owning(name).is_some();
     let is_earlier = |stamped| Some(stamped) < current || is_of_token && stamped > 0;
-    match stamped.parse().is_ok_and(is_earlier) {
-        true => DELETED_USER,
-        false => name,
+    if stamped.parse().is_ok_and(is_earlier) {
+        DELETED_USER
+    } else {
+        name
     }
 }
 

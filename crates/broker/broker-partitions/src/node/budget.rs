@@ -222,9 +222,10 @@ impl ResponseMemory {
     /// while holding no other reservation: a holder then waits only for the peer, which rules out deadlock.
     pub async fn take(&mut self, of: &NodeBudget, bytes: usize) {
         if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
-            self.taken = match self.is_replication {
-                true => of.answers.take(to, bytes).await,
-                false => of.reserve_for_reader(to, bytes).await,
+            self.taken = if self.is_replication {
+                of.answers.take(to, bytes).await
+            } else {
+                of.reserve_for_reader(to, bytes).await
             };
         }
     }

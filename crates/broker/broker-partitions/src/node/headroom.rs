@@ -60,7 +60,8 @@ impl DiskHeadroom {
     /// Measures the disk. May block.
     pub fn measure(&self, store: &dyn Store) -> Option<DiskSpace> {
         // In this order, a batch that moves between the two reads is counted twice rather than never.
-        let (settled, unflushed) = (self.settled.load(SeqCst), store.unflushed_bytes());
+        let settled = self.settled.load(SeqCst);
+        let unflushed = store.unflushed_bytes();
         let space = store.space()?;
         let headroom = headroom_of(space);
         let room = space.free_bytes.saturating_sub(unflushed + headroom);

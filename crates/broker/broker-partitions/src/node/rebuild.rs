@@ -72,9 +72,10 @@ impl RebuildState {
 
     /// Returns the size limit of a transfer between nodes, which the pace sets while any node is lost.
     pub fn transfer_bytes_max(&self) -> usize {
-        match self.lost.lock().is_empty() {
-            true => usize::MAX,
-            false => self.pacer.transfer_bytes(),
+        if self.lost.lock().is_empty() {
+            usize::MAX
+        } else {
+            self.pacer.transfer_bytes()
         }
     }
 
@@ -103,7 +104,8 @@ impl ByteRateLimiter {
     pub async fn charge(&self, bytes: usize) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let until = {
-            let (mut next, now) = (self.next.lock(), Instant::now());
+            let mut next = self.next.lock();
+            let now = Instant::now();
             let start = next.map_or(now, |next| next.max(now));
             *next.insert(start + time)
         };

@@ -71,7 +71,8 @@ impl Partitions {
 
     /// Allocates at least `count` partitions, and returns how many the chunks up to there hold.
     fn reserve(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) -> usize {
-        let (mut chunk, mut capacity) = (&self.chunks, self.chunks.partitions.len());
+        let mut chunk = &self.chunks;
+        let mut capacity = self.chunks.partitions.len();
         while capacity < count {
             chunk = chunk.next.get_or_init(|| {
                 let end = count.max(2 * capacity).max(GROWN_MIN);

@@ -30,7 +30,8 @@ impl Replica {
         acks: Acks,
         budget: impl Send + Sync + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
-        let (budget, id) = (Arc::new(budget), Fingerprint::of(&batch));
+        let budget = Arc::new(budget);
+        let id = Fingerprint::of(&batch);
         let mut log = self.log.lock();
         loop {
             self.apply_losses(&mut log);
@@ -103,9 +104,10 @@ impl Replica {
     }
 
     pub(super) fn check_leads_in(&self, log: &Log, epoch: LeaderEpoch) -> Result<(), PublishError> {
-        match self.leader_epoch() == epoch {
-            true => self.check_leads(log),
-            false => Err(deposed()),
+        if self.leader_epoch() == epoch {
+            self.check_leads(log)
+        } else {
+            Err(deposed())
         }
     }
 
@@ -114,9 +116,10 @@ impl Replica {
         if !log.leads || self.role.resigns.load(Ordering::Acquire) {
             return Err(deposed());
         }
-        match self.is_spent(self.leader_epoch()) {
-            true => Err(PublishError::LeaderUnavailable(Outage::EpochUnconfirmed)),
-            false => Ok(()),
+        if self.is_spent(self.leader_epoch()) {
+            Err(PublishError::LeaderUnavailable(Outage::EpochUnconfirmed))
+        } else {
+            Ok(())
         }
     }
 
@@ -137,7 +140,9 @@ impl Replica {
         let admission = self.admit(&batch)?;
         let (reply, receiver) = oneshot::channel();
         let header = batch.header();
-        let (this, kept, attempt) = (Arc::clone(self), batch.clone(), log.attempt);
+        let this = Arc::clone(self);
+        let kept = batch.clone();
+        let attempt = log.attempt;
         let done = Box::new(move |result| {
             this.context.counts.appends.finish();
             this.finish(attempt, (kept, acks), result, reply);

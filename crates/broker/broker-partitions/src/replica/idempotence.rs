@@ -87,7 +87,8 @@ pub(super) fn check_producer(
         // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
         Verdict::OutOfOrder { .. } if table.is_before_first(producer) => Ok(None),
         Verdict::OutOfOrder { expected, given } => {
-            let (expected, given) = (expected.to_wire(), given.to_wire());
+            let expected = expected.to_wire();
+            let given = given.to_wire();
             Err(PublishError::OutOfOrder { expected, given })
         }
     }

@@ -143,10 +143,8 @@ impl Outcomes {
     pub(super) fn count_heartbeats(&mut self) {
         self.idle.sleepers.retain_mut(|(sleeper, known)| {
             let session = &sleeper.session;
-            let (is_closed, fetched) = (
-                session.is_closed.load(Ordering::SeqCst),
-                session.last_fetch(),
-            );
+            let is_closed = session.is_closed.load(Ordering::SeqCst);
+            let fetched = session.last_fetch();
             if std::mem::replace(known, fetched) < fetched {
                 self.replica
                     .follower_synced(session.follower, sleeper.end, fetched);
@@ -169,7 +167,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_settled_partition_needs_no_reports_until_it_changes() {
-        let (nodes, end) = (vec![NodeId(0), NodeId(1)], offset(5));
+        let nodes = vec![NodeId(0), NodeId(1)];
+        let end = offset(5);
         let agreed = PartitionState {
             replicas: nodes.clone(),
             isr: nodes,
@@ -177,12 +176,11 @@ mod tests {
             leader_epoch: LeaderEpoch(0),
             epoch: 0,
         };
-        let (replica, began) = (replica(partition(1, 0), Mode::Leader, end), Instant::ZERO);
+        let replica = replica(partition(1, 0), Mode::Leader, end);
+        let began = Instant::ZERO;
         replica.agree(&agreed, began);
-        let (session, unsettled) = (
-            SessionSignal::new(NodeId(1), began),
-            &replica.context.unsettled,
-        );
+        let session = SessionSignal::new(NodeId(1), began);
+        let unsettled = &replica.context.unsettled;
         let sleeper = |end| SleepingReplica {
             session: Arc::clone(&session),
             place: 7,

@@ -44,7 +44,8 @@ impl Replica {
         budget: impl Send + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.lock_log();
-        let (base, jump) = (batch.header().base_offset, EpochStart::read(&batch));
+        let base = batch.header().base_offset;
+        let jump = EpochStart::read(&batch);
         let continues = jump.map_or(base, |it| it.previous_end) == log.next;
         self.check_leads(&log)?;
         if !continues {
@@ -170,7 +171,8 @@ mod tests {
         for (end, to, expected) in cases {
             let batches = fill_hole(Offset::new(end).unwrap(), Offset::new(to).unwrap()).unwrap();
             let described = batches.iter().map(|it| {
-                let (header, jump) = (it.header(), EpochStart::read(it));
+                let header = it.header();
+                let jump = EpochStart::read(it);
                 (
                     jump.map(|it| it.previous_end.get()),
                     header.base_offset.get()..header.last_offset.get() + 1,

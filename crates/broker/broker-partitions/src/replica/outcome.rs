@@ -101,9 +101,10 @@ impl Replica {
                 tracing::debug!(partition = %self.id, %base, %error, "append refused");
                 self.context.counts.publishes_failed.add(1);
                 let mut outcomes = self.outcomes.lock();
-                let error = match self.lose_unsynced(&mut outcomes, base) {
-                    true => PublishError::OutcomeUnknown(Outage::WriteFailedOnLeader),
-                    false => PublishError::from_append(error, self.id),
+                let error = if self.lose_unsynced(&mut outcomes, base) {
+                    PublishError::OutcomeUnknown(Outage::WriteFailedOnLeader)
+                } else {
+                    PublishError::from_append(error, self.id)
                 };
                 let retries = outcomes.lose(attempt, base);
                 drop(outcomes);

@@ -94,7 +94,8 @@ impl PartialBatchCache {
             return;
         }
         if !batch.is_detached {
-            (batch.records, batch.is_detached) = (batch.records.detached(), true);
+            batch.records = batch.records.detached();
+            batch.is_detached = true;
         }
         let rest = CachedPartialBatch {
             batch,
@@ -113,7 +114,8 @@ impl NodeBatchCache {
     }
 
     fn keep(&mut self, partition: PartitionId, rest: CachedPartialBatch) {
-        let (from, bytes) = (rest.batch.from, rest.bytes());
+        let from = rest.batch.from;
+        let bytes = rest.bytes();
         // Leave most of the decompression memory to reads in progress.
         let max = PARTIAL_BATCH_CACHE_BYTES_MAX.min(expanded().bytes_max() / 8);
         if bytes > max {

@@ -189,7 +189,8 @@ impl ProducerTable {
             it.epoch == producer.epoch && producer.base_sequence.is_after(it.next)
         };
         if let Some(entry) = self.get_mut(producer.id).filter(leaves_gap) {
-            (entry.next, entry.first) = (producer.base_sequence, Some(producer.base_sequence));
+            entry.next = producer.base_sequence;
+            entry.first = Some(producer.base_sequence);
         }
     }
 
@@ -302,9 +303,10 @@ impl Entry {
     }
 
     fn heap_bytes(&self) -> usize {
-        match self.batches.spilled() {
-            true => self.batches.capacity() * size_of::<Remembered>(),
-            false => 0,
+        if self.batches.spilled() {
+            self.batches.capacity() * size_of::<Remembered>()
+        } else {
+            0
         }
     }
 
@@ -317,7 +319,8 @@ impl Entry {
 
     fn record(&mut self, producer: Producer, header: &BatchHeader, committed_end: Offset) {
         if producer.epoch != self.epoch {
-            (self.epoch, self.first) = (producer.epoch, None);
+            self.epoch = producer.epoch;
+            self.first = None;
             self.batches.clear();
         }
         if producer.base_sequence.is_after(self.next) {

@@ -34,7 +34,8 @@ impl Replica {
         self.apply_losses(&mut log);
         let mut last = None;
         for batch in batches {
-            let (header, id) = (batch.header(), Fingerprint::of(&batch));
+            let header = batch.header();
+            let id = Fingerprint::of(&batch);
             let Some(copied) = self.store_replicated(&mut log, store, batch) else {
                 break;
             };
@@ -56,7 +57,8 @@ impl Replica {
             return None;
         }
         let attempt = log.attempt;
-        let (header, admission) = (batch.header(), self.admit(&batch).ok()?);
+        let header = batch.header();
+        let admission = self.admit(&batch).ok()?;
         let (reply, receiver) = oneshot::channel();
         let this = Arc::clone(self);
         // Cache batches of an origin log, because readers and other nodes will want them soon.
@@ -192,9 +194,10 @@ impl Replica {
             self.update(|machine| machine.synced(start));
         }
         // The markers of the transactions that were open may lie in the part that this replica skips.
-        match self.has_transactions() {
-            true => self.end_at(store, start),
-            false => Ok(()),
+        if self.has_transactions() {
+            self.end_at(store, start)
+        } else {
+            Ok(())
         }
     }
 
@@ -243,7 +246,8 @@ impl Replica {
         self.origin.skipped.truncate(bounds.end);
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.truncate(bounds.end);
-        let (extent, end) = (&self.extent, bounds.end.get());
+        let extent = &self.extent;
+        let end = bounds.end.get();
         extent.start.store(bounds.start.get(), Ordering::SeqCst);
         extent.synced_end.store(end, Ordering::SeqCst);
         extent.end.fetch_min(end, Ordering::SeqCst);
@@ -294,7 +298,8 @@ impl Replica {
         follower: NodeId,
         tip: LogEnd,
     ) -> Result<LogMatch, ReadError> {
-        let (start, outcomes) = (self.start(), self.outcomes.lock());
+        let start = self.start();
+        let outcomes = self.outcomes.lock();
         if outcomes.replica.can_skip_compare(follower, tip, start) || self.has_sent(&outcomes, tip)
         {
             return Ok(LogMatch::Matches);
@@ -401,7 +406,8 @@ impl EpochHistory for StoredHistory<'_> {
 
     /// Uses binary search, since epochs never decrease.
     fn end_of(&self, epoch: LeaderEpoch) -> Result<Offset, ReadError> {
-        let (mut low, mut high) = (self.start, self.end);
+        let mut low = self.start;
+        let mut high = self.end;
         while low < high {
             let half = low.saturating_add(high.since(low) / 2);
             let header = self.batch(half)?.header();

@@ -54,7 +54,8 @@ impl SkippedOffsets {
     pub fn within(&self, offsets: &Range<Offset>) -> u64 {
         let ranges = self.0.lock();
         let shared = ranges.iter().map(|range| {
-            let (start, end) = (range.start.max(offsets.start), range.end.min(offsets.end));
+            let start = range.start.max(offsets.start);
+            let end = range.end.min(offsets.end);
             end.since(start)
         });
         shared.sum()

@@ -196,7 +196,8 @@ impl TailCache {
 
     /// Returns cached batches for another node: up to `bytes_max`, but at least one. Returns `None` on a cache miss.
     pub fn batches(&self, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
-        let (kept, mut bytes) = (self.from(from), 0);
+        let kept = self.from(from);
+        let mut bytes = 0;
         let fits = |batch: &Batch| {
             let is_first = bytes == 0;
             bytes += batch.bytes().len();

@@ -110,11 +110,13 @@ impl Replica {
     /// Limits the epochs that an earlier boot may have used. `current` is from a catalog that lists this boot.
     pub fn bound_inherited_epochs(&self, current: &PartitionState) {
         let never_had_followers = current.replicas.len() == 1 && current.epoch == 0;
-        let first = match never_had_followers {
-            true => 0,
-            false => current.leader_epoch.0.saturating_add(1),
+        let first = if never_had_followers {
+            0
+        } else {
+            current.leader_epoch.0.saturating_add(1)
         };
-        let (usable, order) = (&self.role.first_usable_epoch, Ordering::SeqCst);
+        let usable = &self.role.first_usable_epoch;
+        let order = Ordering::SeqCst;
         let _known = usable.compare_exchange(UNKNOWN, first, order, order);
         self.context.waiters.changes.advance();
     }

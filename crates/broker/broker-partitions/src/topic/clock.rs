@@ -143,9 +143,10 @@ impl FutureKeys {
     fn insert(&mut self, key: &[u8], time: Timestamp) {
         let hash = self.hasher.hash_one(key);
         let has_room = self.times.contains_key(&hash) || self.memory.room() >= KEY_BYTES;
-        let known = match has_room {
-            true => self.times.entry(hash).or_default(),
-            false => &mut self.overflow,
+        let known = if has_room {
+            self.times.entry(hash).or_default()
+        } else {
+            &mut self.overflow
         };
         *known = time.max(*known);
         self.memory.set(self.times.len() * KEY_BYTES);

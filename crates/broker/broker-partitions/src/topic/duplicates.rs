@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn only_a_batch_in_another_log_is_a_duplicate() {
-        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
+        let duplicates = DuplicateTracker::default();
+        let [a, b] = [0, 1].map(PartitionIndex);
         for (case, log, batch, expected) in [
             ("the first batch", a, produced(7, 0, 3), None),
             ("the next batch", a, produced(7, 3, 2), None),
@@ -290,7 +291,8 @@ mod tests {
 
     #[test]
     fn the_tables_of_all_topics_stay_within_their_budget() {
-        let (pool, [a, b]) = (memory::FairPool::new(1 << 20), [0, 1].map(PartitionIndex));
+        let pool = memory::FairPool::new(1 << 20);
+        let [a, b] = [0, 1].map(PartitionIndex);
         let topics = [(); 20].map(|()| DuplicateTracker::default().within(pool.share()));
         for id in 0..3_000 {
             let batch = produced(id, 0, 1);

@@ -32,7 +32,8 @@ pub fn last_of(
     topic: &Topic,
     replica: &Replica,
 ) -> Result<Option<Delivered>, FetchError> {
-    let (_pin, mut end) = (replica.pin_outcomes(), replica.stable_end());
+    let _pin = replica.pin_outcomes();
+    let mut end = replica.stable_end();
     loop {
         let last = end.get().checked_sub(1).and_then(Offset::new);
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
@@ -54,7 +55,8 @@ pub fn last_of(
         if !replica.delivers(&batch.header()) {
             return last_before(store, topic, replica, last);
         }
-        let (partition, at) = (replica.id.index, batch.header().base_offset);
+        let partition = replica.id.index;
+        let at = batch.header().base_offset;
         let found = last_match(&batch, partition, last..end, None)?;
         let why = "the batch ends too early".to_owned();
         return found
@@ -87,8 +89,11 @@ pub fn look_back(
     key: Option<&Bytes>,
     offsets: Range<Offset>,
 ) -> Result<SearchResult, FetchError> {
-    let (start, before) = (replica.start().max(offsets.start), offsets.end);
-    let (mut end, mut records, mut bytes) = (before.min(replica.stable_end()), FIRST_RECORDS, 0);
+    let start = replica.start().max(offsets.start);
+    let before = offsets.end;
+    let mut end = before.min(replica.stable_end());
+    let mut records = FIRST_RECORDS;
+    let mut bytes = 0;
     // An index of keys has named the record, unless the search begins at the log's end.
     if start < before && before <= end {
         let found = record_before(store, topic, replica, key, before)?;
@@ -109,7 +114,8 @@ pub fn look_back(
                 before: None,
             });
         }
-        (end, bytes) = (looked.first, bytes + looked.bytes);
+        end = looked.first;
+        bytes += looked.bytes;
         records = records.saturating_mul(2);
     }
     Ok(SearchResult {
@@ -149,7 +155,8 @@ fn look_through(
     key: Option<&Bytes>,
     range: Range<Offset>,
 ) -> Result<RangeSearch, FetchError> {
-    let (start, index) = (replica.start(), replica.id.index);
+    let start = replica.start();
+    let index = replica.id.index;
     let mut looked = RangeSearch {
         found: None,
         first: range.start,
@@ -226,7 +233,8 @@ pub fn find_time(
 /// read.
 pub fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<Timestamp> {
     let offsets = at.max(replica.start())..replica.end();
-    let (_pin, start) = (replica.pin_outcomes(), offsets.start);
+    let _pin = replica.pin_outcomes();
+    let start = offsets.start;
     for batch in LogReader::new(store, replica.id, offsets, BatchVisibility::Published).unbuffered()
     {
         let batch = batch.ok()?;

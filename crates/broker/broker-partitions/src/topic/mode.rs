@@ -113,9 +113,10 @@ impl Topic {
     /// Returns the maximum batch size. A signed topic leaves room for the signature.
     pub fn max_message_bytes(&self) -> usize {
         let set = self.effective().max_message_bytes;
-        match self.gossip_state().is_some_and(|state| state.is_signed) {
-            true => set.min(BATCH_BYTES_MAX - SIGNATURE_BYTES),
-            false => set,
+        if self.gossip_state().is_some_and(|state| state.is_signed) {
+            set.min(BATCH_BYTES_MAX - SIGNATURE_BYTES)
+        } else {
+            set
         }
     }
 

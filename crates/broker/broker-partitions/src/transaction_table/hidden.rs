@@ -86,7 +86,8 @@ impl HiddenOffsets {
     /// the count of the saved blocks from it on.
     pub(crate) fn ranges(&self, saved: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
         let ends = self.unsaved.iter().map(|it| it.end);
-        let (mut end, mut later) = (ends.fold(self.saved.end, Offset::max), 0);
+        let mut end = ends.fold(self.saved.end, Offset::max);
+        let mut later = 0;
         let mut ranges = self.recent.0.clone();
         for &(from, saved) in saved.iter().rev() {
             let unsaved: u64 = self.unsaved.iter().map(|it| it.count_from(from)).sum();
@@ -94,7 +95,8 @@ impl HiddenOffsets {
             if count > later && from < end {
                 ranges.push(run_before(end, (count - later).min(end.since(from))));
             }
-            (end, later) = (end.min(from), count);
+            end = end.min(from);
+            later = count;
         }
         ranges
     }

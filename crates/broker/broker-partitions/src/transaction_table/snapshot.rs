@@ -85,7 +85,8 @@ impl TransactionTable {
         table.firsts = open.iter().map(|(_, it)| it.first).collect();
         table.open.extend(open);
         table.open_runs = table.undecided().map(|(_, it)| it.batches.0.len()).sum();
-        (table.hidden.recent, table.saved_until) = (hidden, up_to);
+        table.hidden.recent = hidden;
+        table.saved_until = up_to;
         Some(table)
     }
 

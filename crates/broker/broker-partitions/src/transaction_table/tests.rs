@@ -71,10 +71,13 @@ fn restarted(table: &TransactionTable, log: &[Batch]) -> TransactionTable {
 #[test]
 fn appends_truncations_and_restarts_withhold_exactly_what_is_not_committed() {
     for seed in 0..40 {
-        let (mut rng, mut table) = (Rng::new(seed), TransactionTable::default());
-        let (mut log, mut committed) = (Vec::<Batch>::new(), 0);
+        let mut rng = Rng::new(seed);
+        let mut table = TransactionTable::default();
+        let mut log = Vec::<Batch>::new();
+        let mut committed = 0;
         for _ in 0..60 {
-            let (id, end) = (ProducerId(rng.below(3)), log.len());
+            let id = ProducerId(rng.below(3));
+            let end = log.len();
             let uncommitted = committed + rng.below((end - committed) as u64 + 1) as usize;
             let firsts = SortedMap::from_iter(table.open().map(|it| (it.producer, it.first)));
             let first = firsts.get(&id).copied().unwrap_or_else(|| offset(end));
@@ -126,11 +129,9 @@ fn a_node_of_512_mib_holds_a_million_aborted_transactions_of_100_000_ids() {
     const ID_BYTES: usize = 256 + 36;
     let mut table = TransactionTable::default();
     for number in 0..1_000_000 {
-        let (producer, first, marker) = (
-            ProducerId((number % IDS) as u64),
-            offset(2 * number),
-            offset(2 * number + 1),
-        );
+        let producer = ProducerId((number % IDS) as u64);
+        let first = offset(2 * number);
+        let marker = offset(2 * number + 1);
         table.insert_aborted(AbortedRange {
             producer,
             first,
@@ -159,7 +160,8 @@ fn a_node_of_512_mib_holds_a_million_aborted_transactions_of_100_000_ids() {
 
 #[test]
 fn many_markers_are_counted_exactly_in_bounded_memory() {
-    let (mut table, id) = (TransactionTable::default(), ProducerId(1));
+    let mut table = TransactionTable::default();
+    let id = ProducerId(1);
     for at in (0..4_000).step_by(2) {
         table.record(&data(id, at));
         table.record(&marker(id, Outcome::Commit, offset(at), at + 1));
@@ -195,7 +197,9 @@ fn markers_and_states_of_version_1_stay_readable() {
             )
         }
         "runs" => {
-            let (formed_at, first, end) = (offset(30), offset(2), offset(20));
+            let formed_at = offset(30);
+            let first = offset(2);
+            let end = offset(20);
             let block = HiddenRunBlock {
                 formed_at,
                 first,

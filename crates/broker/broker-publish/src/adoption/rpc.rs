@@ -62,7 +62,8 @@ pub(super) async fn announce(
     revision: u64,
     topic: &ProvisionalTopic,
 ) -> Result<Option<AdoptionStage>, RpcError> {
-    let (topic, name) = (topic.id, topic.name.clone());
+    let name = topic.name.clone();
+    let topic = topic.id;
     let request = Request::AnnounceTopic { topic, name };
     let Response::Stage(stage) = remote
         .request(node, revision, request, ANNOUNCE_TIMEOUT)

@@ -53,7 +53,8 @@ impl TopicSwitcher {
         if open.is_empty() {
             return;
         }
-        let (logs, mut ends) = (self.gossip.logs_everywhere(topic).await, Vec::new());
+        let logs = self.gossip.logs_everywhere(topic).await;
+        let mut ends = Vec::new();
         for index in open {
             if let Some(local) = topic.replica(index)
                 && self.move_late_before_close(topic, &local).await.is_err()

@@ -111,9 +111,10 @@ impl TopicSwitcher {
         };
         // Replicas of a removed node may differ in length, and then in their last batch. They must not share a producer id.
         let seed = log.synced_end().get();
-        let settled = match must_republish {
-            true => self.move_after(topic, log, end, seed).await,
-            false => self.take_back(topic, log, end).await,
+        let settled = if must_republish {
+            self.move_after(topic, log, end, seed).await
+        } else {
+            self.take_back(topic, log, end).await
         };
         retry_later(topic, settled)
     }
@@ -129,9 +130,10 @@ impl TopicSwitcher {
         if let Some(next) = self.topics.by_name(&topic.name) {
             let offsets = end.max(log.start())..log.synced_end();
             // A leader of an earlier release cannot be asked.
-            let retried = match self.node.catalog().is_continued(topic.id) {
-                true => Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?,
-                false => SortedSet::new(),
+            let retried = if self.node.catalog().is_continued(topic.id) {
+                Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?
+            } else {
+                SortedSet::new()
             };
             let range = self.publish.stored_range(log.id, offsets);
             let count = Box::pin(self.publish.republish(range, &retried, seed, &next)).await?;

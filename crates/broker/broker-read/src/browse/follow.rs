@@ -63,7 +63,8 @@ impl ReadService {
         current: &Topic,
         chain: &[Arc<Topic>],
     ) -> (BrowseCursor, SortedMap<TopicId, Survey>) {
-        let (mut generations, mut surveys) = (Vec::new(), SortedMap::new());
+        let mut generations = Vec::new();
+        let mut surveys = SortedMap::new();
         for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
             let survey = self.survey(request, topic).await;
             let known = survey.logs.iter().map(|(index, log)| (*index, log.end));
@@ -98,7 +99,8 @@ impl ReadService {
         current: &Topic,
         chain: &[Arc<Topic>],
     ) -> Result<BrowsePage, FetchError> {
-        let (mut page, mut generations) = (Page::new(request), Vec::new());
+        let mut page = Page::new(request);
+        let mut generations = Vec::new();
         for (topic, before) in unfinished(chain, &request.cursor).into_iter().rev() {
             let survey = self.subscribe_and_survey(request, topic).await;
             let generation = self.advance_page(&mut page, topic, survey, before).await?;
@@ -118,17 +120,16 @@ impl ReadService {
         survey: Survey,
         before: Option<&BrowsedTopic>,
     ) -> Result<BrowsedTopic, FetchError> {
-        let (mut lanes, mut ends) = (Vec::new(), Vec::new());
+        let mut lanes = Vec::new();
+        let mut ends = Vec::new();
         for (index, log) in survey.logs {
             let at = match before.and_then(|it| it.position(index)).map(|it| it.offset) {
                 Some(UNRESOLVED_END) => log.end,
                 at => at.unwrap_or(log.start),
             };
             let new = page.retained(index, at, &log);
-            let (start, lane) = (
-                new.start,
-                Lane::new(index, BrowseKind::Head, new, log.holes, None),
-            );
+            let start = new.start;
+            let lane = Lane::new(index, BrowseKind::Head, new, log.holes, None);
             ends.push((start, lane.position().offset, log.end.max(start)));
             lanes.push(lane);
         }
@@ -165,7 +166,8 @@ impl ReadService {
         };
         let positions = selected(request, &current).into_iter().filter(is_available);
         let positions = positions.map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)));
-        let (positions, output) = (positions.collect(), Decoder::new(1, ReadOrder::Partition));
+        let positions = positions.collect();
+        let output = Decoder::new(1, ReadOrder::Partition);
         let scan = Scan::new(
             current,
             positions,
@@ -173,7 +175,8 @@ impl ReadService {
             ReadAllowance::new(1),
             output,
         );
-        let (mut memory, never) = (ResponseMemory::default(), pin!(pending().fuse()));
+        let mut memory = ResponseMemory::default();
+        let never = pin!(pending().fuse());
         // The next survey finds the record, or reports the failure.
         let _ = timeout_at(
             until,

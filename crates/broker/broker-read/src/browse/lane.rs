@@ -83,9 +83,10 @@ impl Lane {
         let time = time.max(floor.map(|(_, time)| time));
         BrowsePosition {
             partition: self.index,
-            offset: match self.is_forward {
-                true => offsets.start,
-                false => offsets.end,
+            offset: if self.is_forward {
+                offsets.start
+            } else {
+                offsets.end
             },
             time,
         }
@@ -106,7 +107,8 @@ impl Lane {
 
     /// Returns the offsets to read next. The first window has `first` of them.
     pub(super) fn next_window(&self, first: u64) -> Range<Offset> {
-        let (Range { start, end }, size) = (self.unread.clone(), self.window.unwrap_or(first));
+        let Range { start, end } = self.unread.clone();
+        let size = self.window.unwrap_or(first);
         if self.is_forward {
             return start..start.saturating_add(size).min(end);
         }
@@ -119,10 +121,8 @@ impl Lane {
     /// Queues the matches of a window, and lets the next window have up to `window_max` records. Returns the number of
     /// records before the first match, which the page passes at once.
     pub(super) fn receive(&mut self, mut window: Window, window_max: u64) -> u64 {
-        let (size, records) = (
-            window.offsets.end.since(window.offsets.start),
-            window.entries.len() as u64,
-        );
+        let size = window.offsets.end.since(window.offsets.start);
+        let records = window.entries.len() as u64;
         // Scaling by the share of offsets that have records crosses the holes of a compacted log quickly.
         let by_bytes = WINDOW_BYTES.saturating_mul(size) / (window.bytes as u64).max(1);
         let by_records = window_max.saturating_mul(size) / records.max(1);
@@ -161,11 +161,14 @@ impl Lane {
     /// Drops the queue to free its memory. The lane keeps its rank, and reads the entries again when it is their turn.
     pub(super) fn rewind(&mut self) {
         let position = self.position();
-        match self.is_forward {
-            true => self.unread.start = position.offset,
-            false => self.unread.end = position.offset,
+        if self.is_forward {
+            self.unread.start = position.offset;
+        } else {
+            self.unread.end = position.offset;
         }
-        (self.time, self.queue, self.bytes) = (position.time, VecDeque::new(), 0);
+        self.time = position.time;
+        self.queue = VecDeque::new();
+        self.bytes = 0;
     }
 
     /// Returns the number of offsets that the page has not passed, without those in holes.

@@ -155,7 +155,8 @@ impl ReadService {
             if lane.has_queued() {
                 continue;
             }
-            let (index, offsets) = (lane.index, lane.next_window(first));
+            let index = lane.index;
+            let offsets = lane.next_window(first);
             let outage = leader(index).and_then(|node| page.failed_leaders.get(&node).cloned());
             reads.push(async move {
                 let window = match outage {
@@ -271,14 +272,16 @@ impl<'a> Page<'a> {
     }
 
     fn add_gap(&mut self, partition: PartitionIndex, offsets: Range<Offset>, reason: GapReason) {
-        let (from, to) = (offsets.start, offsets.end);
+        let from = offsets.start;
+        let to = offsets.end;
         // Join the parts of a gap that spans several windows.
         match self.gaps.last_mut() {
             Some(last)
                 if (last.partition, last.reason) == (partition, reason)
                     && (last.to == from || last.from == to) =>
             {
-                (last.from, last.to) = (last.from.min(from), last.to.max(to));
+                last.from = last.from.min(from);
+                last.to = last.to.max(to);
             }
             _ => self.gaps.push(Gap {
                 partition,

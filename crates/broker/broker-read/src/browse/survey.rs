@@ -44,7 +44,8 @@ impl ReadService {
         let mut remote = SortedSet::new();
         for index in selected(request, topic) {
             if let Some(replica) = topic.complete_replica(index) {
-                let (start, end) = (replica.start(), replica.stable_end());
+                let start = replica.start();
+                let end = replica.stable_end();
                 let end = end.min(self.topics.span(topic, index).limit());
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
@@ -69,7 +70,9 @@ impl ReadService {
         for index in remote {
             match extents.remove(&index) {
                 Some(Ok((offsets, _))) => {
-                    let (start, end, holes) = (offsets.start, offsets.end, Vec::new());
+                    let start = offsets.start;
+                    let end = offsets.end;
+                    let holes = Vec::new();
                     survey.logs.insert(index, LogBounds { start, end, holes });
                 }
                 Some(Err(reason)) => survey.unavailable.push(PartitionOutage {

@@ -86,8 +86,10 @@ impl ReadService {
         index: PartitionIndex,
         offsets: &Range<Offset>,
     ) -> Result<Window, FetchError> {
-        let (mut next, end) = (offsets.start, offsets.end);
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut next = offsets.start;
+        let end = offsets.end;
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         while next < end && bytes < WINDOW_BYTES_MAX && entries.len() < POLL_RECORDS_MAX {
             let mut polled = self.read_once(topic, index, next..end).await?;
             let reached = polled.cursor.position(index).filter(|at| *at > next);
@@ -124,10 +126,8 @@ impl ReadService {
             ReadAllowance::new(READ_BYTES),
             Decoder::new(records, ReadOrder::Partition),
         );
-        let (read, never) = (
-            ActiveRead::new(scan, Instant::now()),
-            pin!(pending().fuse()),
-        );
+        let read = ActiveRead::new(scan, Instant::now());
+        let never = pin!(pending().fuse());
         let read = self
             .wait(read, &mut ResponseMemory::default(), never)
             .await?;
@@ -171,7 +171,8 @@ async fn examine(
 ) -> Result<Vec<Entry>, FetchError> {
     const INLINE_BYTES_MAX: usize = 64 * 1024;
     let bytes: usize = records.iter().map(|it| it.record.size()).sum();
-    let (search, truncate) = (request.search.clone(), request.truncate);
+    let search = request.search.clone();
+    let truncate = request.truncate;
     let entry = move |it: &Delivered| Entry {
         offsets: it.offset..it.offset.saturating_add(1),
         time: Some(it.record.timestamp.unwrap_or_default()),

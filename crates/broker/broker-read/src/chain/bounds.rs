@@ -122,7 +122,8 @@ impl ReadService {
             let (_, partitions) = link.or_insert_with(|| (&log.topic, SortedSet::new()));
             partitions.insert(log.index);
         }
-        let (calls, isolation) = (remote.into_values(), bounds.isolation);
+        let calls = remote.into_values();
+        let isolation = bounds.isolation;
         let calls: Vec<_> = calls
             .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions, isolation)))
             .collect();

@@ -166,7 +166,8 @@ impl ScanOutput for Collector {
         let Some(slot) = self.slots.get_mut(span.slot) else {
             return;
         };
-        let (end, mut taken) = (span.end.min(slot.stop), 0);
+        let end = span.end.min(slot.stop);
+        let mut taken = 0;
         let is_from_store = matches!(source, BatchSource::Store(..));
         let batches = batches.iter().map(|it| it.borrow().batch());
         for batch in batches.take_while(|it| it.header().base_offset < end) {
@@ -208,7 +209,8 @@ impl ScanOutput for Collector {
 
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError> {
         if let Some(slot) = self.slots.get_mut(slot) {
-            (slot.is_closed, slot.error) = (true, Some(error));
+            slot.is_closed = true;
+            slot.error = Some(error);
         }
         self.size.end_wait();
         Ok(())

@@ -60,7 +60,8 @@ impl LinkRead {
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
-        let (partitions, output) = (slots.len(), Collector::new(size, slots));
+        let partitions = slots.len();
+        let output = Collector::new(size, slots);
         let mut scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
         scan.reads_followers |= reads_followers;
         scan.isolation = isolation;
@@ -85,7 +86,8 @@ impl LinkRead {
                 return vec![part; self.partitions];
             }
         };
-        let (failed, remote) = (read.stop(), read.scan.remote_partitions());
+        let failed = read.stop();
+        let remote = read.scan.remote_partitions();
         let Scan {
             topic,
             positions,

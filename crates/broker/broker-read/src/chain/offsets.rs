@@ -106,7 +106,8 @@ impl ReadService {
         let Some(from) = self.indexed(log, &offsets, time).await? else {
             return Ok(None);
         };
-        let (mut rest, mut bytes) = (from.max(offsets.start)..offsets.end, ONE_BATCH);
+        let mut rest = from.max(offsets.start)..offsets.end;
+        let mut bytes = ONE_BATCH;
         while !rest.is_empty() {
             let from = rest.start;
             let mut batches = self.next_batches(log, &mut rest, bytes).await?;
@@ -135,7 +136,8 @@ impl ReadService {
             return Ok(Some(found));
         }
         // The largest timestamp in the index is not that of a readable record.
-        let (mut rest, mut found) = (offsets, None::<FoundOffset>);
+        let mut rest = offsets;
+        let mut found = None::<FoundOffset>;
         while !rest.is_empty() {
             let from = rest.start;
             let mut batches = self.next_batches(log, &mut rest, READ_BYTES).await?;
@@ -161,7 +163,8 @@ impl ReadService {
         let last = self.next_batches(log, &mut rest, ONE_BATCH).await?;
         let last = last.first().map(|batch| batch.header().max_timestamp);
         let time = |millis| Timestamp::from_millis(millis).unwrap_or_default();
-        let (mut low, mut high) = (last.unwrap_or_default().as_millis(), i64::MAX);
+        let mut low = last.unwrap_or_default().as_millis();
+        let mut high = i64::MAX;
         let mut probe = low.saturating_add(1);
         while low < high {
             match self.indexed(log, offsets, time(probe)).await? {
@@ -188,7 +191,8 @@ impl ReadService {
         if end <= offsets.start {
             return Ok(None);
         }
-        let (partitions, start) = ([log.index], ReadStart::Time(time));
+        let partitions = [log.index];
+        let start = ReadStart::Time(time);
         let found = self.positions_anywhere(&log.topic, &partitions, &start);
         let found = found.await?.remove(&log.index).transpose()?;
         Ok(found.filter(|at| *at < end))
@@ -208,7 +212,8 @@ impl ReadService {
             keeps_batches: true,
         });
         let slots = vec![((log.index, rest.start), Slot::new(max_bytes, rest.end))];
-        let (topic, share) = (Arc::clone(&log.topic), ReadAllowance::default());
+        let topic = Arc::clone(&log.topic);
+        let share = ReadAllowance::default();
         let mut link = LinkRead::new(
             topic,
             slots,
@@ -242,8 +247,9 @@ fn records(batch: &Batch, from: Offset) -> impl Iterator<Item = FoundOffset> + u
 
 /// Returns the record with the larger timestamp, or `first` if they are equal.
 fn later(first: Option<FoundOffset>, second: Option<FoundOffset>) -> Option<FoundOffset> {
-    match second.map(|it| it.timestamp) > first.map(|it| it.timestamp) {
-        true => second,
-        false => first,
+    if second.map(|it| it.timestamp) > first.map(|it| it.timestamp) {
+        second
+    } else {
+        first
     }
 }

@@ -97,7 +97,8 @@ impl PartitionReader {
         };
         let next = match self.part.error {
             Some(FetchError::Damaged { at, resume_at, .. }) if resume_at > self.part.next => {
-                let (topic, index) = (&log.topic.name, log.index);
+                let topic = &log.topic.name;
+                let index = log.index;
                 tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
                 resume_at
             }
@@ -199,10 +200,12 @@ fn over_unused(log: &ChainLog, position: Offset) -> Offset {
     let Some(replica) = replica.filter(|it| position < it.start()) else {
         return position;
     };
-    let (start, skipped) = (replica.start(), replica.origin.skipped.ranges());
+    let start = replica.start();
+    let skipped = replica.origin.skipped.ranges();
     let covers = |(from, to): &(Offset, Offset)| *from <= position && start <= *to;
-    match skipped.iter().any(covers) {
-        true => start,
-        false => position,
+    if skipped.iter().any(covers) {
+        start
+    } else {
+        position
     }
 }

@@ -121,10 +121,10 @@ impl HashedKeys {
 
     /// Adds the next record of a log.
     fn insert(&mut self, key: &[u8], version: RecordVersion) {
-        let (Ok(generation), Ok(partition)) = (
-            version.generation.try_into(),
-            version.partition.0.try_into(),
-        ) else {
+        let Ok(generation) = version.generation.try_into() else {
+            return self.give_up();
+        };
+        let Ok(partition) = version.partition.0.try_into() else {
             return self.give_up();
         };
         let mut entry = Entry {

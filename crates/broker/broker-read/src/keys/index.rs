@@ -107,7 +107,8 @@ impl<T: KeyTable> KeyIndex<T> {
         };
         let mut guard = Arc::clone(&self.state).lock_owned().await;
         if guard.served < ticket {
-            let (requests, state) = (self.requests.load(SeqCst), &mut *guard);
+            let requests = self.requests.load(SeqCst);
+            let state = &mut *guard;
             read.update_table(topic, mode, &mut state.table, &mut state.progress)
                 .await?;
             state.served = requests;

@@ -101,9 +101,10 @@ impl ReadService {
                 max_records,
                 is_repeated: true,
                 duplicates: DuplicatePolicy::AllWithKeys,
-                wait: match has_completed {
-                    true => Duration::ZERO,
-                    false => wait_until.saturating_duration_since(Instant::now()),
+                wait: if has_completed {
+                    Duration::ZERO
+                } else {
+                    wait_until.saturating_duration_since(Instant::now())
                 },
                 ..request.clone()
             };
@@ -157,9 +158,10 @@ impl ReadService {
 
     /// Returns false also if `end` belongs to a topic that was deleted.
     pub(super) fn is_before(&self, cursor: &Cursor, end: &Cursor) -> bool {
-        match cursor.topic() == end.topic() {
-            true => !cursor.has_reached(end),
-            false => self.ids_ahead_of(cursor.topic()).contains(&end.topic()),
+        if cursor.topic() == end.topic() {
+            !cursor.has_reached(end)
+        } else {
+            self.ids_ahead_of(cursor.topic()).contains(&end.topic())
         }
     }
 }

@@ -79,14 +79,17 @@ impl ReadService {
         mut until: Instant,
         interrupt: impl Future<Output = ()>,
     ) -> ReadyTopics {
-        let (began, mut found) = (Instant::now(), ReadyTopics::default());
+        let began = Instant::now();
+        let mut found = ReadyTopics::default();
         let reads_followers = prefer == Some(self.node.id());
         until = until.min(backoff.resume_at().unwrap_or(until));
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
         let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
         let mut watches =
             Watches::start(&self.calls, remote, until.saturating_duration_since(began));
-        let (mut waiter, mut changes, mut ready_at) = (None, self.topics.changes(), None);
+        let mut waiter = None;
+        let mut changes = self.topics.changes();
+        let mut ready_at = None;
         let mut interrupt = pin!(interrupt);
         loop {
             let ready = local.iter();
@@ -161,15 +164,18 @@ impl ReadService {
         reads_followers: bool,
         outages: &mut UnavailablePartitions,
     ) -> Plan<'a> {
-        let (mut plan, me) = (Plan::default(), self.node.id());
+        let mut plan = Plan::default();
+        let me = self.node.id();
         for lane in lanes {
             let topic = &lane.topic;
-            let (mut local, mut remote) = (Vec::new(), SortedMap::<NodeId, Vec<_>>::new());
+            let mut local = Vec::new();
+            let mut remote = SortedMap::<NodeId, Vec<_>>::new();
             for &(index, at) in &lane.positions {
                 let has_replica = || reads_followers && topic.in_sync_replica(index).is_some();
-                let leader = match topic.is_local(index) || has_replica() {
-                    true => Some(me),
-                    false => topic.partition(index).and_then(|it| it.agreed().leader),
+                let leader = if topic.is_local(index) || has_replica() {
+                    Some(me)
+                } else {
+                    topic.partition(index).and_then(|it| it.agreed().leader)
                 };
                 match leader {
                     Some(node) if node == me => local.push((index, at)),
@@ -210,9 +216,10 @@ fn has_updates(
     reads_followers: bool,
 ) -> bool {
     let may_lag = reads_followers || !topic.needs_leaders();
-    let replica = match may_lag {
-        true => topic.in_sync_replica(index),
-        false => topic.complete_replica(index),
+    let replica = if may_lag {
+        topic.in_sync_replica(index)
+    } else {
+        topic.complete_replica(index)
     };
     let is_beyond = || !may_lag && replica.as_ref().is_some_and(|it| next > it.end());
     match (replica.as_ref().map(|it| it.stable_end()), next) {

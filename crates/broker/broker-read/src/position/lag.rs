@@ -61,7 +61,8 @@ impl ReadService {
             let name = &extents.topic.name;
             by_name.entry(name).or_default().push(extents);
         }
-        let (mut unread, mut room) = (HashMap::new(), UNCOMMITTED_MAX);
+        let mut unread = HashMap::new();
+        let mut room = UNCOMMITTED_MAX;
         for group in groups {
             for name in group.topics() {
                 let links = by_name.get(&name).map(Vec::as_slice).unwrap_or_default();
@@ -116,7 +117,8 @@ impl ReadService {
         name: &TopicName,
         links: &[&TopicExtents],
     ) -> (SortedSet<PartitionIndex>, usize) {
-        let (mut positions, mut first) = (SortedMap::<_, GroupCommit>::new(), None);
+        let mut positions = SortedMap::<_, GroupCommit>::new();
+        let mut first = None;
         for commit in group
             .commits
             .extract_if(.., |it| it.topic == *name && !links.is_empty())
@@ -165,8 +167,10 @@ impl ReadService {
 
     /// Adds the end and the lag to a position. Returns `None` for an origin log that does not exist.
     fn measured(&self, mut position: GroupCommit, links: &[&TopicExtents]) -> Option<GroupCommit> {
-        let (index, from) = (position.partition, position.offset);
-        let (mut end, mut lag) = (None, 0);
+        let index = position.partition;
+        let from = position.offset;
+        let mut end = None;
+        let mut lag = 0;
         for link in links {
             let span = self.topics.span(&link.topic, index);
             if span.is_empty() {
@@ -180,7 +184,8 @@ impl ReadService {
                     let until = log.extent.end.min(span.limit());
                     let is_next = |held| lag + log.records(from..held) == 0;
                     position.is_held |= log.held_from().is_some_and(is_next);
-                    (end, lag) = (end.max(Some(until)), lag + log.records(from..until));
+                    end = end.max(Some(until));
+                    lag += log.records(from..until);
                 }
                 Some(Err(why)) => {
                     position.reason = Some(why.clone());

@@ -68,11 +68,13 @@ impl ChainBounds<'_> {
         let Self { chain, logs } = self;
         let target = |it: &BoundedLog| targets.get(&it.log.index).copied().unwrap_or_default();
         // A partition that stays keeps a position before the start, so that the queue still counts the loss.
-        let position =
-            |it: &BoundedLog| match moved.contains(&it.log.index) || target(it) <= it.log.first {
-                true => target(it).clamp(it.start, it.end),
-                false => it.log.span.clamp(target(it)),
-            };
+        let position = |it: &BoundedLog| {
+            if moved.contains(&it.log.index) || target(it) <= it.log.first {
+                target(it).clamp(it.start, it.end)
+            } else {
+                it.log.span.clamp(target(it))
+            }
+        };
         let first = logs
             .iter()
             .position(|it| position(it) < it.end || !it.log.span.is_final());

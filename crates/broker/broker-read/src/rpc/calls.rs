@@ -39,9 +39,10 @@ pub(crate) async fn fetch(remote: &RpcClient, fetch: LeaderFetch) -> FetchResult
         max_records: size.max_records.and_then(|it| u32::try_from(it).ok()),
         wait: fetch.wait,
     };
-    let request = match has_transactions(remote) {
-        true => Request::FetchWithWatermarks(request, fetch.isolation),
-        false => Request::Fetch(request),
+    let request = if has_transactions(remote) {
+        Request::FetchWithWatermarks(request, fetch.isolation)
+    } else {
+        Request::Fetch(request)
     };
     let timeout = fetch.wait + remote.request_timeout(leader);
     match remote
@@ -154,10 +155,8 @@ pub async fn logs(
     node: NodeId,
     topic: TopicId,
 ) -> Result<Vec<LogExtent>, RpcError> {
-    let (revision, timeout) = (
-        remote.cluster.catalog().revision(),
-        remote.request_timeout(node),
-    );
+    let revision = remote.cluster.catalog().revision();
+    let timeout = remote.request_timeout(node);
     match remote
         .request(node, revision, Request::Logs { topic }, timeout)
         .await?
@@ -246,7 +245,8 @@ pub(crate) async fn poll(
     poll: PollRequest,
 ) -> Option<Result<PollResponse, FetchError>> {
     let limit = poll.wait.min(POLL_TIMEOUT_MAX) + remote.request_timeout(node);
-    let (revision, request) = (remote.cluster.catalog().revision(), Request::Poll(poll));
+    let revision = remote.cluster.catalog().revision();
+    let request = Request::Poll(poll);
     match remote.request(node, revision, request, limit).await {
         Ok(Response::Polled(polled)) => Some(Ok(polled)),
         Ok(Response::FetchFailed(error)) => Some(Err(error)),

@@ -37,7 +37,8 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
         wait: Duration,
         call: impl FnOnce() -> BoxFuture<'static, V>,
     ) -> impl Future<Output = V> + Send + 'static {
-        let (slot, until) = ((Arc::new(key), !wait.is_zero()), Instant::now() + wait);
+        let slot = (Arc::new(key), !wait.is_zero());
+        let until = Instant::now() + wait;
         let mut table = self.0.lock();
         let latest = table.get(&slot).and_then(Weak::upgrade);
         let flight = match &latest {
@@ -47,7 +48,8 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
                     .as_ref()
                     .filter(|_| wait.is_zero())
                     .map(|it| it.result.clone());
-                let (call, is_sent) = (call(), Arc::new(AtomicBool::new(false)));
+                let call = call();
+                let is_sent = Arc::new(AtomicBool::new(false));
                 let sent = Arc::clone(&is_sent);
                 let result = async move {
                     if let Some(before) = before {
@@ -127,7 +129,8 @@ mod tests {
 
     /// Calls at each of these milliseconds with its wait in seconds, and returns the times at which their calls were sent.
     async fn sent_at(callers: &[(u64, u64)]) -> Vec<u128> {
-        let (flights, began) = (Flights::default(), Instant::now());
+        let flights = Flights::default();
+        let began = Instant::now();
         let call = async |&(at, wait): &(u64, u64)| {
             sleep(Duration::from_millis(at)).await;
             let call = async move {

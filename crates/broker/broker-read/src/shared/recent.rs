@@ -47,7 +47,8 @@ impl RecentBatches {
             if *from > *at || *room == 0 {
                 break;
             }
-            (*at, *room) = (*next, room.saturating_sub(batch.bytes().len()));
+            *at = *next;
+            *room = room.saturating_sub(batch.bytes().len());
             found.push(batch.clone());
         }
         found
@@ -56,7 +57,10 @@ impl RecentBatches {
     /// Keeps the response to a fetch from `from`. A backlog is left out, because it would only evict the newest batches.
     pub(super) fn add(&mut self, log: LogKey, mut from: Offset, part: &FetchedPartition) {
         let batches = part.batches.as_deref().unwrap_or_default();
-        let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
+        let Some(first) = batches.first() else {
+            return;
+        };
+        let Some(last) = batches.last() else {
             return;
         };
         if last.next_offset() < part.end && !self.batches.contains_key(&(log, from)) {

@@ -108,7 +108,8 @@ impl Coded<RpcFormat> for GroupDescription {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (name, tag) = (from.get()?, from.u8()?);
+        let name = from.get()?;
+        let tag = from.u8()?;
         let state = STATES.get(usize::from(tag & !QUEUE_FLAG));
         Ok(Self {
             name,
@@ -179,7 +180,8 @@ impl Coded<RpcFormat> for NodeSet {
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (count, mut previous) = (from.get::<u16>()?, None);
+        let count = from.get::<u16>()?;
+        let mut previous = None;
         let ids = (0..count).map(|_| {
             let id: NodeId = from.get()?;
             from.check(previous.replace(id) < Some(id), "nodes")?;

@@ -32,7 +32,8 @@ impl Replication {
             return Ok(known);
         }
         loop {
-            let (replicas, places) = (Arc::clone(replicas), places.clone());
+            let replicas = Arc::clone(replicas);
+            let places = places.clone();
             let read = self.node.on_disk(move |store| {
                 let known = places.into_iter();
                 let known = known.filter_map(|place| Some((place, replicas.get(place)?)));

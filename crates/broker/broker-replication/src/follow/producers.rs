@@ -22,7 +22,8 @@ impl Replication {
         copy: &FollowerReplica,
         missing: Range<Offset>,
     ) -> Result<Option<ProducerTable>, String> {
-        let (topic, partition) = (copy.replica.id.topic, copy.partition());
+        let topic = copy.replica.id.topic;
+        let partition = copy.partition();
         let request = Request::Producers { topic, partition };
         let table = match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
             Ok(Response::Producers { table, .. }) => table,
@@ -56,7 +57,8 @@ impl Replication {
         let noted = self.topics.note_ids(&copy.replica).await;
         noted.map_err(|error| error.to_string())?;
         if catches_up && self.node.cluster.catalog().version() >= VERSION_OF_QUEUES {
-            let (topic, partition) = (copy.replica.id.topic, copy.partition());
+            let topic = copy.replica.id.topic;
+            let partition = copy.partition();
             let request = Request::IdWindow { topic, partition };
             match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
                 Ok(Response::IdWindow(start)) => copy.replica.skip_ids_before(start),

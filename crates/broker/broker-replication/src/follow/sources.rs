@@ -57,7 +57,9 @@ impl ReplicaList {
 impl Replication {
     pub async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.topics.applied.followed.watcher();
-        let (mut tasks, mut running, mut changed) = (JoinSet::new(), SortedSet::new(), None);
+        let mut tasks = JoinSet::new();
+        let mut running = SortedSet::new();
+        let mut changed = None;
         loop {
             let topics = self.topics_to_follow(changed.as_ref());
             let sources = topics
@@ -93,7 +95,8 @@ impl Replication {
             if known.is_empty() {
                 return source;
             }
-            let (list, is_full) = (ReplicaList::default(), self.node.headroom.is_reached());
+            let list = ReplicaList::default();
+            let is_full = self.node.headroom.is_reached();
             known
                 .values()
                 .for_each(|it| list.extend(writable(it, is_full)));
@@ -128,7 +131,8 @@ impl Replication {
         list: &ReplicaList,
         is_full: bool,
     ) {
-        let (listed, mut due) = (Instant::now(), None);
+        let listed = Instant::now();
+        let mut due = None;
         let count = || u32::try_from(list.all().len()).unwrap_or(u32::MAX);
         'changes: loop {
             let changed = match due {
@@ -202,9 +206,10 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)>
         let leader = agreed
             .leader
             .filter(|it| *it != me && agreed.is_held_by(me))?;
-        let kind = match agreed.isr.contains(&me) {
-            true => SessionKind::InSync,
-            false => SessionKind::CatchUp,
+        let kind = if agreed.isr.contains(&me) {
+            SessionKind::InSync
+        } else {
+            SessionKind::CatchUp
         };
         Some(((leader, kind), agreed.leader_epoch))
     })
@@ -212,9 +217,10 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)>
 
 /// Returns the replicas of a topic if they can be appended to. A disk that is full has room only for the internal topics.
 fn writable(replicas: &[FollowerReplica], is_full: bool) -> &[FollowerReplica] {
-    match is_full && !replicas.iter().all(|it| it.replica.is_internal()) {
-        true => &[],
-        false => replicas,
+    if is_full && !replicas.iter().all(|it| it.replica.is_internal()) {
+        &[]
+    } else {
+        replicas
     }
 }
 

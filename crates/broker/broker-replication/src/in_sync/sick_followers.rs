@@ -43,15 +43,17 @@ impl SickFollowers {
     /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
     /// partition needs it for a commit or for a second replica.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> SortedSet<NodeId> {
-        let unable = match replica.is_internal() {
-            true => self.unable_to_write.clone(),
-            false => &self.unable_to_write | &self.in_headroom,
+        let unable = if replica.is_internal() {
+            self.unable_to_write.clone()
+        } else {
+            &self.unable_to_write | &self.in_headroom
         };
         let sick = &unable | &self.slow;
         let well = agreed.isr.iter().filter(|it| !sick.contains(it)).count();
-        match self.slow.is_empty() || well >= 2 && replica.can_commit_with(well) {
-            true => sick,
-            false => unable,
+        if self.slow.is_empty() || well >= 2 && replica.can_commit_with(well) {
+            sick
+        } else {
+            unable
         }
     }
 }

@@ -51,7 +51,8 @@ impl Replication {
 
 /// Returns the first transfers of the partitions that `slow` nodes lead, and that have an in-sync replica on a faster node.
 fn transfers(catalog: &Catalog, slow: &SortedSet<NodeId>) -> Vec<PartitionChange> {
-    let (mut interim_leaders, mut changes) = (InterimLeaders::default(), Vec::new());
+    let mut interim_leaders = InterimLeaders::default();
+    let mut changes = Vec::new();
     for topic in catalog.topics().filter(|it| it.mode == Mode::Leader) {
         for (index, state) in (0..).map(PartitionIndex).zip(&topic.partitions) {
             let partition = PartitionId {

@@ -37,7 +37,8 @@ impl Replication {
             .node
             .try_on_disk(move |store| holes_in(store, id, searched))
             .await?;
-        let (mut patches, mut room) = (Patches::new(), PATCH_BYTES_MAX);
+        let mut patches = Patches::new();
+        let mut room = PATCH_BYTES_MAX;
         for hole in holes {
             let patch = self.patch_for(others, &log, &hole, room).await?;
             room = room.saturating_sub(bytes_of(&patch));
@@ -71,7 +72,9 @@ impl Replication {
         hole: &Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<Batch>, String> {
-        let (mut patch, mut next, mut why) = (Vec::new(), hole.start, String::new());
+        let mut patch = Vec::new();
+        let mut next = hole.start;
+        let mut why = String::new();
         for node in others {
             while next < hole.end {
                 let wanted = next..hole.end;
@@ -91,9 +94,10 @@ impl Replication {
                 }
             }
         }
-        match next >= hole.end {
-            true => Ok(patch),
-            false => Err(format!("no other replica has offset {next}: {why}")),
+        if next >= hole.end {
+            Ok(patch)
+        } else {
+            Err(format!("no other replica has offset {next}: {why}"))
         }
     }
 }
@@ -104,7 +108,8 @@ fn holes_in(
     id: PartitionId,
     offsets: Range<Offset>,
 ) -> Result<Vec<Range<Offset>>, ReadError> {
-    let (mut holes, mut next) = (Vec::new(), offsets.start);
+    let mut holes = Vec::new();
+    let mut next = offsets.start;
     while next < offsets.end {
         next = match store.read(id, next, READ_BYTES) {
             Ok(batches) => batches.last().map_or(offsets.end, Batch::next_offset),
@@ -130,7 +135,8 @@ fn patched(
     retained: Range<Offset>,
     mut patches: Patches,
 ) -> impl Iterator<Item = Result<Batch, ReadError>> {
-    let (mut next, mut covered) = (retained.start, first);
+    let mut next = retained.start;
+    let mut covered = first;
     let runs = std::iter::from_fn(move || {
         if next >= retained.end {
             return None;

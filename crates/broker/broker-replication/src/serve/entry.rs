@@ -123,7 +123,8 @@ impl SessionReplica {
             }
             // The topic was deleted.
             Err(ReadError::NoPartition) => {
-                (self.replica, self.is_unreadable) = (None, true);
+                self.replica = None;
+                self.is_unreadable = true;
                 None
             }
             Err(error) => {

@@ -103,7 +103,8 @@ impl<'a> PartitionChanges<'a> {
 
 impl Change {
     fn line(self, affected: &Affected) -> Line {
-        let (count, names) = (count(affected.count), affected.names());
+        let count = count(affected.count);
+        let names = affected.names();
         match self {
             Self::Leaderless { from } => {
                 Line::Warning(format!("no node leads {count} after node {from}: {names}"))

@@ -72,7 +72,8 @@ fn fence(node: u16, fenced: bool) -> Command {
 
 /// Returns a command that makes `leader` lead partition 0 of topic 1, with all replicas in sync.
 fn lead(catalog: &Catalog, leader: u16) -> Command {
-    let (topic, index) = (id(1), PartitionIndex(0));
+    let topic = id(1);
+    let index = PartitionIndex(0);
     let partition = PartitionId { topic, index };
     let state = catalog.partition(partition).unwrap();
     let changes = vec![PartitionChange {

@@ -43,7 +43,8 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
     for topic in catalog.topics() {
         let copies = wanted(catalog, topic, default_copies).min(members.len());
         let states = (0..).map(PartitionIndex).zip(&topic.partitions);
-        let (topic, topic_is_of_users) = (topic.id, topic.name.holds_user_records());
+        let topic_is_of_users = topic.name.holds_user_records();
+        let topic = topic.id;
         let states = states.map(|(index, state)| (PartitionId { topic, index }, state));
         let key = (topic_is_of_users, copies);
         by_factor.entry(key).or_default().extend(states);

@@ -46,7 +46,8 @@ struct CompactionState {
 
 impl Retention {
     pub async fn compact_regularly(self: Arc<Self>) {
-        let (mut state, mut repairs) = (HashMap::<_, CompactionState>::new(), 0);
+        let mut state = HashMap::<_, CompactionState>::new();
+        let mut repairs = 0;
         loop {
             let began = Instant::now();
             // A repair may have brought back superseded records, which must go before their tombstones do.
@@ -113,7 +114,8 @@ impl Retention {
         }
         let before = log.bytes();
         while state.clean < finished {
-            let (from, committed) = (state.clean.max(log.start()), log.stable_end().min(aged));
+            let from = state.clean.max(log.start());
+            let committed = log.stable_end().min(aged);
             let scanned = Arc::clone(log);
             let find = move |store: &dyn Store| OffsetMap::find(store, &scanned, from..committed);
             let newest = self.node.try_on_disk(find).await?;
@@ -156,7 +158,8 @@ impl Retention {
         log: &Replica,
         end: Offset,
     ) -> Result<Vec<FinishedPart>, String> {
-        let (id, end) = (log.id, end.min(log.stable_end()));
+        let id = log.id;
+        let end = end.min(log.stable_end());
         let mut parts = self.node.try_on_disk(move |it| it.finished(id)).await?;
         parts.retain(|part| part.offsets.end <= end);
         Ok(parts)
@@ -169,7 +172,8 @@ impl Retention {
     /// Tombstones are therefore kept. Aborted records always go.
     async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
-        let (mut run, mut is_complete) = (MergeRun::default(), true);
+        let mut run = MergeRun::default();
+        let mut is_complete = true;
         let _rewriting = pass.log.lock_rewrites().await;
         for part in self.finished_parts(&pass.log, finished).await? {
             let weighed = self.surviving(pass, part.offsets.clone(), |survivors| {
@@ -203,7 +207,9 @@ impl Retention {
         if !run.is_changed && run.parts < 2 {
             return Ok(true);
         }
-        let (log, offsets, is_full) = (Arc::clone(&pass.log), run.offsets.clone(), pass.is_full);
+        let log = Arc::clone(&pass.log);
+        let offsets = run.offsets.clone();
+        let is_full = pass.is_full;
         self.surviving(pass, run.offsets, move |survivors| {
             let store = survivors.store;
             let replaced = store.replace(log.id, offsets, survivors);
@@ -224,8 +230,11 @@ impl Retention {
         offsets: Range<Offset>,
         work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let (topic, newest) = (Arc::clone(&pass.topic), Arc::clone(&pass.newest));
-        let (log, id, start) = (Arc::clone(&pass.log), pass.log.id, pass.log.start());
+        let topic = Arc::clone(&pass.topic);
+        let newest = Arc::clone(&pass.newest);
+        let log = Arc::clone(&pass.log);
+        let id = pass.log.id;
+        let start = pass.log.start();
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let holds_all_keys = !pass.is_full
             && self.topics.keeps_keys_together(&topic)

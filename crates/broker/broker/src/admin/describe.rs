@@ -45,7 +45,8 @@ impl Admin {
         if let Err(error) = self.topics.refresh().await {
             tracing::debug!(%error, "could not refresh the catalog; the topic list may be stale");
         }
-        let (topics, health) = (stream::iter(self.topics.all()), self.health_check());
+        let topics = stream::iter(self.topics.all());
+        let health = self.health_check();
         let described = topics.map(|topic| self.detailed(topic, &health));
         described
             .run_in_order(CONCURRENT_TOPICS_MAX)
@@ -120,7 +121,8 @@ impl Admin {
         for partition in &mut partitions {
             match found.remove(&partition.index) {
                 Some(Ok(log)) => {
-                    (partition.held, partition.skipped) = (Some(log.extent), log.skipped_count());
+                    partition.held = Some(log.extent);
+                    partition.skipped = log.skipped_count();
                 }
                 Some(Err(why)) => partition.silence = Some(why),
                 None => {}
@@ -131,7 +133,8 @@ impl Admin {
 
     /// Describes origin logs as partitions: the origin node is the leader.
     async fn describe_logs(&self, topic: &GossipTopic) -> Vec<PartitionDescription> {
-        let (catalog, logs) = (self.node.catalog(), self.gossip.logs_anywhere(topic).await);
+        let catalog = self.node.catalog();
+        let logs = self.gossip.logs_anywhere(topic).await;
         let nodes = self.gossip.storing_nodes(topic);
         let mut in_sync = nodes.clone();
         in_sync.retain(|id| self.gossip.is_in_sync(*id, topic));
@@ -173,7 +176,8 @@ impl Admin {
         if !elsewhere.is_empty() {
             lags.extend(super::rpc::lags(&self.remote, topic.id, elsewhere).await);
         }
-        let (catalog, wanted) = (self.node.catalog(), self.topics.target_replicas(topic.id));
+        let catalog = self.node.catalog();
+        let wanted = self.topics.target_replicas(topic.id);
         let names = self.directory.names();
         for partition in &mut described.partitions {
             partition.lags = lags.remove(&partition.index).unwrap_or_default();
@@ -238,14 +242,15 @@ fn note(
         });
     }
     if state.replicas.len() < wanted.min(catalog.hubs().count()) {
-        let (existing, wanted) = (state.replicas.len(), wanted);
+        let existing = state.replicas.len();
         notes.push(format!("only {existing} of {wanted} copies exist yet"));
     }
     if state.replicas.len() > wanted {
         notes.push(
-            match state.replicas.iter().filter(|id| !is_down(**id)).count() > wanted {
-                true => "a copy is moving to another node".to_owned(),
-                false => "another node holds a copy in its place".to_owned(),
+            if state.replicas.iter().filter(|id| !is_down(**id)).count() > wanted {
+                "a copy is moving to another node".to_owned()
+            } else {
+                "another node holds a copy in its place".to_owned()
             },
         );
     }

@@ -23,7 +23,8 @@ impl Admin {
         self.topics.refresh().await?;
         let chain = self.topics.chain(&self.topics.topic(name)?);
         // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
-        let (mut led, mut logs) = (Vec::new(), SortedMap::new());
+        let mut led = Vec::new();
+        let mut logs = SortedMap::new();
         let mut emptied = EmptyTopicOutcome::default();
         for link in chain.links() {
             if link.needs_leaders() {
@@ -56,7 +57,8 @@ impl Admin {
     /// Makes the nodes that respond apply a deletion now. The others do when they learn of it.
     pub(super) async fn trim_everywhere(&self, topic: &Topic) {
         self.note_deletion(topic).await;
-        let (id, revision) = (topic.id, self.node.catalog().revision());
+        let id = topic.id;
+        let revision = self.node.catalog().revision();
         self.trimmer.trim_emptied(id).await;
         let hubs = self.node.other_hubs().into_iter();
         let hubs = hubs.filter(|it| self.node.is_up(*it));

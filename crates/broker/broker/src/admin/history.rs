@@ -60,9 +60,10 @@ impl History {
         for (subject, figures) in samples {
             let is_group = matches!(subject, MetricScope::Group(_));
             if !series.contains_key(&subject) {
-                let (known, max) = match is_group {
-                    true => (groups, series_max * STEPS_PER_GROUP_SAMPLE as usize / 2),
-                    false => (series.len() - groups, series_max / 2),
+                let (known, max) = if is_group {
+                    (groups, series_max * STEPS_PER_GROUP_SAMPLE as usize / 2)
+                } else {
+                    (series.len() - groups, series_max / 2)
                 };
                 if known >= max {
                     continue;
@@ -182,7 +183,8 @@ mod tests {
 
     #[test]
     fn many_topics_and_groups_stay_within_the_limit_on_samples() {
-        let (history, count) = (History::default(), 10 * SAMPLES_MAX / HISTORY_STEPS);
+        let history = History::default();
+        let count = 10 * SAMPLES_MAX / HISTORY_STEPS;
         let figures = MetricValues::Progress {
             lag: None,
             acked: 0,

@@ -24,7 +24,8 @@ impl Admin {
             let _ = timeout(REFRESH_TIMEOUT, self.topics.refresh()).await;
         }
         let matches = name_matcher(filter.names.contains.as_deref());
-        let (mut topics, health) = (self.topics.all(), self.health_check());
+        let mut topics = self.topics.all();
+        let health = self.health_check();
         topics.retain(|topic| {
             matches(topic.name.as_str())
                 && filter.mode.is_none_or(|mode| topic.mode() == mode)

@@ -31,7 +31,8 @@ impl Admin {
         if !configured.deletes_old_records() {
             return Err(TrimError::Compacted);
         }
-        let (chain, mut starts) = (self.topics.chain(&topic), Vec::new());
+        let chain = self.topics.chain(&topic);
+        let mut starts = Vec::new();
         for chunk in partitions.chunks(TRIMMED_AT_ONCE) {
             let mut running = Vec::new();
             for (index, before) in chunk {
@@ -68,7 +69,8 @@ impl Admin {
         };
         let wanted = before.unwrap_or(end);
         if wanted > end {
-            let (partition, start) = (index, Offset::ZERO);
+            let partition = index;
+            let start = Offset::ZERO;
             return Err(FetchError::OutOfRange {
                 partition,
                 wanted,

@@ -127,9 +127,10 @@ impl Admin {
         let is_active = catalog
             .node(id)
             .is_some_and(|node| node.state == NodeState::Active);
-        match is_active && self.is_running(id) {
-            true => Err(NodeError::Running(id)),
-            false => Ok(()),
+        if is_active && self.is_running(id) {
+            Err(NodeError::Running(id))
+        } else {
+            Ok(())
         }
     }
 

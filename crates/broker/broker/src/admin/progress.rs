@@ -65,7 +65,9 @@ impl Admin {
     }
 
     pub(crate) fn local_replicas(&self, topic: TopicId) -> NodeReplicas {
-        let (mut logs, mut followers, now) = (Vec::new(), Vec::new(), self.node.now());
+        let mut logs = Vec::new();
+        let mut followers = Vec::new();
+        let now = self.node.now();
         let topic = self.topics.by_id(topic);
         for replica in topic.iter().flat_map(|topic| topic.replicas()) {
             logs.push(LogExtent::of(&replica));
@@ -99,10 +101,15 @@ impl Admin {
     }
 
     async fn ask(&self, topic: &Topic, nodes: Vec<NodeId>, limit: Duration, survey: &mut Survey) {
-        let (me, now, last_known) = (self.node.id(), self.node.time(), &self.topics.last_known);
-        let asked = nodes.iter().map(async |node| match *node == me {
-            true => Some(self.local_replicas(topic.id)),
-            false => rpc::replicas(&self.remote, *node, (topic.id, topic.mode()), limit).await,
+        let me = self.node.id();
+        let now = self.node.time();
+        let last_known = &self.topics.last_known;
+        let asked = nodes.iter().map(async |node| {
+            if *node == me {
+                Some(self.local_replicas(topic.id))
+            } else {
+                rpc::replicas(&self.remote, *node, (topic.id, topic.mode()), limit).await
+            }
         });
         let responses = join_all(asked).await;
         for (node, response) in nodes.into_iter().zip(responses) {
@@ -141,9 +148,10 @@ impl Admin {
         }
         let assigned = self.topics.assigned_replicas(topic);
         for node in self.gossip.storing_nodes(topic) {
-            let role = match assigned.contains(&node) {
-                true => ReplicaRole::Assigned,
-                false => ReplicaRole::Subscribed,
+            let role = if assigned.contains(&node) {
+                ReplicaRole::Assigned
+            } else {
+                ReplicaRole::Subscribed
             };
             layout
                 .nodes
@@ -182,7 +190,8 @@ impl Survey {
                     .map_or(0, |log| log.records(Offset::ZERO..log.extent.end)),
             });
         let behind = |node: NodeId, index: PartitionIndex| {
-            let (log, is_reachable) = (fullest.get(&index)?, self.reachable.contains(&node));
+            let log = fullest.get(&index)?;
+            let is_reachable = self.reachable.contains(&node);
             // An unreachable writer had these records first, even if its last report is older.
             if !is_reachable && layout.writers.get(&index) == Some(&Some(node)) {
                 return Some(0);

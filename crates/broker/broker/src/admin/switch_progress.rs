@@ -80,10 +80,12 @@ impl Admin {
                 .await
                 .is_ok_and(|it| it.is_some())
         };
-        let state = match closing.contains(&node) {
-            false => SwitchState::Switched,
-            true if node == self.node.id() || responds().await => SwitchState::Pending,
-            true => SwitchState::Unreachable,
+        let state = if !closing.contains(&node) {
+            SwitchState::Switched
+        } else if node == self.node.id() || responds().await {
+            SwitchState::Pending
+        } else {
+            SwitchState::Unreachable
         };
         (node, state)
     }

@@ -145,9 +145,10 @@ impl<'a> Client {
     }
 
     fn right_to_manage(&self, user: &str) -> Right<'static> {
-        match self.is_user(user) {
-            true => Right::Login,
-            false => MANAGE,
+        if self.is_user(user) {
+            Right::Login
+        } else {
+            MANAGE
         }
     }
 

@@ -29,7 +29,8 @@ impl Client {
         groups: &'a [&'a str],
     ) -> BoxFuture<'a, Vec<Result<NodeId, GroupError>>> {
         Box::pin(async move {
-            let (mut found, mut prepared) = (Vec::with_capacity(groups.len()), None);
+            let mut found = Vec::with_capacity(groups.len());
+            let mut prepared = None;
             for group in groups {
                 found.push(match self.authorize(Describe, Group(group)) {
                     Ok(services) => {
@@ -174,9 +175,10 @@ impl Client {
             let denied = |it| self.remove_denied(Describe, it, || Err(OffsetError::Denied));
             let mut all = partitions.as_mut().map(denied).unwrap_or_default();
             let asked = partitions.clone().filter(|_| must_be_stable);
-            let request = match must_be_stable {
-                true => ClassicRequest::FetchStableOffsets { group, partitions },
-                false => ClassicRequest::FetchOffsets { group, partitions },
+            let request = if must_be_stable {
+                ClassicRequest::FetchStableOffsets { group, partitions }
+            } else {
+                ClassicRequest::FetchOffsets { group, partitions }
             };
             let (found, unstable) = match services.groups.call_classic(request).await? {
                 ClassicResponse::Offsets(found) => (found, PartitionSet::default()),

@@ -68,9 +68,10 @@ impl Client {
 
     fn denied(&self, source: &CopySource) -> AccessDenied {
         let topic = Box::new(source.topic.clone());
-        match self.is_stamping(&topic) {
-            true => PermissionError::StampedCopy(topic).into(),
-            false => PermissionError::FailedCopy(topic).into(),
+        if self.is_stamping(&topic) {
+            PermissionError::StampedCopy(topic).into()
+        } else {
+            PermissionError::FailedCopy(topic).into()
         }
     }
 }

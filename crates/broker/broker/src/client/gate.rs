@@ -102,7 +102,8 @@ impl Client {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<&Arc<Services>, AccessDenied> {
-        let (access, principal) = (&self.services.access, &self.caller.principal);
+        let access = &self.services.access;
+        let principal = &self.caller.principal;
         access.check(&self.login, principal, operation, resource)?;
         Ok(&self.services)
     }
@@ -124,9 +125,10 @@ impl Client {
 
     /// Refuses administration on an edge node, with a better error than its hubs would give.
     pub(super) fn check_hub(&self) -> Result<(), AccessDenied> {
-        match self.services.node.cluster.is_edge() {
-            true => Err(PermissionError::Edge(catalog::EdgeRefusal::HubOnly).into()),
-            false => Ok(()),
+        if self.services.node.cluster.is_edge() {
+            Err(PermissionError::Edge(catalog::EdgeRefusal::HubOnly).into())
+        } else {
+            Ok(())
         }
     }
 
@@ -281,7 +283,8 @@ impl Client {
         if let Some(queue) = &mut group.queue {
             let is_hidden = |name: &mut TopicName| !self.may_describe(name);
             if queue.topic.take_if(is_hidden).is_some() {
-                (queue.blocker, queue.copy_error) = (None, None);
+                queue.blocker = None;
+                queue.copy_error = None;
             }
             if queue.settings.failed_topic.take_if(is_hidden).is_some() {
                 queue.copy_error = None;
@@ -335,7 +338,8 @@ impl Client {
 
     /// Returns whether the caller bypasses the access rules. Fails if a login is required or is no longer valid.
     pub fn has_all_rights(&self) -> Result<bool, AccessDenied> {
-        let (services, principal) = (&self.services, &self.caller.principal);
+        let services = &self.services;
+        let principal = &self.caller.principal;
         let catalog = services.node.catalog();
         services
             .access
@@ -358,7 +362,8 @@ impl Client {
 impl Client {
     /// Returns all users sorted by name, or only the caller's own user if the caller may not manage users.
     pub fn users(&self) -> Vec<UserDescription> {
-        let (access, own) = (&self.services.access, self.caller.principal.user());
+        let access = &self.services.access;
+        let own = self.caller.principal.user();
         match self.check(Operation::Alter, Resource::Cluster) {
             Ok(()) => access.users(),
             Err(_) => Vec::from_iter(own.and_then(|name| access.user(name))),

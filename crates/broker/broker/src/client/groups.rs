@@ -28,7 +28,8 @@ impl Client {
 
     pub fn group_unsubscribe(&self, group: &str, consumer: &str) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
-        let (group, consumer) = (group.to_owned(), consumer.to_owned());
+        let group = group.to_owned();
+        let consumer = consumer.to_owned();
         call(granted, |services| {
             services.groups.leave_for_client(group, consumer)
         })
@@ -50,7 +51,8 @@ impl Client {
         options: MemberOptions,
     ) -> GroupCall<'_, GroupPollResponse> {
         poll.wait = self.caller().limit(poll.wait);
-        let (topic, group) = (poll.topic.clone(), poll.group.clone());
+        let topic = poll.topic.clone();
+        let group = poll.group.clone();
         let granted = move || self.authorize_member(&group, [&topic]);
         let address = self.caller().address;
         let read = call(granted(), |services| async move {

@@ -33,7 +33,8 @@ impl Client {
     pub fn connections(&self) -> Call<'_, Vec<(NodeId, Vec<ClientConnection>)>, AccessDenied> {
         call(self.authorize(Describe, Cluster), |services| async {
             let mut all = services.admin.cluster_connections().await;
-            let (sees_all, own) = (self.may(Alter, Cluster), self.caller().principal.user());
+            let sees_all = self.may(Alter, Cluster);
+            let own = self.caller().principal.user();
             for connection in all.iter_mut().flat_map(|(_, it)| it) {
                 connection
                     .user

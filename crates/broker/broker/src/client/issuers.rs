@@ -48,7 +48,8 @@ impl<'a> Client {
     /// Returns a warning for each issuer whose keys this node cannot fetch. Only callers who manage issuers get them.
     pub fn issuer_warnings(&self) -> Vec<String> {
         let warning = |it: IssuerDescription| {
-            let (name, why) = (&it.issuer.name, it.fetch_error?);
+            let name = &it.issuer.name;
+            let why = it.fetch_error?;
             Some(format!(
                 "the keys of issuer '{name}' cannot be fetched, so only its known keys work: {why}"
             ))

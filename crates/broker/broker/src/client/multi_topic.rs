@@ -26,7 +26,8 @@ impl Client {
         poll.wait = self.caller().limit(poll.wait);
         let topics = poll.topics.clone();
         let read = call(self.authorize_topics(&topics), |services| async move {
-            let (mode, may_read) = (self.caller().read_mode, self.may_read());
+            let mode = self.caller().read_mode;
+            let may_read = self.may_read();
             services.read.poll_topics(poll, mode, &may_read).await
         });
         Box::pin(self.while_allowed(read, move || self.check_topics(&topics)))
@@ -37,13 +38,15 @@ impl Client {
         mut poll: MultiGroupPollRequest,
     ) -> Call<'_, MultiPollResponse, GroupError> {
         poll.wait = self.caller().limit(poll.wait);
-        let (topics, group) = (poll.topics.clone(), poll.group.clone());
+        let topics = poll.topics.clone();
+        let group = poll.group.clone();
         let granted = move || {
             self.check_topics(&topics)?;
             self.authorize(Read, Group(&group))
         };
         let read = call(granted(), |services| async move {
-            let (address, may_read) = (self.caller().address, self.may_read());
+            let address = self.caller().address;
+            let may_read = self.may_read();
             let patterns = self.patterns_in(&poll.topics)?;
             let polled = services
                 .groups
@@ -73,7 +76,8 @@ impl Client {
     ) -> Call<'_, Assignment, GroupError> {
         let granted = self.authorize_member(&subscribe.group, topics.names());
         call(granted, |services| async move {
-            let (patterns, may_read) = (self.patterns_in(&topics)?, self.may_read());
+            let patterns = self.patterns_in(&topics)?;
+            let may_read = self.may_read();
             let joined = services
                 .groups
                 .subscribe_for_client(subscribe, &topics, patterns, &may_read);

@@ -26,7 +26,8 @@ pub struct TopicProducer {
 impl<'a> Client {
     /// Publishes records. Returns one receipt per record in order, or none with [`Acks::None`].
     pub fn publish(&'a self, publish: Publish, acks: Acks) -> Call<'a, Vec<Receipt>, PublishError> {
-        let (topic, count) = (publish.topic.clone(), publish.records.len());
+        let topic = publish.topic.clone();
+        let count = publish.records.len();
         let granted = self.authorize(Write, Topic(&topic));
         call(granted, |services| async move {
             self.check_records(services, &publish).await?;
@@ -66,7 +67,8 @@ impl<'a> Client {
         acks: Acks,
     ) -> Call<'a, Option<Receipt>, PublishError> {
         let expected = expected.into();
-        let (count, producer) = (batch.header().record_count, batch.header().producer);
+        let count = batch.header().record_count;
+        let producer = batch.header().producer;
         call(self.authorize(Write, Topic(topic)), |services| async move {
             self.check_batch_keys(topic, &batch).await?;
             check_batch_timestamps(services, topic, &batch).await?;

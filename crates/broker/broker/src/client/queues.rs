@@ -22,7 +22,8 @@ impl Client {
     /// If the future is dropped, messages that it had leased become ready again.
     pub fn take(&self, mut take: LeaseRequest) -> QueueCall<'_, LeaseResponse> {
         take.wait = self.caller().limit(take.wait);
-        let (topic, group) = (take.topic.clone(), take.group.clone());
+        let topic = take.topic.clone();
+        let group = take.group.clone();
         let granted = move || self.authorize_member(&group, [&topic]);
         let taken = call(granted(), |services| {
             self.as_tenant(services.queues.take(take))
@@ -88,7 +89,8 @@ impl Client {
     #[inline]
     pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, RedriveOutcome> {
         let entry = self.audit("redrove failed messages", name);
-        let (group, max) = (name.to_owned(), max.unwrap_or(u64::MAX));
+        let group = name.to_owned();
+        let max = max.unwrap_or(u64::MAX);
         entry.around(self.clear_failed(QueueRequest::Redrive { group, max }))
     }
 
@@ -116,7 +118,8 @@ impl Client {
             },
             name,
         );
-        let (group, after) = (name.to_owned(), None);
+        let group = name.to_owned();
+        let after = None;
         entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             services

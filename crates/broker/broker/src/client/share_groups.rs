@@ -44,7 +44,8 @@ impl Client {
 
     pub fn share_leave(&self, group: &str, member: &str) -> ShareCall<'_, ()> {
         let granted = self.authorize(Read, Group(group));
-        let (group, member) = (group.to_owned(), member.to_owned());
+        let group = group.to_owned();
+        let member = member.to_owned();
         call(granted, |services| async {
             let request = ShareRequest::Leave { group, member };
             match services.groups.call_share(request).await {
@@ -58,7 +59,8 @@ impl Client {
     pub fn share_topic(&self, id: TopicId) -> Result<AssignedTopic, FetchError> {
         let chain = self.authorize_login()?.topics.chain_by_id(id);
         let chain = chain.ok_or(FetchError::UnknownTopic(TopicRef::Id(id)))?;
-        let (name, partitions) = (chain.current().name.clone(), chain.partitions());
+        let name = chain.current().name.clone();
+        let partitions = chain.partitions();
         self.check(Read, Topic(&name))?;
         Ok(AssignedTopic {
             name,
@@ -97,7 +99,8 @@ impl Client {
 
     #[inline]
     pub fn share_group(&self, group: &str) -> ShareCall<'_, ShareGroupDescription> {
-        let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
+        let granted = self.authorize(Describe, Group(group));
+        let group = group.to_owned();
         call(granted, |services| async {
             let request = ShareRequest::Describe { group };
             let ShareResponse::Described(mut group) = services.groups.call_share(request).await?
@@ -116,7 +119,8 @@ impl Client {
 
     #[inline]
     pub fn share_progress(&self, group: &str) -> ShareCall<'_, Vec<ShareProgress>> {
-        let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
+        let granted = self.authorize(Describe, Group(group));
+        let group = group.to_owned();
         call(granted, |services| async {
             let request = ShareRequest::Progress { group };
             let ShareResponse::Progress(mut topics) = services.groups.call_share(request).await?

@@ -96,8 +96,9 @@ impl Client {
     ) -> TransactionCall<'_, AddedPartitions> {
         let granted = self.authorize(Write, resource(&id));
         call(granted, |services| async move {
-            let (mut participants, mut refused, mut lookup) =
-                (Vec::new(), PartitionMap::default(), TopicLookup::default());
+            let mut participants = Vec::new();
+            let mut refused = PartitionMap::default();
+            let mut lookup = TopicLookup::default();
             for (name, indexes) in &partitions.0 {
                 let writer = self.writer(name, &mut lookup).await;
                 for index in indexes.keys().copied() {
@@ -229,7 +230,8 @@ impl Client {
         let Some(services) = self.authorize_login().ok().filter(|_| is_any_held) else {
             return;
         };
-        let (list, now) = (services.transactions.unfinished().await, self.now());
+        let list = services.transactions.unfinished().await;
+        let now = self.now();
         let mut holders = SortedMap::new();
         let newest_first = list.transactions.iter().rev();
         for transaction in newest_first.filter(|it| it.age(now) >= REPORTED_AGE_MIN) {
@@ -250,9 +252,10 @@ impl Client {
             let Some((topic, index, transaction)) = found else {
                 continue;
             };
-            let name = match self.may(Describe, resource(&transaction.id)) {
-                true => format!("The transaction '{}'", transaction.id),
-                false => "A transaction".to_owned(),
+            let name = if self.may(Describe, resource(&transaction.id)) {
+                format!("The transaction '{}'", transaction.id)
+            } else {
+                "A transaction".to_owned()
             };
             let seconds = transaction.age(now).as_secs();
             let advice = match transaction.phase {

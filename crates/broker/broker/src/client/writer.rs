@@ -32,8 +32,8 @@ impl Client {
         names: Vec<&'a TopicName>,
     ) -> BoxFuture<'a, Vec<Result<TopicWriter<'a>, TopicError>>> {
         Box::pin(async move {
-            let (mut writers, mut lookup) =
-                (Vec::with_capacity(names.len()), TopicLookup::default());
+            let mut writers = Vec::with_capacity(names.len());
+            let mut lookup = TopicLookup::default();
             for name in names {
                 writers.push(self.writer(name, &mut lookup).await);
             }
@@ -128,11 +128,13 @@ impl TopicWriter<'_> {
     ) -> Call<'a, Option<Receipt>, PublishError> {
         Box::pin(async move {
             let append = self.stamped(append).await?;
-            let (topic, header) = (self.chain.current(), append.batch.header());
+            let topic = self.chain.current();
+            let header = append.batch.header();
             self.check(append.partition, header.size)?;
             let appended = self.services.publish.append_to_chain(topic, append, false);
             let receipt = appended.await?;
-            let (producer, count) = (header.producer.map(|it| it.id), header.record_count.into());
+            let producer = header.producer.map(|it| it.id);
+            let count = header.record_count.into();
             self.client
                 .record_publish(self.services, &topic.name, producer, count);
             Ok(receipt)
@@ -148,11 +150,13 @@ impl TopicWriter<'_> {
         Box::pin(async move {
             self.client.check(Write, resource(&transaction.id))?;
             let append = self.stamped(append).await?;
-            let (topic, header) = (self.chain.current(), append.batch.header());
+            let topic = self.chain.current();
+            let header = append.batch.header();
             self.check(append.partition, header.size)?;
             let transactions = &self.services.transactions;
             let receipt = transactions.append(topic, append, transaction).await?;
-            let (producer, count) = (Some(transaction.producer.id), header.record_count.into());
+            let producer = Some(transaction.producer.id);
+            let count = header.record_count.into();
             self.client
                 .record_publish(self.services, &topic.name, producer, count);
             Ok(receipt)
@@ -163,7 +167,8 @@ impl TopicWriter<'_> {
         &self,
         mut append: ChainAppend<'a>,
     ) -> Result<ChainAppend<'a>, PublishError> {
-        let (topic, publish) = (self.chain.current(), &self.services.publish);
+        let topic = self.chain.current();
+        let publish = &self.services.publish;
         let permit = self.client.creation_permit(&topic.name);
         append.batch = publish.stamp_batch(topic, permit, append.batch).await?;
         Ok(append)

@@ -65,9 +65,10 @@ impl Services {
             self.upload_ranges(ranges, Some(own), &target).await?;
         }
         let inventory = &mut *self.topics.applied.inventory.lock().await;
-        match self.reconciler.drop_topic(row.id, inventory).await {
-            true => Ok(()),
-            false => Err("its uploaded messages cannot be deleted".into()),
+        if self.reconciler.drop_topic(row.id, inventory).await {
+            Ok(())
+        } else {
+            Err("its uploaded messages cannot be deleted".into())
         }
     }
 
@@ -84,7 +85,8 @@ impl Services {
             &Vec::from_iter(answers.iter().flatten().flatten().cloned()),
             &local,
         );
-        let (end, mut lost) = (lacking.last().map(|it| it.0), Vec::new());
+        let end = lacking.last().map(|it| it.0);
+        let mut lost = Vec::new();
         let catalog = self.node.catalog();
         let writer = origin_of(&catalog, log.id.index);
         // After a change of mode, the end of any log but a hub's is republished like other late messages.
@@ -94,7 +96,10 @@ impl Services {
                 lost.push((from, range));
             }
         }
-        let (Some(&(fork, _)), Some(&(last, _))) = (lost.first(), lost.last()) else {
+        let Some(&(fork, _)) = lost.first() else {
+            return Ok(());
+        };
+        let Some(&(last, _)) = lost.last() else {
             return Ok(());
         };
         // A hub that is down may have them. An edge node sends its own log when it has rejoined.

@@ -41,7 +41,10 @@ impl Services {
         let catalog = self.node.catalog();
         progress.retain(|id, _| catalog.is_compacted(*id));
         for id in catalog.compacted_topics() {
-            let (Some(after), Some(link)) = (catalog.succession(id), self.topics.by_id(id)) else {
+            let Some(after) = catalog.succession(id) else {
+                continue;
+            };
+            let Some(link) = self.topics.by_id(id) else {
                 continue;
             };
             // An edge node would have to read the whole topic over its uplink.
@@ -80,8 +83,10 @@ impl Services {
         let too_new = lag
             .filter(|it| !it.is_zero())
             .map(|lag| self.node.time().before(lag));
-        let (mut keys, mut next) = (SuccessorKeys::default(), cursor.clone());
-        let (mut has_more, began) = (true, self.node.time());
+        let mut keys = SuccessorKeys::default();
+        let mut next = cursor.clone();
+        let mut has_more = true;
+        let began = self.node.time();
         while has_more {
             let start = ReadStart::Cursor(next.clone());
             let mut request = ReadRequest::new(link.name.clone(), start.into(), READ_WAIT);

@@ -43,7 +43,8 @@ impl Services {
 
     /// Creates and drops copies. Returns those to continue, and false if a step must be retried.
     async fn plan_copies(&self) -> (Vec<PartialCopy>, bool) {
-        let (mut partial, mut is_settled) = (Vec::new(), true);
+        let mut partial = Vec::new();
+        let mut is_settled = true;
         let catalog = self.node.catalog();
         for (id, succession) in catalog.successions() {
             let link = self.topics.by_id(id);

@@ -130,7 +130,8 @@ fn check_canonical(bytes: Vec<u8>) {
 
 /// Returns the faults that the codecs of responses find in these bytes.
 fn faults(bytes: Vec<u8>) -> Vec<DecodeFault> {
-    let (bytes, codecs) = (Bytes::from(bytes), codecs().filter(|it| it.0 == "response"));
+    let bytes = Bytes::from(bytes);
+    let codecs = codecs().filter(|it| it.0 == "response");
     codecs.map(|it| it.2(&bytes).unwrap_err().fault).collect()
 }
 

@@ -34,7 +34,8 @@ async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, Tem
     };
     // The smallest budget, which a test can exceed quickly.
     options.memory.groups = 64 << 20;
-    let (clock, entropy) = (TestClock::running(), Arc::new(OsEntropy));
+    let clock = TestClock::running();
+    let entropy = Arc::new(OsEntropy);
     let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;
     let environment = Environment {
         store,
@@ -185,7 +186,8 @@ async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
         let group = format!("g{round}");
         let wait = Duration::from_secs(20);
         let waiting = {
-            let (services, poll) = (Arc::clone(&services), poll("t", &group));
+            let services = Arc::clone(&services);
+            let poll = poll("t", &group);
             tokio::spawn(
                 async move { poll_locally(&services, GroupPollRequest { wait, ..poll }).await },
             )

@@ -14,10 +14,10 @@ use super::Trimmer;
 impl Trimmer {
     /// Waits until an append has brought an edge node's disk close to its headroom. Never returns on a hub.
     pub(super) async fn until_edge_needs_room(&self) {
-        match self.node.cluster.is_edge() {
-            true => self.node.headroom.nearly_reached.notified().await,
-            false => pending().await,
+        if !self.node.cluster.is_edge() {
+            return pending().await;
         }
+        self.node.headroom.nearly_reached.notified().await;
     }
 
     /// Begins with the topics that no client reads here, and with the largest logs.
@@ -68,7 +68,8 @@ impl Trimmer {
 
     /// Returns the offset before which a log frees `wanted_bytes`, or as many as it can, and the bytes that it frees for sure.
     async fn oldest_confirmed(&self, log: &Arc<Replica>, wanted_bytes: u64) -> (Offset, u64) {
-        let (id, confirmed) = (log.id, self.gossip.confirmed_end(log));
+        let id = log.id;
+        let confirmed = self.gossip.confirmed_end(log);
         let parts = self.node.try_on_disk(move |store| store.finished(id)).await;
         let parts = parts.unwrap_or_default();
         let mut bytes = 0;
@@ -78,9 +79,10 @@ impl Trimmer {
                 return (part.offsets.end, bytes);
             }
         }
-        match confirmed == log.end() {
-            true => (confirmed, log.bytes()),
-            false => (confirmed, bytes),
+        if confirmed == log.end() {
+            (confirmed, log.bytes())
+        } else {
+            (confirmed, bytes)
         }
     }
 }

@@ -68,7 +68,8 @@ async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
             $call.await.err().map(|error| error.code())
         };
     }
-    let (name, any_rule) = (&topic("t"), &rule("allow eve all cluster"));
+    let name = &topic("t");
+    let any_rule = &rule("allow eve all cluster");
     let retention = TopicChanges {
         retention: Some(Some(Duration::from_secs(1))),
         ..TopicChanges::default()
@@ -287,7 +288,8 @@ async fn a_claim_of_mqtt_names_needs_alter_on_the_cluster() {
         client.create_topic(claim("commands", "d/+/cmd")),
         nodes[1].broker.create_topic(claim("devices", "d/#")),
     );
-    let ((Ok(created), Err(refused)) | (Err(refused), Ok(created))) = (one, other) else {
+    let outcomes = (one, other);
+    let ((Ok(created), Err(refused)) | (Err(refused), Ok(created))) = outcomes else {
         panic!("exactly one of two overlapping claims must succeed");
     };
     assert!(

@@ -56,7 +56,8 @@ fn sorted(records: &[Delivered]) -> Vec<String> {
 
 /// Polls through the nodes round-robin until a poll returns no records.
 async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
+    let mut all = Vec::new();
+    let mut start = ReadStart::Earliest;
     for turn in 0.. {
         let poll = PollRequest {
             max_records: max,
@@ -77,7 +78,8 @@ async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Ve
 async fn records_are_published_and_read_through_any_node() {
     let (_hub, nodes, name) = Hub::with_spread_topic(3, 6).await;
     for number in 0..60_u32 {
-        let (node, partition) = (&nodes[number as usize % 3], number % 6);
+        let node = &nodes[number as usize % 3];
+        let partition = number % 6;
         let receipt = node.send_one(&name, partition, &number.to_string()).await;
         assert_eq!(receipt.partition, PartitionIndex(partition));
         assert_eq!(receipt.offset.get(), u64::from(number / 6));

@@ -113,7 +113,8 @@ async fn an_old_timestamp_at_the_end_of_a_partition_does_not_hide_its_newer_reco
 #[tokio::test(start_paused = true)]
 async fn paging_continues_while_records_are_deleted() {
     let node = Node::new(Engine::Log).await;
-    let (name, broker) = (node.add_topic("t", 1).await, &node.broker);
+    let name = node.add_topic("t", 1).await;
+    let broker = &node.broker;
     node.send(&name, &["0", "1", "2", "3", "4", "5"]).await;
     let mut rest = Vec::new();
     for kind in [BrowseKind::Newest, BrowseKind::Oldest] {
@@ -180,7 +181,8 @@ async fn a_search_is_bounded_and_continues_with_the_next_page() {
 #[tokio::test(start_paused = true)]
 async fn a_browse_cursor_keeps_its_position_in_unavailable_partitions() {
     let (hub, nodes) = Hub::of(3).await;
-    let (name, broker) = (spread(&nodes, "t", 3).await, &nodes[0].broker);
+    let name = spread(&nodes, "t", 3).await;
+    let broker = &nodes[0].broker;
     for partition in 0..3 {
         broker
             .send_one(&name, partition, &partition.to_string())
@@ -216,7 +218,8 @@ async fn a_browse_cursor_keeps_its_position_in_unavailable_partitions() {
 #[tokio::test(start_paused = true)]
 async fn a_later_page_reads_only_the_partitions_near_its_records() {
     let (hub, nodes) = Hub::of(3).await;
-    let (name, broker) = (spread(&nodes, "t", 300).await, &nodes[0].broker);
+    let name = spread(&nodes, "t", 300).await;
+    let broker = &nodes[0].broker;
     let all = (0..900).map(|number| model::Record {
         key: Some(number.to_string().into()),
         timestamp: Some(time(number)),

@@ -48,7 +48,8 @@ async fn no_way_to_get_partitions_takes_the_last_of_their_memory() {
     let (hub, nodes) = Hub::with_options(1, with_topic_memory(2 << 20)).await;
     let node = &nodes[0].broker;
     let (ann, bob) = users(node).await;
-    let (own, given) = (topic("ann.own"), node.add_topic("ann.given", 1).await);
+    let own = topic("ann.own");
+    let given = node.add_topic("ann.given", 1).await;
     ann.create_topic(new_topic("ann.own", 1)).await.unwrap();
     let large = (0..10).map(|it| ann.create_topic(new_topic(&format!("ann.large-{it}"), 100)));
     assert_eq!(join_all(large).await.iter().flatten().count(), 4);
@@ -130,7 +131,8 @@ async fn many_topics_do_not_take_the_last_ids_producers_or_delayed_messages() {
     }
 
     let mut small = options();
-    (small.memory.limit.bytes, small.memory.producers) = (160 << 10, 16 << 10);
+    small.memory.limit.bytes = 160 << 10;
+    small.memory.producers = 16 << 10;
     let (_hub, nodes) = Hub::with_options(1, small).await;
     let node = &nodes[0].broker;
     let (ann, bob) = users(node).await;
@@ -157,7 +159,8 @@ async fn many_topics_do_not_take_the_last_ids_producers_or_delayed_messages() {
 async fn a_user_does_not_take_the_last_subscriptions_to_missing_topics() {
     let (_hub, nodes) = Hub::of(2).await;
     let (ann, bob) = users(&nodes[0].broker).await;
-    let (all, other) = (names("ann", TOPICS_AWAITED_MAX), Some(NodeId(1)));
+    let all = names("ann", TOPICS_AWAITED_MAX);
+    let other = Some(NodeId(1));
     let parts = all.chunks(20).map(|it| ann.subscribe_node(it, other, true));
     assert_eq!(join_all(parts).await.iter().flatten().count(), 48);
     ann.subscribe_node(&all[..20], other, true).await.unwrap();

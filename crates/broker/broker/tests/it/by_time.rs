@@ -10,7 +10,8 @@ use crate::cluster::Hub;
 use crate::fixtures::{by_time, poll, record, replicated_topic, texts, timed};
 
 async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<String> {
-    let (mut read, mut start) = (Vec::new(), ReadStart::Earliest);
+    let mut read = Vec::new();
+    let mut start = ReadStart::Earliest;
     while read.len() < count {
         let mut poll = poll(name, start);
         poll.wait = Duration::from_secs(20);

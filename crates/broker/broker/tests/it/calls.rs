@@ -142,7 +142,8 @@ pub(crate) trait Calls {
     }
 
     async fn read_all(&self, name: &TopicName) -> Vec<Delivered> {
-        let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
+        let mut all = Vec::new();
+        let mut start = ReadStart::Earliest;
         loop {
             let polled = self.peek(name, start).await.unwrap();
             if polled.records.is_empty() {

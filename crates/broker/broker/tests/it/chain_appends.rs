@@ -61,7 +61,8 @@ async fn a_node_that_is_cut_off_writes_every_gossip_partition_to_its_own_log() {
 /// Each partition gets a batch before and after every change, and all are retried through every node. With one replica,
 /// most nodes have to ask another one.
 async fn retries_are_stored_once(first: Mode, changes: &[(Mode, Option<u32>)]) {
-    let ((hub, nodes, grant), name) = (cluster(first, 1).await, topic("news"));
+    let (hub, nodes, grant) = cluster(first, 1).await;
+    let name = topic("news");
     let mut sent = Vec::new();
     for sequence in 0..=changes.len() {
         for partition in 0..3 {
@@ -108,7 +109,8 @@ async fn a_retry_across_a_change_of_mode_is_stored_once() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_leader_has_no_remote_route() {
-    let ((_hub, nodes, grant), name) = (cluster(Mode::Leader, 1).await, topic("news"));
+    let (_hub, nodes, grant) = cluster(Mode::Leader, 1).await;
+    let name = topic("news");
     let partition = PartitionIndex(0);
     for (node, sequence) in nodes.iter().zip(0..) {
         let receipt = append(&node.broker, 0, producer_batch(grant, sequence, &["a"])).await;
@@ -157,7 +159,8 @@ async fn a_user_who_may_write_any_topic_gets_a_producer_id() {
 async fn batches_that_a_node_stored_after_missing_a_change_are_not_republished_if_they_were_retried()
  {
     let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("news", Mode::Gossip, None)).await;
-    let (first, away) = (&nodes[0].broker, NodeId(2));
+    let first = &nodes[0].broker;
+    let away = NodeId(2);
     let grant = first.new_producer_for_any_topic().await.unwrap();
     let other = first.new_producer_for_any_topic().await.unwrap();
     hub.set_down(away, true);
@@ -186,7 +189,8 @@ async fn batches_that_a_node_stored_after_missing_a_change_are_not_republished_i
 #[tokio::test(start_paused = true)]
 async fn a_producer_may_alternate_between_the_leader_and_a_node_that_has_missed_the_change() {
     let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("news", Mode::Gossip, None)).await;
-    let (first, away) = (&nodes[0].broker, NodeId(2));
+    let first = &nodes[0].broker;
+    let away = NodeId(2);
     let grant = first.new_producer_for_any_topic().await.unwrap();
     hub.set_down(away, true);
     let changed = first.switch(&name, Mode::Leader, Some(1)).await;

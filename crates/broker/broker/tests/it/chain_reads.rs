@@ -36,7 +36,8 @@ async fn cluster(nodes: u16, partitions: u32, replicas: u16) -> (Arc<Hub>, Vec<C
 
 /// Returns the current topic's partition and its leader.
 fn led(hub: &Hub, index: u32) -> (PartitionId, usize) {
-    let (catalog, index) = (hub.catalog(), PartitionIndex(index));
+    let catalog = hub.catalog();
+    let index = PartitionIndex(index);
     let topic = catalog.topic(&name()).unwrap();
     let leader = topic.partition(index).unwrap().leader.unwrap();
     let topic = topic.id;
@@ -46,7 +47,8 @@ fn led(hub: &Hub, index: u32) -> (PartitionId, usize) {
 async fn append(broker: &Broker, partition: u32, text: &str, millis: u64) -> Offset {
     let mut builder = BatchBuilder::new(time(millis));
     builder.push(&timed(millis, text)).unwrap();
-    let (name, batch) = (name(), builder.build().unwrap());
+    let name = name();
+    let batch = builder.build().unwrap();
     let appended = broker.append_to(&name, partition, batch);
     appended.await.unwrap().offset
 }
@@ -107,7 +109,8 @@ async fn drain(
     mut at: Offset,
     count: usize,
 ) -> (Vec<String>, Offset) {
-    let (mut all, retry) = (Vec::new(), Retry::start());
+    let mut all = Vec::new();
+    let retry = Retry::start();
     loop {
         let request = request(&[(partition, at)], Duration::from_millis(10));
         let part = broker.read_chains(&request).await.remove(0);
@@ -193,7 +196,8 @@ async fn an_emptied_predecessor_resets_only_readers_that_missed_records() {
 async fn a_waiting_read_gets_records_from_another_leader() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let leader = led(&hub, 0).1;
-    let (leader, other) = (&nodes[leader].broker, &nodes[1 - leader].broker);
+    let other = &nodes[1 - leader].broker;
+    let leader = &nodes[leader].broker;
     let request = request(&[(0, Offset::ZERO)], TIMEOUT * 4);
     let publish = async {
         other.until_waiting(1).await;
@@ -221,7 +225,9 @@ async fn a_silent_leader_is_unavailable_only_after_the_failure_timeout() {
 async fn a_batch_that_needs_longer_than_the_read_crosses_a_slow_link() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let leader = led(&hub, 0).1;
-    let (leader, other, text) = (&nodes[leader], &nodes[1 - leader], "x".repeat(200_000));
+    let other = &nodes[1 - leader];
+    let leader = &nodes[leader];
+    let text = "x".repeat(200_000);
     append(leader, 0, &text, 1).await;
     hub.throttle(leader.id, 8_000);
     for wait in [
@@ -262,7 +268,8 @@ async fn a_deposed_leader_never_reports_a_valid_offset_as_out_of_range() {
 #[tokio::test(start_paused = true)]
 async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
     let (hub, nodes) = cluster(2, 2, 1).await;
-    let (key, all) = (TopicKey::Name(name()), [0, 1, 2].map(PartitionIndex));
+    let key = TopicKey::Name(name());
+    let all = [0, 1, 2].map(PartitionIndex);
     let elsewhere = u32::from(led(&hub, 0).1 == 0);
     let routes = nodes[0].routes_elsewhere(&key, &all);
     let routes: Vec<_> = routes.iter().map(|it| (it.1.0, it.2.leader)).collect();

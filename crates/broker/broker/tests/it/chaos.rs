@@ -75,7 +75,8 @@ async fn run(steps: Vec<Step>) {
 }
 
 fn plain(node: &Arc<Node>, name: &TopicName, partition: u32, number: usize) -> PendingPublish {
-    let (node, name) = (Arc::clone(node), name.clone());
+    let node = Arc::clone(node);
+    let name = name.clone();
     tokio::spawn(async move {
         let text = format!("plain {number}");
         let receipts = node.send_to(&name, partition, &[&text]).await.ok()?;
@@ -91,7 +92,8 @@ fn idempotent(
 ) -> PendingPublish {
     let text = format!("sequence {sequence}");
     let batch = producer_batch(grant, sequence, &[&text]);
-    let (node, name) = (Arc::clone(node), name.clone());
+    let node = Arc::clone(node);
+    let name = name.clone();
     tokio::spawn(async move {
         let appended = node.append_to(&name, 0, batch).await;
         Some((appended.ok()?, text))

@@ -74,7 +74,8 @@ pub(crate) struct ClusterNode {
 impl ClusterNode {
     /// Gives the disk a size, with ample room. Only nodes that know their disk's size report their health.
     pub(crate) fn report_health(&self) {
-        let (used_bytes, free_bytes) = (0, 1 << 40);
+        let used_bytes = 0;
+        let free_bytes = 1 << 40;
         self.store.set_space(seglog::DiskSpace {
             used_bytes,
             free_bytes,

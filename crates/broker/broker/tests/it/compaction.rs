@@ -74,7 +74,8 @@ async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
 }
 
 async fn read(node: &Node, name: &TopicName) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
+    let mut all = Vec::new();
+    let mut start = ReadStart::Earliest;
     loop {
         let poll = peek(name, start);
         let polled = node.poll(poll).await.unwrap();
@@ -127,7 +128,9 @@ async fn a_share_group_passes_over_the_records_that_compaction_removed(engine: E
     until_small(&node, &name).await;
     // The queue has opened records that are gone, and a restart empties its cache.
     let node = node.reopen_with(engine, frequent_retention(20)).await;
-    let (member, mut all, mut jobs) = (client(&node.broker), Vec::new(), held);
+    let member = client(&node.broker);
+    let mut all = Vec::new();
+    let mut jobs = held;
     while !jobs.is_empty() {
         jobs = fetch(&member, "t", &jobs).await.records;
         all.extend(jobs.iter().map(|it| it.delivered.clone()));
@@ -398,10 +401,8 @@ pub(crate) fn corrupt(dir: &std::path::Path, text: &[u8]) {
 #[tokio::test(start_paused = true)]
 async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
     for is_damaged_compacted in [true, false] {
-        let (hub, dirs) = (
-            Hub::registered(2),
-            [test_broker::data_dir(), test_broker::data_dir()],
-        );
+        let hub = Hub::registered(2);
+        let dirs = [test_broker::data_dir(), test_broker::data_dir()];
         let mut brokers = Vec::new();
         for ((id, dir), compacts) in (0..)
             .map(NodeId)

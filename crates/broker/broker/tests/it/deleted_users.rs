@@ -111,7 +111,8 @@ async fn assert_only_ann_holds(node: &Broker) {
 async fn members_and_leases_end_on_every_coordinator_even_if_the_name_is_reused() {
     let (_hub, nodes) = Hub::of(3).await;
     let node = &nodes[0].broker;
-    let (ann, bob) = (log_in(node, "ann").await, log_in(node, "bob").await);
+    let ann = log_in(node, "ann").await;
+    let bob = log_in(node, "bob").await;
     hold(node, [("ann", &ann), ("bob", &bob)]).await;
 
     node.delete_user("bob", false).await.unwrap();
@@ -124,7 +125,8 @@ async fn members_and_leases_end_on_every_coordinator_even_if_the_name_is_reused(
 #[tokio::test(start_paused = true)]
 async fn a_restarted_coordinator_knows_the_users_of_members_and_leases() {
     let node = Node::new(Engine::Log).await;
-    let (ann, bob) = (log_in(&node, "ann").await, log_in(&node, "bob").await);
+    let ann = log_in(&node, "ann").await;
+    let bob = log_in(&node, "bob").await;
     hold(&node, [("ann", &ann), ("bob", &bob)]).await;
     // A rebalance stores the members of a group.
     for number in 0..GROUPS {
@@ -142,7 +144,8 @@ async fn a_restarted_coordinator_knows_the_users_of_members_and_leases() {
 async fn a_coordinator_that_missed_the_deletion_keeps_the_accounts_of_a_name_apart() {
     let (hub, nodes) = Hub::of(1).await;
     let node = &nodes[0].broker;
-    let (ann, bob) = (log_in(node, "ann").await, log_in(node, "bob").await);
+    let ann = log_in(node, "ann").await;
+    let bob = log_in(node, "bob").await;
     hold(node, [("ann", &ann), ("bob", &bob)]).await;
     // A rebalance stores the members of a group.
     for number in 0..GROUPS {
@@ -202,7 +205,8 @@ fn retained_by(user: &str) -> Publish {
 async fn what_a_deleted_user_leaves_causes_no_further_work() {
     let (hub, nodes) = Hub::of(1).await;
     let node = &nodes[0].broker;
-    let (ann, bob) = (log_in(node, "ann").await, log_in(node, "bob").await);
+    let ann = log_in(node, "ann").await;
+    let bob = log_in(node, "bob").await;
     hold(node, [("bob", &bob), ("ann", &ann)]).await;
     for name in ["mqtt", "mqtt.retained"] {
         node.add_topic(name, 1).await;
@@ -233,12 +237,14 @@ async fn only_an_administrator_names_the_user_of_a_retained_message() {
     for name in ["mqtt", "mqtt.retained"] {
         node.add_topic(name, 1).await;
     }
-    let (forged, companion) = (retained_by("bob"), topic("mqtt.retained"));
+    let forged = retained_by("bob");
+    let companion = topic("mqtt.retained");
     let published = ann.publish(forged.clone(), Acks::All).await;
     assert_code!(published, "not_authorized");
     let mut batch = wire::BatchBuilder::new(node.now());
     batch.push(&forged.records[0]).unwrap();
-    let (batch, first) = (batch.build().unwrap(), model::PartitionIndex(0));
+    let batch = batch.build().unwrap();
+    let first = model::PartitionIndex(0);
     let appended = ann.append(&companion, None, first, batch, Acks::All).await;
     assert_code!(appended, "not_authorized");
     let queue = ann.create_queue(broker::NewQueue {

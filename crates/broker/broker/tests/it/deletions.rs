@@ -24,7 +24,8 @@ async fn until_stored(broker: &Broker, name: &TopicName, expected: &[&str]) {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_emptied_on_all_nodes_whatever_modes_it_has_had() {
-    let (leader, gossip) = (Mode::Leader, Mode::Gossip);
+    let leader = Mode::Leader;
+    let gossip = Mode::Gossip;
     for (first, then) in [
         (leader, leader),
         (gossip, gossip),

@@ -51,9 +51,13 @@ async fn publish(
 async fn check(client: Client) {
     let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
     let grant = nodes[0].new_producer().await.unwrap();
-    let (load, broker, topic) = (Load::default(), nodes[0].broker.clone(), name.clone());
+    let load = Load::default();
+    let broker = nodes[0].broker.clone();
+    let topic = name.clone();
     let publisher = tokio::spawn(load.clone().run(move |number| {
-        let (broker, topic, text) = (broker.clone(), topic.clone(), format!("0:{number}"));
+        let broker = broker.clone();
+        let topic = topic.clone();
+        let text = format!("0:{number}");
         async move { publish(&broker, client, (grant, number as i32), &topic, &text).await }
     }));
     load.until_more(20).await;

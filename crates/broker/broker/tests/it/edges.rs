@@ -55,9 +55,10 @@ impl Sites {
 
     fn set_away(&self, id: NodeId, is_away: bool) {
         self.hub.cut(id, is_away);
-        match is_away {
-            true => self.hub.move_to_minority(id),
-            false => self.hub.return_to_majority(id),
+        if is_away {
+            self.hub.move_to_minority(id);
+        } else {
+            self.hub.return_to_majority(id);
         }
     }
 
@@ -173,7 +174,8 @@ async fn another_hub_takes_over_from_each_parent_that_fails() {
         it.publish(EDGE, 1).await;
         it.hub.set_down(hub, true);
         it.publish(EDGE, 1).await;
-        let (other, count) = (NodeId((hub.0 + 1) % 3), usize::from(hub.0) * 3);
+        let other = NodeId((hub.0 + 1) % 3);
+        let count = usize::from(hub.0) * 3;
         it.until_read(other, count + 2).await;
         it.publish(other, 1).await;
         it.until_read(EDGE, count + 3).await;
@@ -218,7 +220,8 @@ async fn an_upload_continues_after_the_parent_has_sent_a_part_of_it_back() {
 #[tokio::test(start_paused = true)]
 async fn another_hub_takes_over_from_each_parent_whose_disk_hangs() {
     for sick in (0..3).map(NodeId) {
-        let (it, well) = (Sites::new().await, NodeId((sick.0 + 1) % 3));
+        let it = Sites::new().await;
+        let well = NodeId((sick.0 + 1) % 3);
         it.nodes.iter().for_each(ClusterNode::report_health);
         it.publish(well, 1).await;
         it.until_read(EDGE, 1).await;
@@ -319,7 +322,8 @@ async fn an_absent_edge_node_creates_topics_and_serves_groups() {
         .await;
     until_applied(&it.nodes).await;
     it.set_away(EDGE, true);
-    let (edge, name) = (it.node(EDGE), topic("local"));
+    let edge = it.node(EDGE);
+    let name = topic("local");
     edge.send_texts(&name, &["a", "b"]).await;
     let read = async || texts(&edge.poll_group(group_poll(&name, "c")).await.polled.records);
     test_broker::until(read, |texts| texts == &["a", "b"]).await;

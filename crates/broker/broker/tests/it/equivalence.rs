@@ -133,7 +133,8 @@ proptest! {
     fn a_cluster_responds_like_a_single_node(steps in steps()) {
         let runtime = crate::node::paused_runtime().build().unwrap();
         runtime.block_on(async {
-            let (mut one, mut three) = (World::of(1).await, World::of(3).await);
+            let mut one = World::of(1).await;
+            let mut three = World::of(3).await;
             for (number, (request, node)) in steps.iter().enumerate() {
                 let expected = one.execute(request, node).await;
                 let found = three.execute(request, node).await;

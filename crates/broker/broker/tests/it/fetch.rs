@@ -159,10 +159,12 @@ async fn a_damaged_batch_fails_only_its_partition() {
     for partition in [0, 1] {
         node.send_one(&name, partition, "a").await;
     }
-    let (topic, index) = (node.topic(&name).unwrap().id, PartitionIndex(0));
+    let topic = node.topic(&name).unwrap().id;
+    let index = PartitionIndex(0);
     store.engine().damage(PartitionId { topic, index }, 0);
     let rows = node.fetch(fetch(&name, &[(0, 0), (1, 0)])).await;
-    let (at, resume_at) = (offset(0), offset(1));
+    let at = offset(0);
+    let resume_at = offset(1);
     let damaged = FetchError::Damaged {
         partition: index,
         at,
@@ -221,10 +223,8 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
 #[tokio::test(start_paused = true)]
 async fn one_read_waits_for_several_topics() {
     let node = Node::new(Engine::Log).await;
-    let (idle, busy) = (
-        node.add_topic("idle", 1).await,
-        node.add_topic("busy", 1).await,
-    );
+    let idle = node.add_topic("idle", 1).await;
+    let busy = node.add_topic("busy", 1).await;
     let request =
         |name| ReadRequest::new(name, ReadStart::Earliest.into(), Duration::from_secs(300));
     let requests = [idle, busy.clone(), topic("not-yet")].map(request);

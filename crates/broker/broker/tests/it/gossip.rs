@@ -238,7 +238,9 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     let mut other = group_poll(&name, "two");
     other.start = ReadStart::Latest;
     let started = Instant::now();
-    let (mut of_group, mut cursor, mut of_reader) = (Vec::new(), alone.cursor, Vec::new());
+    let mut of_group = Vec::new();
+    let mut cursor = alone.cursor;
+    let mut of_reader = Vec::new();
     while of_group.len() < expected.len() || of_reader.len() < expected.len() {
         assert!(started.elapsed() < TIMEOUT, "{of_group:?} {of_reader:?}");
         for polling in [&mut polling, &mut other] {

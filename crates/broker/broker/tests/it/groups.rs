@@ -257,9 +257,10 @@ async fn an_older_done_cursor_does_not_rewind_a_commit_in_flight() {
 
         store.hold();
         let further = async {
-            match is_overtaken_by_a_poll {
-                true => drop(poll_after(&both).await),
-                false => node.commit_as("c", both.polled.cursor.clone()).await,
+            if is_overtaken_by_a_poll {
+                drop(poll_after(&both).await);
+            } else {
+                node.commit_as("c", both.polled.cursor.clone()).await;
             }
         };
         let overtaken = async {

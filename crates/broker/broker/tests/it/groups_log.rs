@@ -70,7 +70,8 @@ async fn commits_in_flight_are_bounded() {
     let name = node.add_topic("t", PARTITIONS).await;
     store.hold();
     let commits = (0..30).map(|_| {
-        let (node, name) = (node.broker.clone(), name.clone());
+        let node = node.broker.clone();
+        let name = name.clone();
         tokio::spawn(async move { commit_all(&node, &name, 1).await })
     });
     let commits: Vec<_> = commits.collect();

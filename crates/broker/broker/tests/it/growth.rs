@@ -87,7 +87,8 @@ async fn partitions_start_on_the_nodes_that_a_client_assigns() {
         assignment: assignment[..2].to_vec(),
         ..definition("t", TopicConfiguration::default())
     };
-    let (broker, name) = (&nodes[0].broker, topic("t"));
+    let broker = &nodes[0].broker;
+    let name = topic("t");
     broker.define_topic(new, ChangeMode::Apply).await.unwrap();
     let added = broker.add_partitions(&name, 3, &assignment[2..], ChangeMode::Apply);
     added.await.unwrap();
@@ -103,7 +104,8 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         replication_factor: Some(3),
         ..definition("t", TopicConfiguration::default())
     };
-    let (broker, name) = (&nodes[0].broker, topic("t"));
+    let broker = &nodes[0].broker;
+    let name = topic("t");
     let id = broker
         .define_topic(new, ChangeMode::Apply)
         .await
@@ -147,7 +149,8 @@ async fn a_node_that_lags_accepts_a_batch_for_an_added_partition() {
 #[tokio::test(start_paused = true)]
 async fn a_change_of_a_topic_raises_the_version_only_to_that_of_its_format() {
     let (hub, nodes) = Hub::of(1).await;
-    let (broker, plain) = (&nodes[0].broker, TopicConfiguration::default());
+    let broker = &nodes[0].broker;
+    let plain = TopicConfiguration::default();
     let defined = broker.define_topic(definition("t", plain.clone()), ChangeMode::Apply);
     defined.await.unwrap();
     assert!(hub.catalog().version() <= 1);

@@ -103,7 +103,8 @@ async fn an_append_by_topic_id_is_refused_after_the_topic_is_recreated(engine: E
     let new = node.new_producer_for(&name).await.unwrap();
     assert!(new.is_new);
     assert_eq!(node.topic(&name).unwrap(), new.topic);
-    let (grant, id) = (new.grant, Some(new.topic.id));
+    let grant = new.grant;
+    let id = Some(new.topic.id);
     let append = async || {
         let batch = producer_batch(grant, 0, &["a"]);
         let append = node.append(&name, id, PartitionIndex(0), batch, Acks::Usual);
@@ -157,7 +158,8 @@ async fn a_retry_of_a_batch_in_flight_shares_its_outcome() {
             store.fail_with(Some(AppendError::Full));
         }
         store.release();
-        let (original, retry) = (original.await.unwrap(), retry.await.unwrap());
+        let original = original.await.unwrap();
+        let retry = retry.await.unwrap();
         if fails {
             assert_eq!(
                 (original, retry),

@@ -86,10 +86,8 @@ async fn cluster_with(options: broker::BrokerOptions) -> (Arc<Hub>, Vec<ClusterN
 
 async fn log_in(node: &Broker, key: u8, user: &str, roles: &[&str]) -> Result<Client, AccessError> {
     let token = TestKey(key).token(user, roles, node.now().after(HOUR));
-    let (anonymous, proof) = (
-        node.client(LoginOptions::default()),
-        LoginProof::of_token(&token),
-    );
+    let anonymous = node.client(LoginOptions::default());
+    let proof = LoginProof::of_token(&token);
     let principal = anonymous.log_in(&proof, None).await?;
     Ok(anonymous.for_caller(Caller {
         principal,
@@ -132,7 +130,8 @@ async fn a_token_never_has_the_rights_of_the_stored_user_of_its_name() {
 #[tokio::test(start_paused = true)]
 async fn a_stale_node_refuses_a_change_after_a_role_or_the_issuer_is_gone() {
     let (hub, nodes, _) = cluster().await;
-    let (owner, stale) = (&nodes[0].broker, NodeId(1));
+    let owner = &nodes[0].broker;
+    let stale = NodeId(1);
     let allowance = rule("allow role:corp:dev create topic {user}.*");
     owner.add_rule(&allowance).await.unwrap();
     let client = log_in(&nodes[1].broker, 1, "ann", &["dev"]).await.unwrap();
@@ -160,13 +159,15 @@ async fn a_stale_node_refuses_a_change_after_a_role_or_the_issuer_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn a_login_ends_with_its_token_or_its_key() {
     let (_hub, nodes, server) = cluster().await;
-    let (node, began) = (&nodes[1].broker, Instant::now());
+    let node = &nodes[1].broker;
+    let began = Instant::now();
     let client = log_in(node, 1, "ann", &[]).await.unwrap();
     server.publish(&[1, 2]);
     assert_mentions(end_of(&client).await, "expired");
     assert!(began.elapsed().abs_diff(HOUR) <= Duration::from_secs(1));
 
-    let (client, began) = (log_in(node, 1, "ann", &[]).await.unwrap(), Instant::now());
+    let client = log_in(node, 1, "ann", &[]).await.unwrap();
+    let began = Instant::now();
     server.publish(&[2]);
     assert_mentions(end_of(&client).await, "withdrawn its key");
     assert!(began.elapsed() < REFRESH);
@@ -210,7 +211,8 @@ async fn an_offline_edge_node_uses_stored_keys_and_keeps_those_it_fetches_to_its
     let (hub, _nodes, _) = cluster().await;
     let id = NodeId(2);
     hub.register_edge(id);
-    let (edge, local) = (hub.start(id, options()).await, Server::default());
+    let edge = hub.start(id, options()).await;
+    let local = Server::default();
     tokio::spawn(edge.broker.follow_issuers(local.clone()));
     hub.cut(id, true);
     assert_eq!(refusal(&edge.broker, 1).await, None);

@@ -121,11 +121,10 @@ async fn every_node_finds_each_write_at_once_through_all_changes_of_a_topic() {
                 .for_each(|key| expected[*key as usize] = Some(value));
             for node in &nodes {
                 for (key, value) in (0..).zip(expected) {
-                    match is_gossip {
-                        true => drop(
-                            until(async || get(node, &name, key).await, |it| *it == value).await,
-                        ),
-                        false => assert_eq!(get(node, &name, key).await, value, "{key} in {round}"),
+                    if is_gossip {
+                        until(async || get(node, &name, key).await, |it| *it == value).await;
+                    } else {
+                        assert_eq!(get(node, &name, key).await, value, "{key} in {round}");
                     }
                 }
             }
@@ -169,7 +168,8 @@ async fn a_snapshot_during_writes_has_every_key_and_misses_no_later_value() {
         }
         node.send(&name, &["no key"]).await;
         let mut cursor = node.begin_snapshot(&name).await.unwrap();
-        let (mut history, mut last) = (History::new(), 2);
+        let mut history = History::new();
+        let mut last = 2;
         while cursor.is_in_snapshot() {
             step(node, &name, &mut cursor, &mut history).await;
             last += 1;
@@ -190,10 +190,8 @@ async fn a_snapshot_during_writes_has_every_key_and_misses_no_later_value() {
 async fn a_reader_of_a_gossip_topic_ends_with_the_newest_value_whatever_arrives_last() {
     let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
     set(&nodes[0], &name, 0..3, 0).await;
-    let (mut cursor, mut history) = (
-        nodes[0].begin_snapshot(&name).await.unwrap(),
-        History::new(),
-    );
+    let mut cursor = nodes[0].begin_snapshot(&name).await.unwrap();
+    let mut history = History::new();
     let mut follow = async || {
         for _ in 0..5 {
             sleep(Duration::from_secs(5)).await;
@@ -275,10 +273,8 @@ async fn without_memory_lookups_stay_right_and_an_idle_index_gives_way() {
     small.memory.keys = BUDGET as usize;
     let store = MemoryStore::new();
     let node = Node::on(store.clone(), small).await;
-    let (large, modest) = (
-        add_table(&node, "large").await,
-        add_table(&node, "modest").await,
-    );
+    let large = add_table(&node, "large").await;
+    let modest = add_table(&node, "modest").await;
     set(&node, &large, 0..3000, 1).await;
     set(&node, &modest, 0..600, 1).await;
     for name in [&large, &modest] {
@@ -295,7 +291,8 @@ async fn without_memory_lookups_stay_right_and_an_idle_index_gives_way() {
         }
         assert!(index_bytes(&node) <= BUDGET);
     }
-    let (mut cursor, mut history) = (node.begin_snapshot(&modest).await.unwrap(), History::new());
+    let mut cursor = node.begin_snapshot(&modest).await.unwrap();
+    let mut history = History::new();
     while cursor.is_in_snapshot() {
         step(&node, &modest, &mut cursor, &mut history).await;
     }

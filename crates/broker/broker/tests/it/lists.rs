@@ -45,7 +45,8 @@ async fn pages_cover_the_groups_of_all_coordinators() {
     let client = populate(&nodes).await;
     // A group without members counts as abandoned only when its commits have stopped.
     tokio::time::sleep(std::time::Duration::from_secs(301)).await;
-    let (mut filter, mut seen) = (first(5), Vec::new());
+    let mut filter = first(5);
+    let mut seen = Vec::new();
     loop {
         let list = client.group_page(&filter).await;
         assert_eq!((list.page.total, list.silent), (COUNT, vec![]));

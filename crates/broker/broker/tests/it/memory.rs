@@ -110,7 +110,8 @@ impl Reader for MemoryEngine {
             .iter()
             .filter(|b| b.header().last_offset >= from)
         {
-            let (base, last) = (batch.header().base_offset, batch.header().last_offset);
+            let base = batch.header().base_offset;
+            let last = batch.header().last_offset;
             if partition.damaged.contains(&base.get()) {
                 if read.is_empty() {
                     let resume_at = last.saturating_add(1);

@@ -94,7 +94,8 @@ async fn put(broker: &Broker, name: &str, text: &str) {
 #[tokio::test(start_paused = true)]
 async fn existing_topics_start_at_the_given_position_and_new_ones_at_their_first_record() {
     let (_hub, nodes) = Hub::without_balancer(3).await;
-    let (broker, topics) = (&nodes[0].broker, "orders.*,audit");
+    let broker = &nodes[0].broker;
+    let topics = "orders.*,audit";
     let old = spread(&nodes, "orders.eu", 3).await;
     for partition in 0..3 {
         broker.send_one(&old, partition, "old").await;
@@ -126,7 +127,8 @@ async fn existing_topics_start_at_the_given_position_and_new_ones_at_their_first
 #[tokio::test(start_paused = true)]
 async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
     let (hub, nodes) = Hub::without_balancer(2).await;
-    let (broker, name) = (&nodes[0].broker, topic("t.a"));
+    let broker = &nodes[0].broker;
+    let name = topic("t.a");
     put(broker, "t.a", "old").await;
     put(broker, "t.b", "old").await;
     let mut cursor = latest(broker, "t.*").await;
@@ -221,7 +223,8 @@ async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
 #[tokio::test(start_paused = true)]
 async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     let node = Node::new(Engine::Log).await;
-    let (busy, quiet) = (node.add_topic("a", 1).await, node.add_topic("b", 1).await);
+    let busy = node.add_topic("a", 1).await;
+    let quiet = node.add_topic("b", 1).await;
     node.send(&busy, &["0123456789"; 1_000]).await;
     node.send(&quiet, &["0123456789"; 20]).await;
     let ten = MultiPollRequest {
@@ -238,7 +241,8 @@ async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     };
     assert_eq!(lines(&poll(&node.broker, small).await).len(), 4);
 
-    let (mut cursor, mut seen) = (polled.cursor, sorted::SortedSet::new());
+    let mut cursor = polled.cursor;
+    let mut seen = sorted::SortedSet::new();
     for _ in 0..15 {
         let request = MultiPollRequest {
             max_records: 1,
@@ -254,7 +258,8 @@ async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
 #[tokio::test(start_paused = true)]
 async fn an_unavailable_leader_blocks_no_other_partition() {
     let (hub, nodes) = Hub::without_balancer(3).await;
-    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let broker = &nodes[0].broker;
+    let gone = NodeId(2);
     let name = spread(&nodes, "t.a", 3).await;
     let away = led_by(broker, &name, gone)[0];
     let there = led_by(broker, &name, NodeId(1))[0];

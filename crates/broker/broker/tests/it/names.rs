@@ -19,7 +19,8 @@ fn named(name: &str) -> BrokerOptions {
 
 /// Starts a node for each name, and waits until all nodes know all names. An empty name means an unnamed node.
 async fn cluster(names: &[&str]) -> (Arc<Hub>, Vec<ClusterNode>) {
-    let (hub, mut nodes) = (Hub::new(1), Vec::new());
+    let hub = Hub::new(1);
+    let mut nodes = Vec::new();
     for (id, name) in (0..).map(NodeId).zip(names) {
         hub.register(id);
         nodes.push(hub.start(id, named(name)).await);

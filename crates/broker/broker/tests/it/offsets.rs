@@ -25,7 +25,8 @@ async fn read(broker: &Broker, name: &TopicName, count: usize) -> Vec<Delivered>
 #[tokio::test(start_paused = true)]
 async fn an_origin_log_continues_after_a_clean_stop_although_it_is_isolated() {
     let (hub, _nodes, name) = Hub::with_gossip_topic(2, 2).await;
-    let (id, dir) = (NodeId(2), data_dir());
+    let id = NodeId(2);
+    let dir = data_dir();
     hub.register(id);
     for offset in 0..3 {
         let broker = hub.open_on_log(id, &dir).await;

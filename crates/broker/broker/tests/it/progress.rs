@@ -120,7 +120,8 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
     let name = topic("t");
     let created = nodes[0].create(replicated_topic("t", 1, 3)).await;
     let leader = usize::from(created.partitions[0].leader.unwrap().0);
-    let (lost, other) = ((leader + 1) % 3, &nodes[(leader + 2) % 3].broker);
+    let lost = (leader + 1) % 3;
+    let other = &nodes[(leader + 2) % 3].broker;
     other.send_texts(&name, &numbered_texts(0, 0..2)).await;
     hub.set_down(nodes[lost].id, true);
     other.send_texts(&name, &numbered_texts(0, 2..7)).await;
@@ -140,7 +141,8 @@ async fn a_leader_remembers_a_follower_that_has_left_the_isr() {
 async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
     for (from, to) in [(Mode::Leader, Mode::Gossip), (Mode::Gossip, Mode::Leader)] {
         let (_hub, nodes) = Hub::of(3).await;
-        let (name, broker) = (topic("t"), &nodes[0].broker);
+        let name = topic("t");
+        let broker = &nodes[0].broker;
         broker.create(topic_in_mode("t", from, None)).await;
         broker.send_texts(&name, &numbered_texts(0, 0..5)).await;
         let consume = async |max_records| {
@@ -188,7 +190,8 @@ async fn a_switch_lists_an_unreachable_origin_until_its_log_is_closed() {
     broker.switch(&name, Mode::Leader, None).await;
     let switch = broker.topic_progress(&name).await.unwrap().switch.unwrap();
     let states = Vec::from_iter(switch.nodes.iter().map(|(_, state)| *state));
-    let (switched, unreachable) = (SwitchState::Switched, SwitchState::Unreachable);
+    let switched = SwitchState::Switched;
+    let unreachable = SwitchState::Unreachable;
     assert_eq!(states, [switched, switched, unreachable]);
     assert!(!switch.is_done);
     hub.fence(NodeId(2), true);

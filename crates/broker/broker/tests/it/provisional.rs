@@ -83,7 +83,8 @@ impl Split {
     }
 
     async fn read(&self, node: usize, mut start: ReadStart, count: usize) -> (Vec<String>, Cursor) {
-        let (began, mut read) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut read = Vec::new();
         loop {
             let polled = self.broker(node).poll(poll(&self.name, start)).await;
             let polled = polled.unwrap();
@@ -167,13 +168,15 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
     let producer = split.broker(3).new_producer_for(&split.name).await.unwrap();
     let send = async |number: i32| {
         let batch = producer_batch(producer.grant, number, &[&number.to_string()]);
-        let (broker, id) = (split.broker(3), Some(producer.topic.id));
+        let broker = split.broker(3);
+        let id = Some(producer.topic.id);
         let appended = broker.append(&split.name, id, PartitionIndex(0), batch, Acks::Usual);
         appended.await.unwrap();
     };
     let mut done = None;
     let mut consume_until = async |last: &str| {
-        let (began, mut read) = (Instant::now(), Vec::<String>::new());
+        let began = Instant::now();
+        let mut read = Vec::<String>::new();
         while read.last().is_none_or(|text| text != last) {
             assert!(began.elapsed() < DEADLINE, "{read:?}");
             let poll = GroupPollRequest {
@@ -247,7 +250,8 @@ async fn merged_batches_fit_the_size_limit_of_the_target() {
 async fn a_merge_into_a_compacted_topic_replaces_no_newer_value() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let split = Split::new().await;
-        let (name, first) = (&split.name, split.broker(0));
+        let name = &split.name;
+        let first = split.broker(0);
         let records = vec![keyed("a", "replaced"), keyed("b", "kept")];
         split.broker(3).submit(Publish::new(name, records)).await;
         split.send(3, "no key").await;

@@ -145,7 +145,8 @@ async fn invalid_publishes_are_refused(engine: Engine) {
 async fn concurrent_publishers_keep_their_order(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 3).await;
     let publishers = (0..8).map(|who| {
-        let (node, name) = (node.broker.clone(), name.clone());
+        let node = node.broker.clone();
+        let name = name.clone();
         tokio::spawn(async move {
             let mut receipts = Vec::new();
             for number in 0..40 {

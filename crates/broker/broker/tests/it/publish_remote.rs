@@ -60,7 +60,8 @@ impl Pair {
     }
 
     async fn append(&self, batch: Batch) -> Result<Receipt, PublishError> {
-        let (name, partition) = (&self.name, self.theirs.0);
+        let name = &self.name;
+        let partition = self.theirs.0;
         self.local().append_to(name, partition, batch).await
     }
 

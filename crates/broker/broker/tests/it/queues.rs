@@ -140,7 +140,8 @@ async fn leases_attempts_and_acks_survive_a_restart(engine: Engine) {
 #[tokio::test(start_paused = true)]
 async fn keys_stay_in_order_across_changes_of_partitions_and_mode() {
     let node = Node::new(Engine::Log).await;
-    let (broker, name) = (&node.broker, node.add_topic("t", 1).await);
+    let broker = &node.broker;
+    let name = node.add_topic("t", 1).await;
     send(broker, &["a1"]).await;
     let [a1] = take(broker, ["a1"]).await;
     broker.switch(&name, Mode::Leader, Some(5)).await;
@@ -213,7 +214,8 @@ async fn the_gaps_of_a_deleted_topic_are_not_reported_for_a_new_one() {
 #[tokio::test(start_paused = true)]
 async fn a_reset_or_deleted_queue_refuses_its_old_leases() {
     let node = Node::new(Engine::Log).await;
-    let (broker, name) = (&node.broker, topic("t"));
+    let broker = &node.broker;
+    let name = topic("t");
     send(broker, &["a1", "a2"]).await;
     let [first] = take(broker, ["a1"]).await;
     assert_code!(broker.delete_group("q").await, "group_not_empty");

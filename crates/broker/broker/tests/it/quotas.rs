@@ -168,10 +168,12 @@ async fn each_coordinator_counts_for_the_user_of_another_node() {
 #[tokio::test(start_paused = true)]
 async fn without_quotas_a_flood_leaves_room_for_others_and_is_named() {
     let mut small = options();
-    (small.memory.groups, small.memory.transactions) = (128 << 10, 64 << 10);
+    small.memory.groups = 128 << 10;
+    small.memory.transactions = 64 << 10;
     let node = Node::with(Engine::Log, small).await;
     prepare(&node).await;
-    let (ann, bob) = (log_in(&node, "ann").await, log_in(&node, "bob").await);
+    let ann = log_in(&node, "ann").await;
+    let bob = log_in(&node, "bob").await;
     assert_eq!(full_budgets(&node), []);
     for (quota, accepted) in [(Groups, 25..60), (TransactionalIds, 170..200)] {
         let count = flood(&ann, quota, "ann", accepted.end).await;
@@ -191,7 +193,8 @@ async fn idle_transactional_ids_make_room_for_new_ones() {
     small.memory.transactions = 256 << 10;
     let node = Node::with(Engine::Log, small).await;
     prepare(&node).await;
-    let (ann, bob) = (log_in(&node, "ann").await, log_in(&node, "bob").await);
+    let ann = log_in(&node, "ann").await;
+    let bob = log_in(&node, "bob").await;
     assert_eq!(flood(&bob, TransactionalIds, "bob", 10).await, 10);
     assert!(flood(&ann, TransactionalIds, "old", 800).await < 800);
     sleep(ID_IDLE_MIN).await;

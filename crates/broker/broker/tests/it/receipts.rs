@@ -32,7 +32,8 @@ fn checked(receipt: &Receipt, name: &TopicName, nodes: &[ClusterNode]) -> Vec<u1
 /// Appends one batch through `first`, and again through `second`. Returns the receipt of the retry.
 async fn retried(first: &ClusterNode, second: &ClusterNode, name: &TopicName) -> Receipt {
     let grant = first.new_producer().await.unwrap();
-    let (batch, index) = (producer_batch(grant, 0, &["once"]), PartitionIndex(0));
+    let batch = producer_batch(grant, 0, &["once"]);
+    let index = PartitionIndex(0);
     let original = first.append(name, None, index, batch.clone(), Acks::All);
     original.await.unwrap();
     let retry = second.append(name, None, index, batch, Acks::Usual);

@@ -132,10 +132,12 @@ async fn publishers_on_several_nodes_create_one_topic() {
     for round in 0..10 {
         let name = topic(&format!("t{round}"));
         let publishing = nodes.iter().map(|node| {
-            let (broker, topic) = (node.broker.clone(), name.clone());
+            let broker = node.broker.clone();
+            let topic = name.clone();
             tokio::spawn(async move { broker.new_producer_for(&topic).await })
         });
-        let (mut ids, mut shared) = (Vec::new(), 0);
+        let mut ids = Vec::new();
+        let mut shared = 0;
         for found in publishing.collect::<Vec<_>>() {
             let broker::TopicProducer { topic, is_new, .. } = found.await.unwrap().unwrap();
             ids.push(topic.id);
@@ -215,7 +217,8 @@ async fn a_slow_topic_creation_delays_no_other_topic() {
     let created = nodes[0].create(old).await;
     knows(&nodes[1], &topic("old")).await;
     let theirs = first_led_by(&created, NodeId(1));
-    let (broker, gate) = (nodes[0].broker.clone(), &nodes[1].store.creation_gate);
+    let broker = nodes[0].broker.clone();
+    let gate = &nodes[1].store.creation_gate;
     gate.close();
     let creating = tokio::spawn(async move { broker.create_topic(new).await });
     gate.until_blocked(1).await;

@@ -181,7 +181,8 @@ impl Replicas {
     }
 
     async fn delete_before(&self, through: NodeId, before: u64) {
-        let (node, before) = (self.node(through), offset(before));
+        let node = self.node(through);
+        let before = offset(before);
         node.delete_before(&self.name, self.id.index, before).await;
     }
 }

@@ -66,7 +66,8 @@ pub(crate) async fn delay(
 
 /// Returns the ids of all waiting messages, read in pages of two; `None` if a request fails.
 async fn waiting(broker: &Broker, name: &TopicName) -> Option<Vec<String>> {
-    let (mut ids, mut after) = (Vec::new(), None);
+    let mut ids = Vec::new();
+    let mut after = None;
     loop {
         let page = broker.scheduled(name, after.as_deref(), 2).await.ok()?;
         ids.extend(page.messages.into_iter().map(|it| it.id));
@@ -100,7 +101,8 @@ async fn lower_size_limit(broker: &Broker, name: &TopicName) {
 }
 
 async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
-    let (node, name) = (Node::new(engine).await, topic("t"));
+    let node = Node::new(engine).await;
+    let name = topic("t");
     let hours = [("c", 2), ("b", 1), ("gone", 1), ("a", 1), ("d", 3)];
     let messages = hours.map(|(text, hours)| delayed(text, HOUR * hours));
     let scheduled = node.schedule(&name, messages.to_vec(), Acks::Usual);
@@ -125,7 +127,8 @@ async fn invalid_messages_are_refused_when_they_are_scheduled() {
     let mut options = options();
     options.memory.limit.bytes = 1_000;
     let node = Node::on(MemoryStore::new(), options).await;
-    let (broker, name) = (&node.broker, &node.add_topic("t", 1).await);
+    let broker = &node.broker;
+    let name = &node.add_topic("t", 1).await;
     let first = delay(broker, name, "a", HOUR).await;
     let changed = |change: fn(&mut DelayedMessage)| {
         let mut message = delayed("a", HOUR);
@@ -186,8 +189,10 @@ async fn messages_with_and_without_a_partition_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_new_messages_and_loses_none() {
-    let ((node, store), name) = (Node::in_memory().await, topic("t"));
-    let (broker, name) = (&node.broker, &name);
+    let (node, store) = Node::in_memory().await;
+    let name = topic("t");
+    let broker = &node.broker;
+    let name = &name;
     delay(broker, name, "a", HOUR).await;
     store.set_health(Health::Full);
     let refused = schedule(broker, name, delayed("b", HOUR));
@@ -203,7 +208,8 @@ async fn a_full_disk_refuses_new_messages_and_loses_none() {
 async fn messages_can_be_cancelled_in_the_headroom_of_a_disk() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let (node, store) = Node::in_memory().await;
-        let (broker, name) = (&node.broker, &node.add_topic("t", 1).await);
+        let broker = &node.broker;
+        let name = &node.add_topic("t", 1).await;
         if mode == Mode::Gossip {
             broker.switch(name, mode, None).await;
         }
@@ -230,7 +236,8 @@ async fn messages_can_be_cancelled_in_the_headroom_of_a_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
-    let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let name = topic("t");
     delay(&node.broker, &name, "later", HOUR).await;
     node.clock.set(100_000_000);
     let past = DelayedMessage {
@@ -246,7 +253,8 @@ async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_release_interrupted_beyond_the_id_window_delivers_once() {
-    let ((node, store), name) = (Node::in_memory().await, topic("t"));
+    let (node, store) = Node::in_memory().await;
+    let name = topic("t");
     delay(&node.broker, &name, "a", HOUR).await;
     store.hold();
     pass(&node, HOUR);
@@ -268,7 +276,8 @@ async fn a_release_interrupted_beyond_the_id_window_delivers_once() {
 #[tokio::test(start_paused = true)]
 async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let (broker, name) = (&node.broker, &node.add_topic("t", 4).await);
+    let broker = &node.broker;
+    let name = &node.add_topic("t", 4).await;
     delay(broker, name, "old", HOUR).await;
     broker.delete_topic(name).await.unwrap();
     node.add_topic("t", 4).await;
@@ -295,7 +304,9 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
 #[tokio::test(start_paused = true)]
 async fn an_accepted_message_is_delivered_after_its_topic_has_lowered_the_size_limit() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let (broker, name, text) = (&node.broker, &topic("t"), "x".repeat(100_000));
+    let broker = &node.broker;
+    let name = &topic("t");
+    let text = "x".repeat(100_000);
     let mut large = delayed("large", HOUR);
     large.record.value = Some(text.clone().into());
     let messages = vec![delayed("a", HOUR), large, delayed("b", HOUR)];
@@ -308,7 +319,8 @@ async fn an_accepted_message_is_delivered_after_its_topic_has_lowered_the_size_l
 #[tokio::test(start_paused = true)]
 async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
     let node = Node::on_memory(&MemoryStore::new()).await;
-    let (broker, name) = (&node.broker, &topic("t"));
+    let broker = &node.broker;
+    let name = &topic("t");
     let messages = ["a", "taken", "b"].map(|it| delayed(it, HOUR));
     broker
         .schedule(name, messages.to_vec(), Acks::Usual)
@@ -326,7 +338,8 @@ async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn compacting_the_log_keeps_the_waiting_messages() {
-    let ((node, store), name) = (Node::in_memory().await, topic("t"));
+    let (node, store) = Node::in_memory().await;
+    let name = topic("t");
     let first = vec![delayed("a", HOUR), delayed("b", HOUR)];
     node.schedule(&name, first, Acks::Usual).await.unwrap();
     for _ in 0..12 {

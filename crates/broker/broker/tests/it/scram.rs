@@ -37,7 +37,8 @@ async fn add_root(node: &Broker) {
 #[tokio::test(start_paused = true)]
 async fn challenges_do_not_reveal_which_users_exist() {
     let (_hub, nodes) = Hub::of(2).await;
-    let (one, other) = (&nodes[0].broker, &nodes[1].broker);
+    let one = &nodes[0].broker;
+    let other = &nodes[1].broker;
     add_root(one).await;
     let unknown = parameters(one, "eve").await;
     assert_eq!(unknown.len(), parameters(one, "root").await.len());
@@ -62,7 +63,8 @@ async fn a_stale_node_challenges_with_the_newest_salt() {
 #[tokio::test(start_paused = true)]
 async fn guesses_are_throttled_without_delaying_passwords() {
     let (_hub, nodes) = Hub::of(1).await;
-    let (node, address) = (&nodes[0].broker, Some(IpAddr::from([192, 0, 2, 1])));
+    let node = &nodes[0].broker;
+    let address = Some(IpAddr::from([192, 0, 2, 1]));
     add_root(node).await;
     let client = node.client(LoginOptions::default());
     let guess = async |number: u8| {
@@ -81,7 +83,8 @@ async fn guesses_are_throttled_without_delaying_passwords() {
 #[tokio::test(start_paused = true)]
 async fn importing_credentials_raises_the_version() {
     let (hub, nodes) = Hub::of(1).await;
-    let (node, change) = (&nodes[0].broker, credential("a"));
+    let node = &nodes[0].broker;
+    let change = credential("a");
     let version = hub.catalog().version();
     node.change_scram("ann", &change).await.unwrap_err();
     assert_eq!(hub.catalog().version(), version, "a first user is refused");
@@ -91,7 +94,8 @@ async fn importing_credentials_raises_the_version() {
     add_root(node).await;
     node.change_scram("ann", &change).await.unwrap();
     assert_eq!(hub.catalog().version(), 13);
-    let (client, basic) = (node.client(LoginOptions::default()), b"Basic YW5uOmE=");
+    let client = node.client(LoginOptions::default());
+    let basic = b"Basic YW5uOmE=";
     let principal = client.log_in(&LoginProof::of_header(basic), None).await;
     assert_eq!(principal.unwrap().user(), Some("ann"));
 }

@@ -47,7 +47,9 @@ impl Sites {
 
     /// Returns the time until node 1 has this many messages of a topic.
     async fn time_to_receive(&self, topic: &TopicName, messages: usize) -> Duration {
-        let (started, mut start, mut received) = (Instant::now(), ReadStart::Earliest, 0);
+        let started = Instant::now();
+        let mut start = ReadStart::Earliest;
+        let mut received = 0;
         while received < messages {
             assert!(
                 started.elapsed().as_secs() < 300,

@@ -77,7 +77,8 @@ async fn run(hub: &std::sync::Arc<Hub>, dir: &TempDir, claim: &PeerIdentity, nam
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_or_older_hark_db_prevents_startup() {
-    let (hub, dir) = (Hub::new(1), data_dir());
+    let hub = Hub::new(1);
+    let dir = data_dir();
     let aside = data_dir();
     let [backup, newest] = ["backup", "newest"].map(|name| aside.path().join(name));
     run(&hub, &dir, &claim(1, &[], 0), "first").await;
@@ -115,7 +116,8 @@ async fn a_lost_or_older_hark_db_prevents_startup() {
 /// The next boot succeeds wherever the previous one crashed.
 #[tokio::test(start_paused = true)]
 async fn a_node_starts_after_a_crash_at_any_step_of_its_last_boot() {
-    let (hub, dir) = (Hub::new(1), data_dir());
+    let hub = Hub::new(1);
+    let dir = data_dir();
     // Boot 1 crashed before creating `hark.db`; boot 2 crashed before learning of its registration.
     bind(dir.path(), &claim(2, &[1], 0)).unwrap();
     hub.agree(&registration(&claim(2, &[1], 0))).unwrap();
@@ -127,7 +129,8 @@ async fn a_node_starts_after_a_crash_at_any_step_of_its_last_boot() {
 
 #[tokio::test(start_paused = true)]
 async fn the_hark_db_of_another_directory_is_refused() {
-    let (hub, dir) = (Hub::new(1), data_dir());
+    let hub = Hub::new(1);
+    let dir = data_dir();
     run(&hub, &dir, &claim(1, &[], 0), "t").await;
     for incarnation in [0, 1] {
         let other = PeerIdentity {
@@ -155,7 +158,8 @@ async fn a_standalone_hark_db_is_refused_after_joining_a_cluster() {
 
 #[tokio::test(start_paused = true)]
 async fn a_boot_that_the_catalog_lacks_cannot_open_the_broker() {
-    let (hub, dir) = (Hub::new(1), data_dir());
+    let hub = Hub::new(1);
+    let dir = data_dir();
     run(&hub, &dir, &claim(1, &[], 0), "t").await;
     bind(dir.path(), &claim(2, &[1], 1)).unwrap();
     let opened = hub.open_bound(NodeId(0), &dir, MemoryStore::new(), options());

@@ -70,7 +70,8 @@ async fn a_subscription_lasts_from_before_the_topic_until_its_deletion() {
 #[tokio::test(start_paused = true)]
 async fn a_subscribed_node_gets_the_messages_once_the_topic_is_gossiped() {
     let (_hub, nodes) = Hub::of(3).await;
-    let (name, admin) = (topic("news"), &nodes[0].broker);
+    let name = topic("news");
+    let admin = &nodes[0].broker;
     admin.create(NewTopic::named(name.clone())).await;
     for node in 0..3 {
         set(&nodes[0], &name, node, true).await;
@@ -126,7 +127,8 @@ async fn subscribing_to_too_many_topics_changes_nothing() {
     let (_hub, nodes) = Hub::of(2).await;
     let names = (0..=TOPICS_AWAITED_MAX).map(|number| topic(&format!("t{number}")));
     let names: Vec<TopicName> = names.collect();
-    let (broker, other) = (&nodes[0].broker, Some(NodeId(1)));
+    let broker = &nodes[0].broker;
+    let other = Some(NodeId(1));
     let refused = broker
         .subscribe_node(&names, other, true)
         .await

@@ -65,7 +65,8 @@ impl Read {
 
 /// Reads from the beginning until `count` is set and that many records have arrived.
 async fn follow(broker: Broker, name: TopicName, count: Arc<tokio::sync::OnceCell<usize>>) -> Read {
-    let (mut read, mut start) = (Read::default(), ReadStart::Earliest);
+    let mut read = Read::default();
+    let mut start = ReadStart::Earliest;
     let mut late = None;
     while count.get().is_none_or(|count| read.1 < *count) {
         let mut poll = poll(&name, start);
@@ -91,7 +92,8 @@ async fn changed_under_load(first: Mode, changes: &[(Mode, Option<u32>)]) {
     let load = Load::default();
     let broker = |at: usize| nodes[at % nodes.len()].broker.clone();
     let publishers = (0..KEYS).map(|key| {
-        let (broker, name) = (broker(key), name.clone());
+        let broker = broker(key);
+        let name = name.clone();
         let publish = move |number| publish(broker.clone(), name.clone(), key, number);
         tokio::spawn(load.clone().run(publish))
     });
@@ -156,7 +158,8 @@ async fn selected_partitions_are_read_across_a_repartitioning() {
     send(1, "one more").await;
     send(5, "new").await;
     for (partition, expected) in [(1, vec!["one", "one more"]), (5, vec!["new"])] {
-        let (mut start, mut read) = (ReadStart::Earliest, Vec::new());
+        let mut start = ReadStart::Earliest;
+        let mut read = Vec::new();
         let began = Instant::now();
         while read.len() < expected.len() {
             assert!(began.elapsed() < TIMEOUT, "{read:?}");
@@ -184,7 +187,9 @@ async fn a_group_finishes_the_predecessor_before_the_successor() {
     nodes[0].send_texts(&name, &["0:0", "0:1", "0:2"]).await;
     nodes[0].switch(&name, Mode::Gossip, None).await;
     nodes[1].send_texts(&name, &["0:3", "0:4"]).await;
-    let (mut read, mut done, retry) = (Read::default(), None::<Cursor>, Retry::start());
+    let mut read = Read::default();
+    let mut done = None::<Cursor>;
+    let retry = Retry::start();
     while read.1 < 5 {
         retry.pause(&read.0).await;
         let mut poll = group_poll(&name, "one");
@@ -240,7 +245,8 @@ async fn start_positions_span_a_mode_change() {
         (ReadStart::Offset(Offset::ZERO), vec!["0:0", "0:1"]),
         (ReadStart::Cursor(latest), vec!["0:1"]),
     ] {
-        let (mut found, mut start) = (Vec::new(), start);
+        let mut found = Vec::new();
+        let mut start = start;
         while found.len() < expected.len() {
             let polled = broker.poll_from(&name, start).await;
             found.extend(texts(&polled.records));
@@ -264,7 +270,9 @@ async fn all_from(
     start: ReadStart,
     count: usize,
 ) -> Vec<Delivered> {
-    let (mut all, mut start, begun) = (Vec::new(), start, Instant::now());
+    let mut all = Vec::new();
+    let mut start = start;
+    let begun = Instant::now();
     while all.len() < count {
         assert!(begun.elapsed() < TIMEOUT, "{:?}", texts(&all));
         let polled = broker.poll_from(name, start).await;
@@ -299,7 +307,8 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
         let rest = all_from(&node.broker, &name, from, 9).await;
         assert_eq!(texts(&rest), texts(&all[12..]));
     }
-    let (partition, before) = (all[12].partition, all[12].offset);
+    let partition = all[12].partition;
+    let before = all[12].offset;
     let beyond_end = broker.delete_records(&name, partition, Offset::MAX).await;
     assert!(beyond_end.is_err());
     let kept = all_from(broker, &name, ReadStart::Earliest, 21).await;
@@ -317,7 +326,8 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
 #[tokio::test(start_paused = true)]
 async fn the_minimum_isr_size_survives_changes_of_partitions_and_mode() {
     let (_hub, nodes) = Hub::of(3).await;
-    let (broker, name) = (&nodes[0].broker, topic("news"));
+    let broker = &nodes[0].broker;
+    let name = topic("news");
     let new = NewTopic {
         replication_factor: Some(3),
         in_sync_min: Some(3),
@@ -340,7 +350,8 @@ async fn offsets_grow_even_if_an_isolated_node_missed_the_mode_change() {
     let (hub, nodes) = Hub::of(3).await;
     let name = topic("news");
     let new = topic_in_mode("news", Mode::Gossip, None);
-    let (first, away) = (&nodes[0].broker, NodeId(2));
+    let first = &nodes[0].broker;
+    let away = NodeId(2);
     first.create(new).await;
     first.send_texts(&name, &["0:0", "0:1"]).await;
     hub.set_down(away, true);

@@ -14,7 +14,8 @@ use crate::node::Node;
 async fn a_record_is_readable_as_soon_as_it_is_acknowledged() {
     let node = Arc::new(Node::on_memory(&MemoryStore::new()).await);
     let clients = [("leader", Mode::Leader), ("gossip", Mode::Gossip)].map(|(name, mode)| {
-        let (node, name) = (Arc::clone(&node), topic(name));
+        let node = Arc::clone(&node);
+        let name = topic(name);
         tokio::spawn(async move {
             let new = NewTopic {
                 mode,

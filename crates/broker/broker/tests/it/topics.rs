@@ -34,7 +34,8 @@ async fn topics_outlive_a_restart(engine: Engine) {
     let before = node.topic(&name).unwrap();
     assert_eq!(before.partitions[2].held.unwrap().end.get(), 2);
     assert_eq!(before.created, time(1_000_000));
-    let (id, status) = (before.id, node.monitor().status());
+    let id = before.id;
+    let status = node.monitor().status();
     assert_eq!(
         (status.topics, status.partitions.all, status.groups),
         (2, 4, 0)
@@ -207,7 +208,8 @@ async fn a_missing_hark_db_prevents_startup_and_keeps_records() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
     let dir = node.into_dir().await;
-    let (path, aside) = (dir.path().join("hark.db"), dir.path().join("aside"));
+    let path = dir.path().join("hark.db");
+    let aside = dir.path().join("aside");
     let catalog = dir.path().join("alone.catalog");
     let catalog_aside = dir.path().join("catalog-aside");
     std::fs::rename(&path, &aside).unwrap();

@@ -10,7 +10,8 @@ use crate::fixtures::{numbered_texts, publish_of, topic};
 #[tokio::test(start_paused = true)]
 async fn every_node_counts_all_records_after_each_change() {
     let (_hub, nodes) = Hub::of(3).await;
-    let (name, admin) = (topic("news"), &nodes[0].broker);
+    let name = topic("news");
+    let admin = &nodes[0].broker;
     let created = admin.create(NewTopic::named(name.clone())).await.created;
     let changes = [
         (Mode::Leader, Some(4)),

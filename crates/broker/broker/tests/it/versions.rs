@@ -36,7 +36,8 @@ const FEATURES: [Feature; 8] = [
 ];
 
 async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
-    let (old, mut new) = (topic("old"), NewTopic::named(topic("new")));
+    let old = topic("old");
+    let mut new = NewTopic::named(topic("new"));
     let outcome = match feature {
         Feature::Copies => {
             new.replication_factor = Some(2);
@@ -51,7 +52,8 @@ async fn try_feature(broker: &Broker, feature: Feature) -> Result<(), String> {
             broker.create_topic(new).await
         }
         Feature::Signing => {
-            (new.mode, new.kind) = (Mode::Gossip, TopicKind::Signed);
+            new.mode = Mode::Gossip;
+            new.kind = TopicKind::Signed;
             broker.create_topic(new).await
         }
         Feature::ModeChange => broker.switch_mode(&old, Mode::Gossip, None).await,

@@ -69,7 +69,8 @@ impl Contents {
             "TOPIC", "ID", "MODE", "RECORDS", "SIZE", "GROUPS", "COPIED", "DELETED",
         ]);
         for it in &self.topics {
-            let (size, copied) = (Size(it.bytes), rfc3339(it.copied_ms));
+            let size = Size(it.bytes);
+            let copied = rfc3339(it.copied_ms);
             let cells: [&dyn ToString; 8] = [
                 &it.name,
                 &it.id,
@@ -82,17 +83,16 @@ impl Contents {
             ];
             table.row(cells.map(ToString::to_string));
         }
-        let (users, rules) = (
-            counted(self.users as u64, "user"),
-            counted(self.rules as u64, "rule"),
-        );
+        let users = counted(self.users as u64, "user");
+        let rules = counted(self.rules as u64, "rule");
         let sessions = match self.mqtt_sessions {
             0 => String::new(),
             count => format!("{}, ", counted(count as u64, "MQTT session")),
         };
-        let state = match self.problems.is_empty() {
-            true => "intact",
-            false => "undamaged but incomplete or inconsistent",
+        let state = if self.problems.is_empty() {
+            "intact"
+        } else {
+            "undamaged but incomplete or inconsistent"
         };
         format!(
             "{}\nthe {}encrypted backup of {} is {state}, and has {sessions}{users} and {rules}",

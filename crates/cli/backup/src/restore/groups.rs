@@ -84,7 +84,8 @@ impl Relocation {
     }
 
     fn commits(&self, saved: &[SavedCommit]) -> Vec<SavedCommit> {
-        let (mut commits, mut seen) = (SortedMap::new(), SortedSet::new());
+        let mut commits = SortedMap::new();
+        let mut seen = SortedSet::new();
         for commit in saved {
             if commit.is_subscription() {
                 commits.insert(commit.partition, commit.clone());

@@ -56,10 +56,8 @@ pub(super) fn for_restore<'a>(
         .filter(|it| !it.is_deleted || !wanted.is_empty())
     {
         if !copied.is_deleted && copied.copied < manifest.begun.before(CLOCK_SKEW_MAX) {
-            let (name, time) = (
-                &copied.topic.name,
-                system::rfc3339(copied.copied.as_millis()),
-            );
+            let name = &copied.topic.name;
+            let time = system::rfc3339(copied.copied.as_millis());
             note(&format!(
                 "hark: warning: the last backup could not copy all of '{name}', so some of it is as of {time}"
             ));
@@ -103,18 +101,14 @@ pub(super) fn missing_in<'a>(
     mut selected: Vec<Selected<'a>>,
     backup: &str,
 ) -> Outcome<Vec<Selected<'a>>> {
-    let (present, restoring) = (
-        SortedSet::from_iter(&cluster.topics),
-        SortedMap::from_iter(cluster.restoring.iter().cloned()),
-    );
+    let present = SortedSet::from_iter(&cluster.topics);
+    let restoring = SortedMap::from_iter(cluster.restoring.iter().cloned());
     for topic in &mut selected {
         match restoring.get(&topic.name) {
             Some(own) if own == backup => topic.is_resumed = true,
             Some(_) => {
-                let (name, delete) = (
-                    &topic.name,
-                    terminal::context::delete_command(topic.name.as_str()),
-                );
+                let name = &topic.name;
+                let delete = terminal::context::delete_command(topic.name.as_str());
                 return Err(Failure::refused(format!(
                     "topic '{name}' is being restored from another backup; finish that, or run `hark {delete}`"
                 )));
@@ -122,10 +116,8 @@ pub(super) fn missing_in<'a>(
             None => {}
         }
     }
-    let (is_resumed, restored) = (
-        selected.iter().any(|it| it.is_resumed),
-        SortedSet::from_iter(&cluster.restored),
-    );
+    let is_resumed = selected.iter().any(|it| it.is_resumed);
+    let restored = SortedSet::from_iter(&cluster.restored);
     let (completed, taken): (Vec<_>, Vec<_>) = selected
         .extract_if(.., |it| present.contains(&it.name))
         .map(|it| it.name)

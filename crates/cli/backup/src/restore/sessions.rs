@@ -22,16 +22,19 @@ impl Run {
         topics: &[Restored<'_>],
         is_whole: bool,
     ) -> Outcome<usize> {
-        let (restored, mut count) = (restored_topics(topics), 0);
+        let restored = restored_topics(topics);
+        let mut count = 0;
         for &file in files {
             let sessions = self.directory.run(move |it| read_sessions(it, &file));
-            let (mut part, mut bytes) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut bytes = 0;
             for (client, mut session) in sessions.await? {
                 let read = restored.read_by(&session);
                 if is_whole || !read.is_empty() {
                     restored.relocate(&mut session);
                     let encoded = session.encode(client);
-                    (bytes, count) = (bytes + encoded.len(), count + 1);
+                    bytes += encoded.len();
+                    count += 1;
                     part.push((SavedSession(encoded.into()), read));
                 }
                 if bytes >= CALL_BYTES {

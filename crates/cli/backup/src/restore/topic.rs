@@ -33,7 +33,8 @@ impl Restored<'_> {
     pub(super) fn new_links(&self) -> impl Iterator<Item = (TopicId, NewLink)> {
         let saved = self.selected.copied.topic.links.iter();
         saved.zip(&self.links).map(|(link, &id)| {
-            let (mode, ends) = (link.mode, link.logs.iter().map(|it| it.end).collect());
+            let mode = link.mode;
+            let ends = link.logs.iter().map(|it| it.end).collect();
             (link.id, NewLink { id, mode, ends })
         })
     }
@@ -95,7 +96,8 @@ impl Run {
             (topic.properties).retain(|(name, _)| name != catalog::MQTT_CLAIM_PROPERTY);
         }
         topic.name = selected.name.clone();
-        let (saved, backup) = (topic.replication, self.backup.clone());
+        let saved = topic.replication;
+        let backup = self.backup.clone();
         let Response::Begun { links, replication } =
             call(&*self.transport, &Request::BeginTopic { topic, backup }).await?
         else {
@@ -165,10 +167,8 @@ impl Run {
     /// Returns the log's new end.
     async fn append(&self, append: AppendLogRequest) -> Outcome<Offset> {
         let last = append.batches.last().map(Batch::next_offset);
-        let (index, expected) = (
-            append.log.index,
-            append.from.max(append.until).max(last.unwrap_or_default()),
-        );
+        let index = append.log.index;
+        let expected = append.from.max(append.until).max(last.unwrap_or_default());
         match call(&*self.transport, &Request::Append(append)).await? {
             Response::Appended(end) if end >= expected => Ok(end),
             Response::Appended(end) => Err(Failure::failed(format!(

@@ -30,7 +30,8 @@ impl Run {
 
     async fn cut(&self) -> Result<Option<(Vec<SavedGroup>, Cut)>, CopyError> {
         let client = &self.copier.client;
-        let (mut earlier, mut slow_reads) = (None, 0);
+        let mut earlier = None;
+        let mut slow_reads = 0;
         for _ in 0..ATTEMPTS {
             let pause = match client.call(&Request::PauseCommits).await {
                 Ok(Response::Paused(pause)) => pause,
@@ -40,7 +41,8 @@ impl Run {
                 Err(error) => return Err(error.into()),
             };
             if let Some(pause) = pause {
-                let (began, is_early) = (Instant::now(), earlier.is_some());
+                let began = Instant::now();
+                let is_early = earlier.is_some();
                 let groups = match earlier.take() {
                     Some(groups) => groups,
                     None => self.read_groups().await?,

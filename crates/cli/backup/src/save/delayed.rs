@@ -19,8 +19,10 @@ pub(super) struct CopiedDelayed {
 
 impl Run {
     pub(super) async fn copy_delayed(&self, topic: &TopicName) -> Result<CopiedDelayed, CopyError> {
-        let (mut copied, mut after) = (CopiedDelayed::default(), None);
-        let (mut pending, mut bytes) = (Vec::<DelayedMessage>::new(), 0);
+        let mut copied = CopiedDelayed::default();
+        let mut after = None;
+        let mut pending = Vec::<DelayedMessage>::new();
+        let mut bytes = 0;
         loop {
             let request = Request::ReadDelayed {
                 topic: topic.clone(),

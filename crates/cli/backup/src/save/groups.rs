@@ -17,7 +17,8 @@ impl Run {
     pub(super) async fn read_groups(&self) -> Outcome<Vec<SavedGroup>> {
         let reads =
             stream::iter(0..GROUPS_PARTITIONS).map(|it| self.read_partition(PartitionIndex(it)));
-        let (mut groups, mut is_complete) = (Vec::new(), true);
+        let mut groups = Vec::new();
+        let mut is_complete = true;
         for read in reads.buffered(AT_ONCE).collect::<Vec<_>>().await {
             let read = self.unless_unavailable("some groups and queues", read)?;
             is_complete &= read.is_some();
@@ -62,7 +63,8 @@ pub(super) fn topic_of(group: &SavedGroup) -> Option<&TopicName> {
 
 /// Adds each commit and each queue to its topic. Returns the queues that have none, and the durable subscriptions.
 pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) -> Vec<SavedGroup> {
-    let (mut by_name, mut by_log) = (SortedMap::new(), SortedMap::new());
+    let mut by_name = SortedMap::new();
+    let mut by_log = SortedMap::new();
     for (at, copied) in topics.iter().enumerate() {
         by_name.insert(copied.topic.name.clone(), at);
         by_log.extend(copied.topic.logs().map(|(id, log)| (id, (at, log.end))));

@@ -28,7 +28,8 @@ impl Run {
                 if !self.may_be_mistake(earlier, now) {
                     continue;
                 }
-                let (name, selector) = (&earlier.topic.name, selector_of(earlier));
+                let name = &earlier.topic.name;
+                let selector = selector_of(earlier);
                 note(&format!(
                     "hark: warning: records of '{name}' were deleted, or its retention has changed; \
                      `hark restore --topic {selector} --as NAME` brings back its earlier state"

@@ -17,8 +17,11 @@ use super::Run;
 impl Run {
     /// While a coordinator is unavailable, the sessions that no other one has keep their state from the last run.
     pub(super) async fn copy_sessions(&self) -> Outcome<Vec<DataFile>> {
-        let (mut files, mut pending, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let (mut clients, mut is_complete) = (SortedSet::new(), true);
+        let mut files = Vec::new();
+        let mut pending = Vec::new();
+        let mut bytes = 0;
+        let mut clients = SortedSet::new();
+        let mut is_complete = true;
         for partition in (0..COORDINATORS).map(PartitionIndex) {
             let mut after = None;
             loop {

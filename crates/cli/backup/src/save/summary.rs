@@ -27,7 +27,8 @@ pub(super) struct Summary {
 
 impl Run {
     pub(super) fn summary(&self, manifest: &Manifest) -> Summary {
-        let (topics, unreachable) = (&manifest.topics, self.unreachable.borrow());
+        let topics = &manifest.topics;
+        let unreachable = self.unreachable.borrow();
         if !unreachable.is_empty() {
             self.copier.report(format!(
                 "node {} did not answer, and may have gossip messages that the backup lacks",

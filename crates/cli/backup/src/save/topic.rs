@@ -32,10 +32,8 @@ impl Run {
         let earlier = self.previous_topic(topic.id());
         self.keep_unlisted(earlier, &mut delayed).await?;
 
-        let (plans, unavailable) = (
-            log::plans(&topic, at, cut),
-            SortedSet::from_iter(state.unavailable),
-        );
+        let plans = log::plans(&topic, at, cut);
+        let unavailable = SortedSet::from_iter(state.unavailable);
         let earlier_logs = logs_of(earlier);
         // Each result has the copy if there is a new one, and the reason if the log is not copied to its end.
         let copies = stream::iter(&plans).map(async |plan: &LogPlan| {
@@ -104,10 +102,13 @@ impl Run {
         };
         let response = match client.call(&request(false)).await {
             // Release 0.3.0 does not know the request.
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => match is_past_open {
-                true => client.call(&Request::DescribePastOpen(name.clone())).await,
-                false => client.call(&Request::DescribeTopic(name.clone())).await,
-            },
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+                if is_past_open {
+                    client.call(&Request::DescribePastOpen(name.clone())).await
+                } else {
+                    client.call(&Request::DescribeTopic(name.clone())).await
+                }
+            }
             Err(error) if error.is_transient() => client.call(&request(true)).await,
             response => response,
         };

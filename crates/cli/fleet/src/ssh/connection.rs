@@ -101,12 +101,17 @@ fn attempt(
     permit: Permit<'_>,
     on_line: OnLine<'_>,
 ) -> io::Result<StepEnd> {
-    let (script, input) = (step.script(host), step.input().map(File::open).transpose()?);
+    let script = step.script(host);
+    let input = step.input().map(File::open).transpose()?;
     let mut child = command(host, script.len()).spawn()?;
-    let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let stdin = child.stdin.take();
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let child = Mutex::new(child);
     let (started, start) = channel();
-    let (mut has_started, mut is_late, mut login_errors) = (false, false, Vec::new());
+    let mut has_started = false;
+    let mut is_late = false;
+    let mut login_errors = Vec::new();
     thread::scope(|scope| {
         scope.spawn(|| match await_start(start, permit) {
             // Ignore write errors: a step may exit without reading all its input, and its exit code is what counts.

@@ -96,7 +96,8 @@ async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> O
     let before = Usage::of(cluster)?;
     tokio::time::sleep(args.idle.0).await;
     let used = Usage::of(cluster)?.since(&before);
-    let (count, seconds) = (cluster.nodes.len() as f64, args.idle.0.as_secs_f64());
+    let count = cluster.nodes.len() as f64;
+    let seconds = args.idle.0.as_secs_f64();
     let name = format!("{count} nodes idle: processor time of each in a second");
     let each = used.processor.as_secs_f64() * 1000.0 / count / seconds;
     let beside = "user and system, as the kernel counts";
@@ -144,7 +145,8 @@ pub(super) async fn create_topics(
     let lanes = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
     let mut makers = JoinSet::new();
     for (lane, address) in (0..lanes).zip(addresses) {
-        let (bar, prefix) = (bar.clone(), prefix.to_owned());
+        let bar = bar.clone();
+        let prefix = prefix.to_owned();
         makers.spawn(async move {
             let mut connection = Connection::open(address).await?;
             for n in (lane..count).step_by(lanes as usize) {
@@ -199,7 +201,8 @@ async fn failures(session: &mut Session, args: &ClusterArgs, cluster: &mut Clust
         ("all have another controller after a kill", &elected),
         ("a topic is made after that kill", &decided),
     ];
-    let (report, beside) = (&mut session.report, format!("of {}", args.rounds));
+    let report = &mut session.report;
+    let beside = format!("of {}", args.rounds);
     for (what, times) in rows {
         let name = format!("{count} nodes: {what}");
         report.quantiles(&name, times, &[P50, MAX], &beside);

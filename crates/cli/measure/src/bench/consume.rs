@@ -95,7 +95,8 @@ impl Pace {
 /// conditions, and neither benefits from data that the other has cached.
 async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<FlushedReads> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
-    let (mut hark, mut files) = (Pace::default(), Pace::default());
+    let mut hark = Pace::default();
+    let mut files = Pace::default();
     let segments = files::segments(dir).while_doing("list the segment files")?;
     let ends = segments.iter().skip(1).map(|segment| segment.base);
     let records = load.batches * u64::from(load.batch.header().record_count);
@@ -103,7 +104,8 @@ async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flush
     for (number, (segment, next)) in segments.iter().zip(ends.chain([end])).enumerate() {
         let started = Instant::now();
         if number % 2 == 0 {
-            let (mut at, mut bytes) = (segment.base, 0);
+            let mut at = segment.base;
+            let mut bytes = 0;
             while at < next {
                 bytes += fetch(broker, &load.topic, &mut at).await?;
             }

@@ -75,12 +75,14 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
         grown = wait_all_in_sync(&cluster, args.topics) => grown?,
         stopped = writes.publish_forever(first, args.topics) => stopped?,
     }
-    let (count, topics) = (args.nodes, args.topics);
+    let count = args.nodes;
+    let topics = args.topics;
     let what = format!("1 node becomes {count}: until {topics} topics have all copies in sync");
     let beside = format!("{} in them", args.bytes);
     let report = &mut session.report;
     report.millis(&what, millis(started), &beside);
-    let (times, beside) = (&writes.times, format!("of {}", writes.times.count()));
+    let times = &writes.times;
+    let beside = format!("of {}", writes.times.count());
     report.quantiles(
         "a publish during the change",
         times,

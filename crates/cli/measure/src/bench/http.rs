@@ -78,7 +78,8 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
             publish(node.http, flood).await?
         }
     };
-    let (share, baseline) = (100.0 * rate / in_process, super::rate(in_process));
+    let share = 100.0 * rate / in_process;
+    let baseline = super::rate(in_process);
     let beside = format!("{share:.0} % of {baseline} in process");
     let name = "publish NDJSON over HTTP";
     session.report.rate(name, rate, &beside);

@@ -78,7 +78,8 @@ pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
         let _ = round.send(());
     }
     pollers.iter().for_each(tokio::task::JoinHandle::abort);
-    let (report, name) = (&mut session.report, "one publish reaches all");
+    let report = &mut session.report;
+    let name = "one publish reaches all";
     report.quantiles(name, &times, &[P50, P99, MAX], "");
     Ok(())
 }
@@ -95,7 +96,9 @@ async fn connect_all(
     for _ in 0..args.count {
         let turn = connecting.clone().acquire_owned().await;
         let turn = turn.while_doing("connect")?;
-        let (arrived, rounds, bar) = (arrived.clone(), rounds.clone(), bar.clone());
+        let arrived = arrived.clone();
+        let rounds = rounds.clone();
+        let bar = bar.clone();
         pollers.push(tokio::spawn(async move {
             let mut connection = Connection::open(address).await?;
             drop(turn);

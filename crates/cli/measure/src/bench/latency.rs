@@ -185,7 +185,8 @@ fn report_latencies(
     syncs: &LatencyHistogram,
 ) {
     for (quantile, name) in [P50, P99, P999, MAX] {
-        let (time, sync) = (times.quantile_ms(quantile), syncs.quantile_ms(quantile));
+        let time = times.quantile_ms(quantile);
+        let sync = syncs.quantile_ms(quantile);
         let beside = format!(
             "{:.2} x a concurrent 4 KiB sync ({sync:.3} ms)",
             time / sync

@@ -50,7 +50,8 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     let rates = produce(&broker, load, "produce").await?;
     let waits = broker.monitor().waits();
     broker.close().await;
-    let (report, disk) = (&mut session.report, session.limits.large_writes);
+    let report = &mut session.report;
+    let disk = session.limits.large_writes;
     let name = format!("produce {}, {partitions} partition(s)", args.bytes);
     for (name, rate) in [(&*name, rates.mean), ("  its slowest tenth", rates.slowest)] {
         report.rate(
@@ -68,7 +69,8 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     ];
     for (what, wait) in waits.iter().filter(|(_, wait)| wait.count > 0) {
         let name = format!("  the longest wait for {what}");
-        let (count, total) = (wait.count, wait.total.as_secs_f64());
+        let count = wait.count;
+        let total = wait.total.as_secs_f64();
         let beside = format!("{count} waits, together {total:.2} s");
         report.millis(&name, wait.longest.as_secs_f64() * 1e3, &beside);
     }

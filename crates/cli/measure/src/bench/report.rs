@@ -97,7 +97,8 @@ impl Report {
     }
 
     fn push(&mut self, name: &str, value: f64, unit: &'static str, shown: String, beside: &str) {
-        let (name, beside) = (name.to_owned(), beside.to_owned());
+        let name = name.to_owned();
+        let beside = beside.to_owned();
         self.results.push(Row {
             name,
             value,

@@ -87,8 +87,9 @@ async fn start(node: &mut Node) -> Outcome<f64> {
     let millis = started.elapsed().as_secs_f64() * 1000.0;
     let answer: PollAnswer<'_> =
         serde_json::from_slice(&answer).while_doing("read the poll's answer")?;
-    match answer.records.is_empty() {
-        true => Err(Failure::failed("the node started without its records")),
-        false => Ok(millis),
+    if answer.records.is_empty() {
+        Err(Failure::failed("the node started without its records"))
+    } else {
+        Ok(millis)
     }
 }

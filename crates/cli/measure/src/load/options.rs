@@ -86,7 +86,8 @@ impl LoadArgs {
     pub(super) fn check(&self) -> Outcome {
         self.size()?;
         if self.node.len() > self.senders as usize && !(self.senders == 0 && self.no_spread) {
-            let (nodes, senders) = (self.node.len(), counted(self.senders.into(), "sender"));
+            let nodes = self.node.len();
+            let senders = counted(self.senders.into(), "sender");
             return Err(Failure::usage(format!(
                 "--node needs a sender for each node, but this run has {senders}; add --senders {nodes}"
             )));
@@ -114,7 +115,8 @@ impl LoadArgs {
     }
 
     pub(super) fn share(&self, sender: u32) -> u64 {
-        let (sender, all) = (u64::from(sender), u64::from(self.senders));
+        let sender = u64::from(sender);
+        let all = u64::from(self.senders);
         self.count().map_or(u64::MAX, |count| {
             count / all + u64::from(sender < count % all)
         })
@@ -128,7 +130,8 @@ impl LoadArgs {
     }
 
     pub(super) fn setup(&self) -> Outcome<String> {
-        let (sends, size) = (self.senders > 0, Size(self.size()? as u64));
+        let sends = self.senders > 0;
+        let size = Size(self.size()? as u64);
         let senders = counted(self.senders.into(), "sender");
         let mut parts = vec![senders, counted(self.receivers.into(), "receiver")];
         parts.extend(sends.then(|| format!("messages of {size}")));

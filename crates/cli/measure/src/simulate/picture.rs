@@ -33,7 +33,8 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
     );
     for (peer, path) in peers().zip(&spread.paths) {
         if let Some((parent, _)) = path {
-            let ((x1, y1), (x2, y2)) = (place(*parent), place(peer));
+            let (x1, y1) = place(*parent);
+            let (x2, y2) = place(peer);
             let colour = colour(spread, peer, last);
             svg += &format!(
                 "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"{colour}\" stroke-width=\"0.6\"/>\n"
@@ -53,7 +54,8 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
             peer.0
         );
     }
-    let (reached, last) = (spread.deliveries(), last.as_millis());
+    let reached = spread.deliveries();
+    let last = last.as_millis();
     svg + &format!(
         "<text x=\"20\" y=\"980\" font-size=\"20\">{reached} nodes reached in {last} ms, over at most {hops} hops; blue is early, red is late, grey is dead</text>\n</svg>\n"
     )

@@ -110,22 +110,25 @@ impl Report {
 
     pub(super) fn table(&self) -> Table {
         let mut table = Table::new(&["TOPIC", &self.topic]);
-        let (counts, shape) = (&self.counts, &self.shape);
+        let counts = &self.counts;
+        let shape = &self.shape;
         let name_of = |id| Some(shape.node_names.get(&format!("node {id}"))?.as_str());
         let mut row = |name: &str, value: String| {
             table.row([name, &redact::mentions::name_nodes(&value, name_of)]);
         };
         let messages = counted(counts.acknowledged, "message");
         let writers = counted(shape.writers.into(), "writer");
-        let logs = match shape.is_gossiped {
-            true => "the logs of all nodes".to_owned(),
-            false => counted(shape.partitions.into(), "partition"),
+        let logs = if shape.is_gossiped {
+            "the logs of all nodes".to_owned()
+        } else {
+            counted(shape.partitions.into(), "partition")
         };
         let copies = match shape.replication_factor {
             1 => "1 copy".to_owned(),
             copies => format!("{copies} copies"),
         };
-        let (size, rate) = (Size(shape.size), self.per_second);
+        let size = Size(shape.size);
+        let rate = self.per_second;
         let sent =
             format!("{messages} of {size}, {rate:.0}/s, by {writers}, to {logs} in {copies}");
         row("acknowledged", sent);

@@ -28,9 +28,10 @@ pub(super) async fn create(
     let request = Request::post(&["admin", "topics"]).json(&CreateTopicRequest {
         name,
         partitions: (!args.is_gossiped()).then(|| args.partitions_to_choose()),
-        replication_factor: match args.is_gossiped() {
-            true => args.replication_factor,
-            false => Some(args.replication_factor.unwrap_or(factor)),
+        replication_factor: if args.is_gossiped() {
+            args.replication_factor
+        } else {
+            Some(args.replication_factor.unwrap_or(factor))
         },
         mode: Some(args.mode.name()),
         mqtt_filter: None,

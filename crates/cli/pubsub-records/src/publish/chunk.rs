@@ -90,9 +90,10 @@ impl LineMap {
 
     /// Returns the numbers that stand for a message in summaries and in the acks file.
     pub fn counted(&self, message: u64) -> LineSpan {
-        match self.counts_records {
-            true => LineSpan::at(message),
-            false => self.lines(message),
+        if self.counts_records {
+            LineSpan::at(message)
+        } else {
+            self.lines(message)
         }
     }
 

@@ -166,9 +166,10 @@ pub(super) fn check_not_compressed(head: &[u8], is_csv: bool) -> Outcome {
     let Some((_, name)) = found else {
         return Ok(());
     };
-    let or_else = match is_csv {
-        true => "if it is a spreadsheet, save it as CSV",
-        false => "publish it as one message with --file -",
+    let or_else = if is_csv {
+        "if it is a spreadsheet, save it as CSV"
+    } else {
+        "publish it as one message with --file -"
     };
     let why = format!("the input is compressed ({name}): unpack it first, or {or_else}");
     Err(Failure::refused(why))

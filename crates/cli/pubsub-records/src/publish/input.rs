@@ -111,9 +111,10 @@ impl Reader {
             self.ended = has_more != Ok(true);
             self.failure = has_more.err();
         }
-        match chunk.records.is_empty() {
-            true => self.failure.take().map(Err),
-            false => Some(Ok(chunk)),
+        if chunk.records.is_empty() {
+            self.failure.take().map(Err)
+        } else {
+            Some(Ok(chunk))
         }
     }
 
@@ -129,9 +130,10 @@ impl Reader {
 impl JsonReader {
     /// Adds the next values to `chunk`. Returns false at the end of the input.
     fn step(&mut self, chunk: &mut Chunk) -> Outcome<bool> {
-        let read = match self.values.is_empty() && !self.ended {
-            true => self.read(),
-            false => Ok(()),
+        let read = if self.values.is_empty() && !self.ended {
+            self.read()
+        } else {
+            Ok(())
         };
         chunk.counts_records = true;
         for (value, line) in self.values.drain(..).zip(self.splitter.take_first_lines()) {
@@ -176,9 +178,10 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
         InputFormat::Lines(mut warnings, if_alone) => {
             let is_json = line_options.key_separator.is_none()
                 && (line_options.needs_json() || starts_with_json_line(&head));
-            let line_ends = match is_json {
-                true => Some(LineEnds::default()),
-                false => detect_line_ends(&mut input, &mut head, &mut warnings)?,
+            let line_ends = if is_json {
+                Some(LineEnds::default())
+            } else {
+                detect_line_ends(&mut input, &mut head, &mut warnings)?
             };
             let input = std::io::Cursor::new(head).chain(input);
             let input: Box<dyn Read> = match line_ends {
@@ -186,7 +189,8 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
                 None => Box::new(input),
             };
             let mut reader = LineReader::new(input, line_options);
-            (reader.warnings, reader.single_line_warning) = (warnings, if_alone);
+            reader.warnings = warnings;
+            reader.single_line_warning = if_alone;
             reader.is_json = is_json;
             Ok(FormatReader::Lines(reader))
         }

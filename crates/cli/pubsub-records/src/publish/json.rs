@@ -84,9 +84,10 @@ impl Splitter {
         if self.depth == 0 && self.string == InString::No {
             self.finish(values)?;
         }
-        match self.is_between() {
-            true => Ok(()),
-            false => Err(syntax("the input ends here, and the JSON does not")),
+        if self.is_between() {
+            Ok(())
+        } else {
+            Err(syntax("the input ends here, and the JSON does not"))
         }
     }
 
@@ -101,9 +102,10 @@ impl Splitter {
             };
             self.push(byte)?;
             self.line += u64::from(ends_line);
-            return match self.string == InString::No && self.depth == 0 {
-                true => self.finish(values),
-                false => Ok(()),
+            return if self.string == InString::No && self.depth == 0 {
+                self.finish(values)
+            } else {
+                Ok(())
             };
         }
         match byte {
@@ -121,7 +123,8 @@ impl Splitter {
                 if !self.is_in_array {
                     return Err(syntax("a ']' closes nothing"));
                 }
-                (self.is_in_array, self.needs_comma) = (false, false);
+                self.is_in_array = false;
+                self.needs_comma = false;
             }
             b',' if self.depth == 0 => {
                 self.finish(values)?;
@@ -165,9 +168,10 @@ impl Splitter {
     }
 
     fn begin_token(&self) -> Result<(), JsonError> {
-        match self.value.is_empty() && self.needs_comma {
-            true => Err(syntax("a ',' is missing")),
-            false => Ok(()),
+        if self.value.is_empty() && self.needs_comma {
+            Err(syntax("a ',' is missing"))
+        } else {
+            Ok(())
         }
     }
 

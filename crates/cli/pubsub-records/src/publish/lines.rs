@@ -112,9 +112,10 @@ impl LineReader {
     }
 
     fn finish_line(&mut self, line: Bytes, chunk: &mut Chunk) -> Outcome {
-        let line = match self.line_options.is_raw {
-            true => line,
-            false => self.text(&line),
+        let line = if self.line_options.is_raw {
+            line
+        } else {
+            self.text(&line)
         };
         self.check_size(line.len())?;
         if self.is_skipped(&line) {

@@ -119,21 +119,20 @@ pub struct PublishArgs {
 impl PublishArgs {
     /// Refuses the options that contradict `--csv` or need it. clap would count `HARK_PUB_CSV=false` as given.
     pub(super) fn check_csv(&self) -> Outcome {
-        let why = match self.csv {
-            false if self.csv_separator.is_some() => "--csv-separator needs --csv",
-            true if self.message.is_some() => {
-                "--csv takes no message: name the file with --file, or use standard input"
-            }
-            true if self.raw => {
-                "--csv converts rows to JSON, and --raw keeps lines as they are: use only one"
-            }
-            true if self.key_separator.is_some() => {
-                "with --csv, name the column of the key with --key-field, and the separator with --csv-separator"
-            }
-            true if self.id.is_some() => {
-                "--id names one message; with --csv, name a column with --id-field"
-            }
-            _ => return Ok(()),
+        let why = if !self.csv && self.csv_separator.is_some() {
+            "--csv-separator needs --csv"
+        } else if !self.csv {
+            return Ok(());
+        } else if self.message.is_some() {
+            "--csv takes no message: name the file with --file, or use standard input"
+        } else if self.raw {
+            "--csv converts rows to JSON, and --raw keeps lines as they are: use only one"
+        } else if self.key_separator.is_some() {
+            "with --csv, name the column of the key with --key-field, and the separator with --csv-separator"
+        } else if self.id.is_some() {
+            "--id names one message; with --csv, name a column with --id-field"
+        } else {
+            return Ok(());
         };
         Err(Failure::usage(why))
     }

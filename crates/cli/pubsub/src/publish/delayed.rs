@@ -68,13 +68,16 @@ pub(super) async fn lines(
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
-    let (mut lines, mut map, mut stop) = (0, LineMap::default(), StopSignal::new()?);
+    let mut lines = 0;
+    let mut map = LineMap::default();
+    let mut stop = StopSignal::new()?;
     let send_all = async {
         while let Some(chunk) = chunks.recv().await {
             let chunk = chunk?;
             map.add(&chunk);
-            let (mut convert, mut messages, mut refusal) =
-                (converter(args, sealing)?, Vec::new(), Ok(()));
+            let mut convert = converter(args, sealing)?;
+            let mut messages = Vec::new();
+            let mut refusal = Ok(());
             let mut largest = (0, 0);
             for (record, number) in chunk.records.into_iter().zip(lines + 1..) {
                 let size = record.size();

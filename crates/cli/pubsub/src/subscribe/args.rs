@@ -333,9 +333,10 @@ impl SubscribeArgs {
 }
 
 fn checked_from(text: &str) -> Result<String, String> {
-    match is_last(text) {
-        true => Ok(text.to_owned()),
-        false => checked_start(text).map_err(|why| format!("{why}, last:N or last-per-key")),
+    if is_last(text) {
+        Ok(text.to_owned())
+    } else {
+        checked_start(text).map_err(|why| format!("{why}, last:N or last-per-key"))
     }
 }
 

@@ -38,7 +38,8 @@ enum Plan {
 
 /// Reads until stopped. Returns `None` if the server needs a reader for each topic.
 pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
-    let (args, client) = (&subscription.args, &subscription.client);
+    let args = &subscription.args;
+    let client = &subscription.client;
     let survey = Rc::new(Survey::new(client, args));
     let mut retry = Retry::new(args.retry_for, Rc::clone(&subscription.retrying_topics));
     let mut stop_events = subscription.stop_events()?;
@@ -131,9 +132,10 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
         }
         None => (survey.selection.clone(), None),
     };
-    Ok(match prepare_group(subscription, &topics).await {
-        true => Plan::Read(selection, until),
-        false => Plan::Unsupported,
+    Ok(if prepare_group(subscription, &topics).await {
+        Plan::Read(selection, until)
+    } else {
+        Plan::Unsupported
     })
 }
 
@@ -154,7 +156,8 @@ async fn ends(subscription: &Subscription, topics: &SortedSet<TopicName>) -> Out
 
 /// Returns false if the group's coordinator runs an earlier release. Other errors are left to the first poll.
 async fn prepare_group(subscription: &Subscription, topics: &SortedSet<TopicName>) -> bool {
-    let (args, client) = (&subscription.args, &subscription.client);
+    let args = &subscription.args;
+    let client = &subscription.client;
     let Some(member) = args.group.as_deref().map(|it| args.membership(it)) else {
         return true;
     };
@@ -282,7 +285,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_earlier_coordinator_is_told_apart_from_an_outage() {
-        let (unavailable, unknown) = ((503, "coordinator_unavailable"), (404, "unknown_group"));
+        let unavailable = (503, "coordinator_unavailable");
+        let unknown = (404, "unknown_group");
         let recent = (
             200,
             r#"{"nodes":[{"encrypted":false},{"encrypted":false}]}"#,

@@ -62,7 +62,8 @@ impl DeniedTopics {
 
     /// Returns the listed topics whose probe is due, and schedules their next one.
     pub(super) fn due(&mut self, listed: &SortedSet<TopicName>) -> Vec<(TopicName, Bookmark)> {
-        let (now, mut due) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut due = Vec::new();
         for (topic, denied) in &mut self.0 {
             if listed.contains(topic) && denied.next_probe <= now {
                 denied.next_probe = now + PROBE_INTERVAL;

@@ -176,9 +176,10 @@ impl Runner {
             }
             self.start_poll();
             let quota = self.reader.printer.quota();
-            let event = match quota.is_used_up() {
-                true => self.tasks.join_next().await,
-                false => quota.unless_used_up(self.tasks.join_next()).await.flatten(),
+            let event = if quota.is_used_up() {
+                self.tasks.join_next().await
+            } else {
+                quota.unless_used_up(self.tasks.join_next()).await.flatten()
             };
             if let Some(event) = event {
                 self.handle(event.while_doing("run a command")?).await?;
@@ -208,7 +209,8 @@ impl Runner {
                 Some(opened) => opened,
             };
             self.running += 1;
-            let (work, started_in) = (Arc::clone(&self.work), *self.phase.borrow());
+            let work = Arc::clone(&self.work);
+            let started_in = *self.phase.borrow();
             self.tasks.spawn(async move {
                 let outcome = work.handle(&job.message, opened, started_in).await;
                 Event::Ran(Box::new(job), outcome)
@@ -263,7 +265,10 @@ impl Runner {
         let Some(member) = &self.member else {
             return Ok(self.reader.is_at_end);
         };
-        let (Some(ends), Some(fetched)) = (&mut self.reader.until, &self.fetched) else {
+        let Some(ends) = &mut self.reader.until else {
+            return Ok(false);
+        };
+        let Some(fetched) = &self.fetched else {
             return Ok(false);
         };
         if !ends.is_assignment_reached(&self.topics, fetched)
@@ -290,9 +295,10 @@ impl Runner {
         }
         // Cancel the poll in flight: if it reached the coordinator after the leave request, the member would rejoin.
         self.tasks.shutdown().await;
-        let (Some(member), client) = (&self.member, &self.reader.context.client) else {
+        let Some(member) = &self.member else {
             return;
         };
+        let client = &self.reader.context.client;
         if !self.reader.retry.has_reached() {
             if self.is_polling {
                 leave_during_first_poll(client, member, &self.poll(1, Duration::ZERO, None)).await;

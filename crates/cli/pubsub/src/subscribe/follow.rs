@@ -46,9 +46,10 @@ async fn follow(
     // `--prefer-replica` and `--order hlc` need the event stream, and so do servers without the batch endpoint.
     let mut has_batches = reader.prefer.is_none() && !reader.is_by_time;
     while !reader.is_done() {
-        let read = match has_batches {
-            true => batches::read(reader, topic, position).await?,
-            false => read_once(reader, position).await?,
+        let read = if has_batches {
+            batches::read(reader, topic, position).await?
+        } else {
+            read_once(reader, position).await?
         };
         match read {
             Ok(()) => {}
@@ -89,7 +90,8 @@ pub(super) async fn read_events(
 ) -> Outcome<Result<(), CallError>> {
     let mut parser = Parser::default();
     reader.reached().await;
-    let (mut pieces, opened) = (0_u64, Instant::now());
+    let mut pieces = 0_u64;
+    let opened = Instant::now();
     while !reader.is_done() {
         let server = response.url().clone().into();
         let next = next_chunk(&mut response);

@@ -35,10 +35,8 @@ impl Member {
             return;
         };
         let reader_activity = self.reader.stdout.reader_activity().await;
-        let (now, limit) = (
-            Instant::now(),
-            self.group.membership.session().max(WORKER_GRACE_PERIOD),
-        );
+        let now = Instant::now();
+        let limit = self.group.membership.session().max(WORKER_GRACE_PERIOD);
         let at = match (reader_activity, self.handover) {
             (ReaderActivity::Waiting, _) => return self.group.progress.finish(),
             (ReaderActivity::Busy, _) => now + limit,
@@ -64,7 +62,8 @@ impl Member {
 
     /// Returns whether the worker's messages hold back a topic that has changed its mode or its number of partitions.
     async fn has_successor(&self) -> bool {
-        let (group, client) = (&self.group, &self.reader.context.client);
+        let group = &self.group;
+        let client = &self.reader.context.client;
         let unassigned = group.topics.unassigned();
         for (topic, read) in unassigned.filter(|(_, id)| group.progress.is_held_back(*id)) {
             let request = Request::get(&["admin", "topics", topic]);

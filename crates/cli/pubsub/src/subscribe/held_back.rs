@@ -40,7 +40,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cursor_that_stands_still_is_reported_once() {
-        let (mut held, mut reports) = (HeldBack::default(), Vec::new());
+        let mut held = HeldBack::default();
+        let mut reports = Vec::new();
         for cursor in ["a", "b", "b", "b", "c"] {
             reports.push(held.is_due(cursor));
             tokio::time::sleep(NOTICE_DELAY).await;

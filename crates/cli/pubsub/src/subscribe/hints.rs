@@ -16,9 +16,10 @@ const TRANSACTION_AGE_MIN_MS: u64 = 2000;
 
 pub(super) fn start(args: &SubscribeArgs, is_mqtt: bool, context: &Context) {
     if args.waits_in_silence() {
-        let older = match is_mqtt {
-            true => "`hark browse mqtt` shows older ones",
-            false => "to see older ones too, add --from earliest",
+        let older = if is_mqtt {
+            "`hark browse mqtt` shows older ones"
+        } else {
+            "to see older ones too, add --from earliest"
         };
         note(&format!(
             "hark: waiting for new messages; {older}. Ctrl-C stops"
@@ -26,7 +27,8 @@ pub(super) fn start(args: &SubscribeArgs, is_mqtt: bool, context: &Context) {
     }
     let topics = Vec::from_iter(args.named_topics());
     let group = args.group.clone().filter(|_| args.from.is_some());
-    let (client, program) = (context.client.clone(), context.program.clone());
+    let client = context.client.clone();
+    let program = context.program.clone();
     tokio::spawn(async move {
         if let Some(group) = group {
             explain_commits(&client, &program, &group, &topics).await;

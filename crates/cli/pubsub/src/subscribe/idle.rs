@@ -38,9 +38,11 @@ impl Idle {
             && !self.is_silent
             && answer.generation.is_some_and(|generation| generation > 0)
             && answer.assignment.as_ref().is_some_and(BTreeMap::is_empty);
-        match is_idle {
-            true => drop(self.since.get_or_insert_with(Instant::now)),
-            false => (self.since, self.has_warned) = (None, false),
+        if is_idle {
+            self.since.get_or_insert_with(Instant::now);
+        } else {
+            self.since = None;
+            self.has_warned = false;
         }
     }
 
@@ -89,7 +91,8 @@ impl OversubscribedTopic {
             of_topic.or_else(|| member.assignment.is_empty().then_some(0))
         };
         let held: Vec<usize> = group.members.iter().filter_map(held).collect();
-        let (partitions, members) = (held.iter().sum(), held.len());
+        let partitions = held.iter().sum();
+        let members = held.len();
         let is_idle = group.members.iter().any(|it| it.assignment.is_empty());
         let is_crowd = group.state == "stable" && is_idle && 0 < partitions && partitions < members;
         is_crowd.then(|| Self {
@@ -123,7 +126,9 @@ mod tests {
 
     #[test]
     fn a_group_has_surplus_members_only_if_they_outnumber_its_partitions() {
-        let (one, other, none) = (&json!({"t": [0]}), &json!({"u": [0]}), &json!({}));
+        let one = &json!({"t": [0]});
+        let other = &json!({"u": [0]});
+        let none = &json!({});
         // While a topic changes its mode, a member's assignment lists it without partitions.
         let waits = &json!({"t": []});
         let cases: [(_, &[&Value], _); 6] = [

@@ -33,7 +33,8 @@ impl Member {
             if self.has_reader_finished(*end, close_watcher).await {
                 self.group.progress.finish();
             }
-            let (client, group) = (&self.reader.context.client, &self.group);
+            let client = &self.reader.context.client;
+            let group = &self.group;
             let membership = &group.membership;
             if let Some(place) = group.progress.uncommitted()
                 && let Err(error) = membership.commit_last(client, &group.topics, place).await
@@ -70,8 +71,10 @@ impl Member {
         } else {
             FLUSH_TIMEOUT
         };
-        let (begun, mut until) = (Instant::now(), Instant::now() + grace_period);
-        let (mut has_taken, mut is_announced) = (false, false);
+        let begun = Instant::now();
+        let mut until = Instant::now() + grace_period;
+        let mut has_taken = false;
+        let mut is_announced = false;
         loop {
             // A worker that leaves new lines unread is still busy with the previous ones.
             let mut is_working = self.group.progress.processing_since().is_some();

@@ -79,7 +79,8 @@ impl Member {
             }
             self.end_overdue_handover().await;
             let client = &self.reader.context.client;
-            let (group, topic) = (&self.group.membership.group, &self.reader.topic);
+            let group = &self.group.membership.group;
+            let topic = &self.reader.topic;
             self.idle.warn_if_due(client, group, topic.as_str()).await;
             let committed = || self.group.progress.committed.clone();
             self.reader
@@ -119,17 +120,18 @@ impl Member {
     }
 
     fn poll(&self) -> (Request, PollCursors) {
-        let wait = match self.reader.retry.is_connected() {
-            false => POLL_WAIT_BRIEF,
-            true if self.reader.until.is_some() || self.group.progress.has_revoked() => {
-                POLL_WAIT_AT_END
-            }
-            true => self.idle.due_in().unwrap_or(POLL_WAIT),
+        let wait = if !self.reader.retry.is_connected() {
+            POLL_WAIT_BRIEF
+        } else if self.reader.until.is_some() || self.group.progress.has_revoked() {
+            POLL_WAIT_AT_END
+        } else {
+            self.idle.due_in().unwrap_or(POLL_WAIT)
         };
         // Fetches a whole burst, so that a fast worker does not wait for a commit after every few records.
-        let pace = match self.reader.stdout.is_pipe() {
-            true => self.group.progress.burst(),
-            false => POLL_RECORDS_MAX,
+        let pace = if self.reader.stdout.is_pipe() {
+            self.group.progress.burst()
+        } else {
+            POLL_RECORDS_MAX
         };
         let most = pace.clamp(POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX) as u64;
         let left = self.reader.printer.quota().left().unwrap_or(u64::MAX);
@@ -158,9 +160,10 @@ impl Member {
     }
 
     async fn show_burst(&mut self) -> Outcome {
-        let burst = match self.reader.stdout.is_pipe() {
-            true => self.group.progress.burst_of(self.group.buffered().len()),
-            false => usize::MAX,
+        let burst = if self.reader.stdout.is_pipe() {
+            self.group.progress.burst_of(self.group.buffered().len())
+        } else {
+            usize::MAX
         };
         let Some(mut up_to) = self.group.progress.last_offered() else {
             return Ok(());
@@ -230,8 +233,10 @@ impl Member {
 
     /// Returns whether the group has committed everything up to `--until end`.
     async fn is_complete(&mut self) -> Outcome<bool> {
-        let (Some(ends), Some(fetched)) = (&mut self.reader.until, &self.group.progress.fetched)
-        else {
+        let Some(ends) = &mut self.reader.until else {
+            return Ok(false);
+        };
+        let Some(fetched) = &self.group.progress.fetched else {
             return Ok(false);
         };
         if !ends.is_assignment_reached(&self.group.topics, fetched) {

@@ -86,10 +86,12 @@ impl<'a> PerTopicReaders<'a> {
             return Ok(end);
         }
         for (topic, until) in topics.into_iter().zip(ends) {
-            let origin = match subscription.args.names(&topic) {
-                true => TopicSource::Named,
-                false if young.contains(&topic) => TopicSource::New,
-                false => TopicSource::Matched,
+            let origin = if subscription.args.names(&topic) {
+                TopicSource::Named
+            } else if young.contains(&topic) {
+                TopicSource::New
+            } else {
+                TopicSource::Matched
             };
             self.begin(topic, origin, until)?;
         }
@@ -128,7 +130,8 @@ impl<'a> PerTopicReaders<'a> {
 
     /// Subscribes to all topics with one rebalance, instead of one per topic. Errors are left to the first polls to report.
     async fn join(&mut self, topics: SortedSet<TopicName>) -> Result<(), StopReason> {
-        let (client, member) = (&self.subscription.client, self.member);
+        let client = &self.subscription.client;
+        let member = self.member;
         let joining = async {
             if let Some(member) = member.filter(|_| !topics.is_empty()) {
                 let _ = member.join(client, &topics).await;
@@ -246,7 +249,8 @@ async fn young_topics(
     subscription: &Subscription,
     topics: &SortedSet<TopicName>,
 ) -> SortedSet<TopicName> {
-    let (args, client) = (&subscription.args, &subscription.client);
+    let args = &subscription.args;
+    let client = &subscription.client;
     let may_skip = args.from.is_some() && args.has_patterns();
     let group = args.group.as_deref().filter(|_| may_skip);
     let Some(Ok(request)) = group.map(|group| group_request(group, Request::get, &[])) else {

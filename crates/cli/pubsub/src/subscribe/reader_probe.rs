@@ -23,7 +23,8 @@ pub(super) enum ReaderActivity {
 /// Probes all readers of a pipe. Takes a few milliseconds on a machine with hundreds of processes.
 pub(super) fn probe(pipe: &File) -> io::Result<ReaderActivity> {
     let pipe = identity(&pipe.metadata()?);
-    let (me, parent) = (std::process::id(), parent_id());
+    let me = std::process::id();
+    let parent = parent_id();
     let mut seen = Vec::new();
     for process in fs::read_dir("/proc")?.flatten() {
         let id: Option<u32> = process.file_name().to_str().and_then(|it| it.parse().ok());
@@ -109,7 +110,8 @@ fn thread(
 ) -> io::Result<ReaderActivity> {
     let read = |name| fs::read_to_string(path.join(name)).unwrap_or_default();
     let switches = || context_switches(&read("status"));
-    let (before, sleeps_in) = (switches(), read("wchan"));
+    let before = switches();
+    let sleeps_in = read("wchan");
     let activity = match sleeps_in.as_str() {
         name if name.contains("pipe_read") || name.contains("pipe_wait") => {
             let open_pipes = open_pipes()?;

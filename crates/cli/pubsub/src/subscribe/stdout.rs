@@ -209,9 +209,10 @@ fn write(
     written: &watch::Sender<WriteProgress>,
 ) {
     while let Some(chunk) = chunks.blocking_recv() {
-        let result = match is_pipe {
-            true => write_lines(&mut file, &chunk),
-            false => file.write_all(&chunk),
+        let result = if is_pipe {
+            write_lines(&mut file, &chunk)
+        } else {
+            file.write_all(&chunk)
         };
         let is_over = result.is_err();
         written.send_modify(|written| match result {
@@ -287,7 +288,8 @@ mod tests {
             let to_write = lines.clone();
             let writer =
                 std::thread::spawn(move || write_lines(&mut to.into(), to_write.as_bytes()));
-            let (mut from, mut taken) = (File::from(from), Vec::new());
+            let mut from = File::from(from);
+            let mut taken = Vec::new();
             let mut buffer = vec![0; taken_at_once];
             while let Ok(count @ 1..) = from.read(&mut buffer) {
                 taken.extend_from_slice(&buffer[..count]);

@@ -140,9 +140,10 @@ impl Survey {
     }
 
     pub(super) fn outcome(&self) -> Outcome {
-        match self.denied.borrow().is_empty() {
-            true => Ok(()),
-            false => Err(left_out()),
+        if self.denied.borrow().is_empty() {
+            Ok(())
+        } else {
+            Err(left_out())
         }
     }
 

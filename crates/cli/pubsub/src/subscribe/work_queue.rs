@@ -118,9 +118,10 @@ impl Source {
         max: usize,
     ) -> Result<Option<Vec<LeasedRecordAnswer<'static>>>, CallError> {
         let reader = &mut self.reader;
-        let wait = match reader.retry.is_connected() && self.describe.is_none() {
-            true => POLL_WAIT,
-            false => POLL_WAIT_BRIEF,
+        let wait = if reader.retry.is_connected() && self.describe.is_none() {
+            POLL_WAIT
+        } else {
+            POLL_WAIT_BRIEF
         };
         let request = self.worker.take_request(max, wait);
         let client = reader.context.client.clone();

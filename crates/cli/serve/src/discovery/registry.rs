@@ -38,9 +38,10 @@ impl FileRegistry {
         let made = directory.and_then(|()| write(&path, nodes.map()));
         made.map_err(|error| wrong(format!("cannot be written: {error}")))?;
         let (map, _) = watch::channel(nodes.map().clone());
-        let wait = match nodes.map().brokers.is_empty() {
-            true => GRACE_PERIOD,
-            false => Duration::ZERO,
+        let wait = if nodes.map().brokers.is_empty() {
+            GRACE_PERIOD
+        } else {
+            Duration::ZERO
         };
         Ok(Self {
             complete_at: Instant::now() + wait,
@@ -72,7 +73,8 @@ impl FileRegistry {
         let mut nodes = self.nodes.lock().await;
         let mut changed = nodes.clone();
         if change(&mut changed)? {
-            let (path, map) = (Arc::clone(&self.path), changed.map().clone());
+            let path = Arc::clone(&self.path);
+            let map = changed.map().clone();
             let written = tokio::task::spawn_blocking(move || write(&path, &map)).await;
             let failed = |why| RegistryError::Failed(format!("cannot store the map: {why}"));
             written

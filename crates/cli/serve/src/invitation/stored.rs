@@ -82,8 +82,8 @@ pub(super) fn files(
 ) -> Result<SettingsFiles, String> {
     let mut issued = invitation.serve.clone();
     let options: ServeOptions = (issued.clone().try_into()).map_err(|error: toml::de::Error| {
-        let (why, _) =
-            (error.message().split_once(", expected")).unwrap_or_else(|| (error.message(), ""));
+        let message = error.message();
+        let why = message.split_once(", expected").map_or(message, |it| it.0);
         format!("{why} in its settings; upgrade Hark on this machine, or correct the file")
     })?;
     if invitation.storage_key.is_some() {
@@ -166,9 +166,10 @@ pub fn address_towards(peer: &PeerAddress) -> Option<IpAddr> {
     // Nodes prefer IPv4.
     found.sort();
     found.into_iter().find_map(|to| {
-        let any: IpAddr = match to.is_ipv4() {
-            true => Ipv4Addr::UNSPECIFIED.into(),
-            false => Ipv6Addr::UNSPECIFIED.into(),
+        let any: IpAddr = if to.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
         };
         let socket = UdpSocket::bind((any, 0)).ok()?;
         socket.connect(to).ok()?;

@@ -185,15 +185,16 @@ fn check_peer(peer: &PeerAddress) -> Outcome {
 }
 
 fn check_edge(options: &ServeOptions, peers: &[PeerAddress]) -> Outcome {
-    let why = match options.edge {
-        true if options.bootstrap => "an edge node founds no cluster; leave out --bootstrap",
-        true if options.discovery.is_some() => {
-            "an edge node does not use --discovery; name the hubs with --peers"
-        }
-        true if peers.is_empty() => {
-            "there are no peers; name the hubs that this node connects to, with --peers HOST:PORT"
-        }
-        _ => return Ok(()),
+    let why = if !options.edge {
+        return Ok(());
+    } else if options.bootstrap {
+        "an edge node founds no cluster; leave out --bootstrap"
+    } else if options.discovery.is_some() {
+        "an edge node does not use --discovery; name the hubs with --peers"
+    } else if peers.is_empty() {
+        "there are no peers; name the hubs that this node connects to, with --peers HOST:PORT"
+    } else {
+        return Ok(());
     };
     Err(Failure::config(format!("edge: {why}")))
 }

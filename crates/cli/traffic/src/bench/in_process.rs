@@ -164,7 +164,8 @@ impl Pace {
         for (done, now) in marks {
             let seconds = now.saturating_sub(at).as_secs_f64().max(1e-9);
             slowest = slowest.min((done - before) as f64 * batch / seconds);
-            (before, at) = (done, now);
+            before = done;
+            at = now;
         }
         Rates {
             mean: before as f64 * batch / at.as_secs_f64().max(1e-9),

@@ -37,9 +37,10 @@ impl<'a> Receiver<'a> {
     /// Creates a receiver that connects to the `turn`-th node, and polls once to fix its start position.
     pub async fn begin(run: &'a LoadRun, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
-        let (from, duty) = match run.is_live {
-            true => ("latest", Duty::New),
-            false => ("earliest", Duty::All),
+        let (from, duty) = if run.is_live {
+            ("latest", Duty::New)
+        } else {
+            ("earliest", Duty::All)
         };
         let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
         let first = client.call(&request).await?;

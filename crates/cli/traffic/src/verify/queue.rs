@@ -64,9 +64,10 @@ pub struct QueueCounts {
 /// Returns the problems that a run looks for. A queue on a gossip topic may repeat jobs and run a key twice at once.
 pub const fn problems(is_gossiped: bool) -> &'static [Problem] {
     use Problem::{Corrupted, Lost, Overlapping, Redelivered, Reordered};
-    match is_gossiped {
-        true => &[Lost, Corrupted],
-        false => &[Lost, Redelivered, Overlapping, Reordered, Corrupted],
+    if is_gossiped {
+        &[Lost, Corrupted]
+    } else {
+        &[Lost, Redelivered, Overlapping, Reordered, Corrupted]
     }
 }
 
@@ -134,7 +135,8 @@ impl QueueRun<'_> {
             if let Ok(Some(lag)) = lag
                 && lag < least
             {
-                (least, progressed) = (lag, Instant::now());
+                least = lag;
+                progressed = Instant::now();
             }
             let is_stuck = progressed.elapsed() >= SILENCE_MAX;
             if is_stuck || lag == Ok(Some(0)) {

@@ -37,14 +37,12 @@ pub fn warn_of_white_space(password: &str) {
 
 /// Reads a secret, which must be the only non-blank line of a file or pipe. `-` means standard input.
 pub fn read_secret(path: &Path) -> Outcome<SecretText> {
-    let (source, name): (Box<dyn Read>, _) = match path == "-" {
-        true => (Box::new(stdin()), "standard input".to_owned()),
-        false => {
-            let name = path.display().to_string();
-            let file =
-                File::open(path).map_err(|error| Failure::config(format!("{name}: {error}")))?;
-            (Box::new(file), name)
-        }
+    let (source, name): (Box<dyn Read>, _) = if path == "-" {
+        (Box::new(stdin()), "standard input".to_owned())
+    } else {
+        let name = path.display().to_string();
+        let file = File::open(path).map_err(|error| Failure::config(format!("{name}: {error}")))?;
+        (Box::new(file), name)
     };
     one_line(source).map_err(|why| Failure::config(format!("{name}: {why}")))
 }

@@ -47,7 +47,8 @@ fn deliver(batcher: &mut Batcher) -> Option<ClosedBatch> {
 #[test]
 fn a_key_selects_the_partition_and_partial_batches_are_not_pipelined() {
     let mut batcher = Batcher::new(SETTINGS, None);
-    let (a, b) = (key_of(1, "a"), key_of(2, "b"));
+    let a = key_of(1, "a");
+    let b = key_of(2, "b");
     for (line, key) in [(1, a), (2, b), (3, a)] {
         batcher.push(line, &record(Some(key), 10)).unwrap();
     }
@@ -186,7 +187,8 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
         Err(RecordError::TooLarge { .. })
     ));
     let mut opener = envelope::Opener::new([secret]);
-    let (mut wrapped, mut messages) = (sorted::SortedSet::new(), Vec::new());
+    let mut wrapped = sorted::SortedSet::new();
+    let mut messages = Vec::new();
     let mut batches = 0;
     while let Some(closed) = deliver(&mut batcher) {
         let batch = Batch::parse(closed.bytes.clone()).unwrap();
@@ -211,7 +213,8 @@ fn refused_and_queued_records_move_to_the_new_partitions_in_their_order() {
         ..SETTINGS
     };
     let mut batcher = Batcher::new(one, None);
-    let (a, b) = (key_of(1, "a"), key_of(2, "b"));
+    let a = key_of(1, "a");
+    let b = key_of(2, "b");
     let push =
         |batcher: &mut Batcher, line, key| batcher.push(line, &record(Some(key), 10)).unwrap();
     push(&mut batcher, 1, a);
@@ -242,7 +245,8 @@ fn added_partitions_are_used_once_nothing_is_in_flight_and_the_sequence_continue
     let receipt = serde_json::json!({"topic": "t", "partition": 0, "offset": 0, "last_offset": 0,
         "timestamp": 7, "mode": "leader", "epoch": 0, "copies": 1, "partition_count": 4});
     let receipt = serde_json::from_value(receipt).unwrap();
-    let (stays, moves) = (key_of(0, "a"), key_of(2, "b"));
+    let stays = key_of(0, "a");
+    let moves = key_of(2, "b");
     let mut batcher = Batcher::new(settings, None);
     // Each of these records fills a batch.
     for (line, key) in (1..).zip([moves, moves, moves, moves, stays]) {

@@ -82,7 +82,8 @@ impl FetchRequest {
     }
 
     fn build(&self, client: &Client) -> Request {
-        let (topic, wait) = (self.topic.as_str(), client.poll_wait(self.wait));
+        let topic = self.topic.as_str();
+        let wait = client.poll_wait(self.wait);
         let request = Request::get(&["topics", topic, "batches"])
             .or_post(&["topics", topic, "fetch"])
             .query_opt("partition", self.partitions.as_ref());

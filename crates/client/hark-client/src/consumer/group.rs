@@ -153,7 +153,8 @@ impl GroupConsumer {
     /// After any error, or if the future is dropped, the consumer continues at the group's commits: discard the results,
     /// and continue to receive.
     pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
-        let (driver, mut restart) = (&self.driver, Restart(Some(&self.driver)));
+        let driver = &self.driver;
+        let mut restart = Restart(Some(&self.driver));
         // The transaction's commit must continue the stored one.
         driver.commit_with_retries().await?;
         let commit = driver
@@ -191,7 +192,8 @@ impl GroupConsumer {
 
 impl Drop for GroupConsumer {
     fn drop(&mut self) {
-        let (driver, task) = (Arc::clone(&self.driver), self.task.take());
+        let driver = Arc::clone(&self.driver);
+        let task = self.task.take();
         task.iter().for_each(JoinHandle::abort);
         if let (false, Ok(runtime)) = (self.is_closed, Handle::try_current()) {
             runtime.spawn(async move { driver.leave(task).await });
@@ -359,7 +361,8 @@ impl Driver {
                 member.progress.uncommitted().cloned(),
             )
         };
-        let (client, membership) = (&self.client, &self.membership);
+        let client = &self.client;
+        let membership = &self.membership;
         let committed = match &positions {
             Some(positions) => membership.commit_last(client, &topics, positions).await,
             None => Ok(()),

@@ -140,7 +140,10 @@ impl MultiTopicConsumer {
     /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
     /// given them to another member.
     pub async fn commit(&mut self) -> Result<(), Error> {
-        let (Some(member), Some(cursor)) = (&self.membership, &self.cursor) else {
+        let Some(member) = &self.membership else {
+            return Ok(());
+        };
+        let Some(cursor) = &self.cursor else {
             return Ok(());
         };
         let request = Request::post(&["commit"]).harmless().json(&CommitRequest {
@@ -233,9 +236,10 @@ impl MultiTopicConsumer {
         record_gaps(&mut self.gaps, std::mem::take(&mut answer.gaps));
         self.unavailable = std::mem::take(&mut answer.unavailable);
         let generation = answer.generation;
-        match answer.records.is_empty() {
-            true => self.cursor = Some(answer.cursor),
-            false => self.fetched = Some(answer),
+        if answer.records.is_empty() {
+            self.cursor = Some(answer.cursor);
+        } else {
+            self.fetched = Some(answer);
         }
         Ok(generation)
     }

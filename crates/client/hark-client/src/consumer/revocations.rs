@@ -67,7 +67,8 @@ mod tests {
 
     fn at(offsets: Offsets) -> Positions {
         let position = |&(index, next)| {
-            let (topic, index) = (TOPIC, PartitionIndex(index));
+            let topic = TOPIC;
+            let index = PartitionIndex(index);
             (PartitionId { topic, index }, Offset::new(next).unwrap())
         };
         offsets.iter().map(position).collect()

@@ -191,7 +191,8 @@ impl Topics {
 }
 
 fn positions_in(cursor: &Cursor) -> impl Iterator<Item = (PartitionId, Offset)> {
-    let (topic, positions) = (cursor.topic(), cursor.positions().iter());
+    let topic = cursor.topic();
+    let positions = cursor.positions().iter();
     positions.map(move |&(index, next)| (PartitionId { topic, index }, next))
 }
 

@@ -222,13 +222,17 @@ impl BatchSender {
             let tried = Instant::now();
             // A predecessor may complete between the rejection of this attempt and the arrival of that response.
             let had_predecessor = in_flight.has_predecessor();
-            let body: Call<'_, _> = match self.may_hedge.load(Relaxed) {
-                true => self.client.call_bytes_hedged(&request),
-                false => self.client.call_bytes(&request),
+            let body: Call<'_, _> = if self.may_hedge.load(Relaxed) {
+                self.client.call_bytes_hedged(&request)
+            } else {
+                self.client.call_bytes(&request)
             };
-            let answer = body.await.and_then(|body| match batch.has_id {
-                true => decode(&body).map(of_one_record),
-                false => decode::<BatchReceipt>(&body),
+            let answer = body.await.and_then(|body| {
+                if batch.has_id {
+                    decode(&body).map(of_one_record)
+                } else {
+                    decode::<BatchReceipt>(&body)
+                }
             });
             let error = match answer {
                 Ok(receipt) => {
@@ -280,14 +284,13 @@ impl BatchSender {
 
     fn request(&self, batch: &ClosedBatch, may_redirect: bool) -> Request {
         let topic = self.topic.as_str();
-        let mut request = match batch.has_id {
-            true => {
-                Request::post(&["publish"]).body("application/json", publish_body(topic, batch))
-            }
-            false => Request::post(&["topics", topic, "batches"])
+        let mut request = if batch.has_id {
+            Request::post(&["publish"]).body("application/json", publish_body(topic, batch))
+        } else {
+            Request::post(&["topics", topic, "batches"])
                 .query("partition", batch.partition)
                 .query("topic_id", &*self.topic_id.lock())
-                .body("application/octet-stream", batch.bytes.clone()),
+                .body("application/octet-stream", batch.bytes.clone())
         };
         if !may_redirect {
             request = request.header(NO_REDIRECT_HEADER, "true");

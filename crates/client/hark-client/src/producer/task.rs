@@ -107,7 +107,8 @@ fn is_about_id(failure: &DeliveryError) -> bool {
 impl Session {
     /// Sends batches until one fails or the queue is closed and empty.
     async fn run(&mut self, sender: &BatchSender, queue: &mut mpsc::UnboundedReceiver<Queued>) {
-        let (mut in_flight, mut is_open) = (FuturesUnordered::new(), true);
+        let mut in_flight = FuturesUnordered::new();
+        let mut is_open = true;
         let mut received = Vec::new();
         loop {
             if self.failed.is_empty() && !self.refused.is_empty() && in_flight.is_empty() {
@@ -141,7 +142,8 @@ impl Session {
     async fn follow_change(&mut self, sender: &BatchSender) {
         let refused = std::mem::take(&mut self.refused);
         if let Err(error) = sender.follow_change(&mut self.batcher, refused).await {
-            let (error, replies) = (not_sent(&error.into()), std::mem::take(&mut self.replies));
+            let error = not_sent(&error.into());
+            let replies = std::mem::take(&mut self.replies);
             self.failed
                 .extend(replies.into_values().map(|reply| (reply, error.clone())));
         }

@@ -27,7 +27,8 @@ struct ScriptedServer {
 impl ScriptedServer {
     fn start(responses: &[Response]) -> Self {
         let requests = Arc::<Mutex<Vec<String>>>::default();
-        let (seen, mut script) = (Arc::clone(&requests), responses.to_vec());
+        let seen = Arc::clone(&requests);
+        let mut script = responses.to_vec();
         let address = serve(move |request| {
             seen.lock().push(request.head[0].clone());
             let (status, headers, body) = script[0];
@@ -169,7 +170,8 @@ fn retry_after_is_seconds_or_a_date() {
 async fn retry_after_is_obeyed_if_there_is_time() {
     let after =
         async |status, header| call(&client(&[(status, header, ""), SUCCESS]), Request::get).await;
-    let (second, hour) = ("retry-after: 1\r\n", "retry-after: 3600\r\n");
+    let second = "retry-after: 1\r\n";
+    let hour = "retry-after: 3600\r\n";
     let begun = Instant::now();
     assert_eq!(after(429, second).await, Ok(7));
     assert!(begun.elapsed() >= Duration::from_secs(1));
@@ -215,7 +217,8 @@ async fn polls_become_shorter_than_the_timeout_of_the_proxy() {
         std::thread::sleep(Duration::from_millis(600));
         request.respond(504, "", "");
     });
-    let (client, wait) = (client_of(proxy), Duration::from_secs(60));
+    let client = client_of(proxy);
+    let wait = Duration::from_secs(60);
     assert_eq!(client.poll_wait(wait), wait);
     let error = client.ask::<u8>(&Request::get(&["poll"]).waits(wait)).await;
     assert!(matches!(error, Err(CallError::Proxy(_))));

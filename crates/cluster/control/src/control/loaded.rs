@@ -59,9 +59,10 @@ impl Control {
         Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
-                boot: match options.is_edge {
-                    true => catalog::edge_boot_id(boot),
-                    false => boot,
+                boot: if options.is_edge {
+                    catalog::edge_boot_id(boot)
+                } else {
+                    boot
                 },
                 catalog: views.catalog.subscribe(),
             },

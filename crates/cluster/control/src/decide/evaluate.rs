@@ -96,7 +96,8 @@ impl Evaluation<'_> {
 
     /// Returns the action that moves leadership, if one is due. A sole voter moves its vote first.
     pub(super) fn hand_over(&self) -> Option<Action> {
-        let (me, voters) = (self.facts.me, &self.facts.voters);
+        let me = self.facts.me;
+        let voters = &self.facts.voters;
         let votes_alone = voters.iter().eq([&me]);
         let candidates = if votes_alone {
             &self.facts.learners
@@ -122,9 +123,12 @@ impl Evaluation<'_> {
             return None;
         }
         let is_preferred = target.node() > me.node() && self.is_steady(target);
-        (is_leaving || is_preferred).then(|| match votes_alone {
-            true => Action::Vote(SortedSet::from([target])),
-            false => Action::Transfer(target),
+        (is_leaving || is_preferred).then(|| {
+            if votes_alone {
+                Action::Vote(SortedSet::from([target]))
+            } else {
+                Action::Transfer(target)
+            }
         })
     }
 

@@ -117,7 +117,8 @@ impl Evaluation<'_> {
     fn shrunk(&self) -> Option<SortedSet<RaftId>> {
         let voters = &self.facts.voters;
         let others = self.others();
-        let (first, second) = (others.first()?, others.get(1)?);
+        let first = others.first()?;
+        let second = others.get(1)?;
         let is_due =
             self.condition(*first) == VoterCondition::Gone || voters.len() > limits::VOTERS_MAX;
         is_due.then(|| without(voters, &[*first, *second]))

@@ -144,7 +144,8 @@ impl<T> Receiver<T> {
         let mut state = shared.state.lock();
         state.receivers += 1;
         state.next_id += 1;
-        let (id, seen) = (state.next_id, state.version);
+        let id = state.next_id;
+        let seen = state.version;
         drop(state);
         Self { shared, id, seen }
     }

@@ -30,7 +30,8 @@ async fn a_copy_of_a_live_voter_neither_gets_nor_grants_votes() {
     let mut world = World::of(3).await;
     let duplicate = world.open_copy(3).await;
     let term = world.control(2).status().term;
-    let (judge, original) = (world.control(2).clone(), world.control(3).boot());
+    let judge = world.control(2).clone();
+    let original = world.control(3).boot();
     let began = Instant::now();
     assert!(!takes(&judge, 3, duplicate.boot(), vote(term, 3)).await);
     assert!(began.elapsed() < Duration::from_millis(400));

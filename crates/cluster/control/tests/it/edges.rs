@@ -50,7 +50,8 @@ async fn neither_its_requests_nor_its_responses_depose_the_leader() {
             assert!(answer.ends_with(b"to a hub"), "{answer:?}");
         }
     }
-    let (edge, boot) = (world.control(EDGE), world.control(1).boot());
+    let edge = world.control(EDGE);
+    let boot = world.control(1).boot();
     edge.handle(raft(1), boot, speak(1, term + 100, 1)).await;
     sleep_secs(1).await;
     assert_eq!(edge.status().term, term + 100);

@@ -18,8 +18,10 @@ async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
     let world = World::with_snapshots(5, 16).await;
     let leader_id = world.leader().unwrap();
     let mut others = (1..=5).filter(|id| *id != leader_id);
-    let (stalled, lagging) = (others.next().unwrap(), others.next().unwrap());
-    let (leader, disk) = (world.control(leader_id), &world.nodes[&stalled].disk);
+    let stalled = others.next().unwrap();
+    let lagging = others.next().unwrap();
+    let leader = world.control(leader_id);
+    let disk = &world.nodes[&stalled].disk;
 
     // One follower stops writing shortly before the next snapshot, but learns that the entries up to it are committed.
     let mut commands = (0..).map(topic);
@@ -48,7 +50,8 @@ async fn a_snapshot_is_not_acknowledged_before_it_is_on_disk() {
     assert_eq!(leader.status().snapshot, Some(snapshot));
     assert!(!disk.saved().log.contains_key(&snapshot));
 
-    let (from, request) = (leader.status().me.unwrap(), world.last_request(SNAPSHOT));
+    let from = leader.status().me.unwrap();
+    let request = world.last_request(SNAPSHOT);
     let mut answer = pin!(world.control(stalled).handle(from, leader.boot(), request));
     let early = timeout(Duration::from_secs(5), &mut answer).await;
     assert!(early.is_err(), "{early:?}");

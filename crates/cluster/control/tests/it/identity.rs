@@ -52,7 +52,8 @@ async fn a_boot_is_durable_before_its_registration_returns() {
     for id in [1, 3] {
         world.kill(id);
         world.start(id).await.unwrap();
-        let (original, copy) = (world.control(id), world.open_copy(id).await);
+        let original = world.control(id);
+        let copy = world.open_copy(id).await;
         let registered = original.view().node(NodeId(id)).unwrap().incarnation;
         assert_eq!(copy.claim().known_boots, [original.boot()]);
         assert_eq!(copy.claim().incarnation, registered);

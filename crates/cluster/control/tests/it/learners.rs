@@ -50,7 +50,8 @@ async fn a_learner_is_fenced_only_if_it_is_really_down() {
     let leader = world.leader().unwrap();
     let status = world.control(leader).status();
     let mut learners = status.learners.iter().map(|id| id.node().0);
-    let (mistaken, dead) = (learners.next().unwrap(), learners.next().unwrap());
+    let mistaken = learners.next().unwrap();
+    let dead = learners.next().unwrap();
     let is_fenced = |world: &World, id| {
         let view = world.control(leader).view();
         view.node(NodeId(id)).unwrap().fenced

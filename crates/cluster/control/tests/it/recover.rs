@@ -46,7 +46,8 @@ async fn one_survivor_of_three_keeps_its_log_and_admits_new_nodes() {
 
         let control = world.control(2);
         control.propose(topic(first + 50)).await.unwrap();
-        let (view, status) = (control.view(), control.status());
+        let view = control.view();
+        let status = control.status();
         assert_eq!(view.cluster(), Some(cluster));
         assert_eq!(
             control.identity().member.map(|it| it.cluster),

@@ -207,7 +207,8 @@ impl World {
     }
 
     pub(crate) fn forget_disk(&self, seen_by: u16, id: u16) -> Command {
-        let (id, view) = (NodeId(id), self.control(seen_by).view());
+        let id = NodeId(id);
+        let view = self.control(seen_by).view();
         Command::ForgetDisk {
             id,
             incarnation: view.node(id).unwrap().incarnation,

@@ -60,7 +60,8 @@ fn keys_can_be_rotated_one_node_at_a_time() {
 
 #[test]
 fn a_replayed_datagram_is_dropped() {
-    let (mut from, mut to) = (sealer(1, &[1]), sealer(2, &[1]));
+    let mut from = sealer(1, &[1]);
+    let mut to = sealer(2, &[1]);
     let first = from.seal([0; 24], b"1").unwrap();
     let second = from.seal([1; 24], b"2").unwrap();
     assert_eq!(message_of(to.open(&second)), Some(b"2".to_vec()));

@@ -65,8 +65,8 @@ impl Connection {
         let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
         let pending = Arc::new(Pending::default());
         let round_trip = Arc::new(RoundTrip::default());
-        let (keep_alive, (is_running, running)) =
-            (session.keep_alive(&timings), watch::channel(()));
+        let keep_alive = session.keep_alive(&timings);
+        let (is_running, running) = watch::channel(());
         let driver = Driver {
             timings,
             keep_alive,
@@ -144,7 +144,8 @@ impl Connection {
         deadline: Instant,
         dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
-        let (started, bytes) = (Instant::now(), FRAME_HEADER_BYTES + body.len());
+        let started = Instant::now();
+        let bytes = FRAME_HEADER_BYTES + body.len();
         let ticket = timeout_at(deadline, self.ticket(bytes))
             .await
             .unwrap_or(Err(CallError::TimedOut {
@@ -222,9 +223,10 @@ impl Connection {
         };
         loop {
             let waiting_since = Instant::now();
-            let gap_max = match self.activity.link.speed().is_slow() {
-                true => self.silence_max,
-                false => FAST_LINK_GAP_MAX,
+            let gap_max = if self.activity.link.speed().is_slow() {
+                self.silence_max
+            } else {
+                FAST_LINK_GAP_MAX
             } + self.activity.link.time_for_losses();
             match timeout(gap_max, ping.answer()).await {
                 Err(_) if self.activity.had_backlog(waiting_since) && self.silence() < gap_max => {}

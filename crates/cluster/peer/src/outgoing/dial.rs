@@ -16,7 +16,9 @@ pub(crate) async fn dial(
     to: &Target,
     lane: Lane,
 ) -> Result<(Session, Transport), CallError> {
-    let (timings, address, started) = (&shared.timings, &to.address, Instant::now());
+    let timings = &shared.timings;
+    let address = &to.address;
+    let started = Instant::now();
     let known_round_trip = shared.link_meter(to.expect).round_trip();
     let for_loss = retransmission_time(known_round_trip.unwrap_or_default());
     let stream = match timeout(timings.connect + for_loss, names::connect(address)).await {

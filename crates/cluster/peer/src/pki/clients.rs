@@ -79,7 +79,8 @@ impl ClientPortHolder {
         let mut params = leaf_params(self.name(), names, vec![ServerAuth])?;
         let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = date_time_ymd(1970, 1, 1) + since_1970.unwrap_or_default();
-        (params.not_before, params.not_after) = (now - SERVER_BACKDATED, now + SERVER_VALID);
+        params.not_before = now - SERVER_BACKDATED;
+        params.not_after = now + SERVER_VALID;
         // The default serial number derives from the key, and Firefox rejects a renewal that repeats a serial number.
         let serial = getrandom::u64().map_err(|error| SecurityError::Making(error.to_string()))?;
         params.serial_number = Some(serial.into());
@@ -143,7 +144,8 @@ pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityErr
             own.display()
         )));
     }
-    let (old, authority) = (identity.read()?, Authority::load(dir)?);
+    let old = identity.read()?;
+    let authority = Authority::load(dir)?;
     let key = KeyPair::from_pem(&files::read_secret(&identity.key)?).map_err(generation_error)?;
     let params = ClientPortHolder::Server([hosts, &old.leaf().hosts].concat()).params()?;
     let renewed = authority.sign(&params, &key)?;

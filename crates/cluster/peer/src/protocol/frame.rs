@@ -266,7 +266,8 @@ impl FrameHeader {
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let [l0, l1, l2, l3] = length.to_be_bytes();
         let [c0, c1, c2, c3, c4, c5, c6, c7] = self.call.to_be_bytes();
-        let (kind, detail) = (self.kind as u8, self.detail);
+        let kind = self.kind as u8;
+        let detail = self.detail;
         [l0, l1, l2, l3, c0, c1, c2, c3, c4, c5, c6, c7, kind, detail]
     }
 }

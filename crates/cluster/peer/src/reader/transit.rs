@@ -73,7 +73,8 @@ impl TransitMeter {
         let rate = Rate::of(burst.bytes, burst.waited);
         burst.unreported = Duration::ZERO;
         if burst.waited > MEASURED_TIME_MAX {
-            (burst.bytes, burst.waited) = (burst.bytes / 2, burst.waited / 2);
+            burst.bytes /= 2;
+            burst.waited /= 2;
         }
         self.activity.on_progress(Direction::Receive, rate);
         self.outbox.push(Frame::Receiving(self.role, rate));

@@ -130,7 +130,8 @@ mod tests {
             incarnation: Incarnation(5),
         };
         for service in Service::ALL {
-            let (body, timeout) = (Bytes::from_static(b"words"), Duration::from_millis(1500));
+            let body = Bytes::from_static(b"words");
+            let timeout = Duration::from_millis(1500);
             let relayed = RelayRequest {
                 to: NodeId(300),
                 service,

@@ -56,9 +56,10 @@ impl Routes {
         let answers = wait_ignoring_stalls(grace, ping(direct, to, grace + limit)).await;
         // On a slow link the pong may be queued behind data, so any received data counts too.
         let is_active = direct.silence(to).is_some_and(|it| it < started.elapsed());
-        match answers || is_active {
-            true => Route::Direct,
-            false => first,
+        if answers || is_active {
+            Route::Direct
+        } else {
+            first
         }
     }
 
@@ -133,7 +134,8 @@ impl Routes {
         to: NodeId,
         deadline: Instant,
     ) -> bool {
-        let (ping, dispatch) = (Call::ping(to, deadline), SentFlag::default());
+        let ping = Call::ping(to, deadline);
+        let dispatch = SentFlag::default();
         self.send_via(direct, relay, &ping, &dispatch).await.is_ok()
     }
 }
@@ -151,7 +153,8 @@ impl Call {
 
 /// Returns whether a node responds directly. A rejection counts as a response.
 async fn ping(direct: &impl DirectLinks, to: NodeId, limit: Duration) -> bool {
-    let (ping, dispatch) = (Call::ping(to, Instant::now() + limit), SentFlag::default());
+    let ping = Call::ping(to, Instant::now() + limit);
+    let dispatch = SentFlag::default();
     !matches!(
         ping.send(direct, Lane::Control, &dispatch).await,
         Err(CallError::Unreachable { .. } | CallError::TimedOut { .. } | CallError::Lost { .. })

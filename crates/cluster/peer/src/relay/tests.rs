@@ -129,7 +129,8 @@ async fn pings_depend_on_silence_and_not_on_the_number_of_calls() {
 async fn an_exited_process_is_reported_at_once_and_its_probes_stop() {
     let net = Net::of(4);
     net.state().ended.insert(2);
-    let (port, started) = (net.port(1), Instant::now());
+    let port = net.port(1);
+    let started = Instant::now();
     for _ in 0..100 {
         let error = port.ask(2, 0).await.unwrap_err();
         assert_eq!(error.delivery(), DeliveryState::NotSent);
@@ -155,7 +156,8 @@ async fn a_release_that_cannot_relay_is_rarely_asked() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_answers_others_is_not_reported_as_exited() {
     let net = Net::of(3);
-    let (port, limit) = (net.port(1), Duration::from_millis(200));
+    let port = net.port(1);
+    let limit = Duration::from_millis(200);
     net.cut(1, 2);
     assert!(port.routes().answers(&port, NodeId(2), limit).await);
     net.cut(3, 2);

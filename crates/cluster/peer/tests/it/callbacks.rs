@@ -24,7 +24,8 @@ async fn edge(boot: u8) -> Node {
 }
 
 fn connect(from: &Node, hub: &Node) -> JoinHandle<Result<String, CallError>> {
-    let (peers, address) = (from.peers.clone(), hub.address.clone());
+    let peers = from.peers.clone();
+    let address = hub.address.clone();
     tokio::spawn(async move { peers.serve_callbacks(HUB, &address, || ()).await })
 }
 
@@ -45,7 +46,8 @@ async fn call_back(hub: &Node) -> Result<Bytes, CallError> {
 
 #[tokio::test]
 async fn an_edge_node_is_called_only_while_it_is_connected() {
-    let (hub, edge) = (Node::plain(HUB.0).await, edge(1).await);
+    let hub = Node::plain(HUB.0).await;
+    let edge = edge(1).await;
     for count in 1..=2 {
         assert_eq!(
             call_back(&hub).await.unwrap_err().delivery(),
@@ -64,7 +66,9 @@ async fn an_edge_node_is_called_only_while_it_is_connected() {
 
 #[tokio::test]
 async fn a_second_process_does_not_displace_a_connected_edge_node() {
-    let (hub, first, second) = (Node::plain(HUB.0).await, edge(1).await, edge(2).await);
+    let hub = Node::plain(HUB.0).await;
+    let first = edge(1).await;
+    let second = edge(2).await;
     let _serving = connect(&first, &hub);
     until_open(&hub, true).await;
     drop(connect(&second, &hub).await.unwrap());
@@ -74,7 +78,8 @@ async fn a_second_process_does_not_displace_a_connected_edge_node() {
 
 #[tokio::test]
 async fn a_hub_cannot_open_a_callback_connection() {
-    let (hub, other) = (Node::plain(HUB.0).await, Node::plain(EDGE.0).await);
+    let hub = Node::plain(HUB.0).await;
+    let other = Node::plain(EDGE.0).await;
     drop(connect(&other, &hub).await.unwrap());
     assert_eq!(hub.peers.callback(EDGE), None);
 }

@@ -68,7 +68,8 @@ fn a_hello_has_the_documented_bytes() {
     let mut claim = claim(3);
     claim.known_boots = vec![BootId::from_bytes([0xB0; 16])];
     let mut hello = raw::hello(claim);
-    (hello.newest, hello.release) = (hello.oldest, None);
+    hello.newest = hello.oldest;
+    hello.release = None;
     let bytes = Message::Hello(hello).encode();
     let lines: Vec<String> = bytes.chunks(16).map(hex).collect();
     expect![[r#"

@@ -159,7 +159,8 @@ async fn a_stopping_node_aborts_calls_after_the_grace_period() {
 async fn dropping_the_last_handle_closes_the_listener_and_its_connections() {
     let [one, two] = Node::pair().await;
     one.ask(&two, "hello").await.unwrap();
-    let (service, address) = (Arc::clone(&two.service), two.address.clone());
+    let service = Arc::clone(&two.service);
+    let address = two.address.clone();
     drop(two);
     eventually("the listener has stopped", || {
         Arc::strong_count(&service) == 1

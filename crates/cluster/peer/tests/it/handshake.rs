@@ -134,9 +134,10 @@ async fn a_process_without_an_id_may_only_discover_join_and_ping() {
     let fresh = Node::start(unjoined(), Security::loopback()).await;
     for service in Service::ALL {
         let answer = fresh.call(&two, service, "x").await;
-        match service.is_open_before_join() {
-            true => assert_eq!(answer.unwrap(), "x", "{service:?}"),
-            false => assert!(matches!(answer, Err(CallError::NotTaken(_))), "{service:?}"),
+        if service.is_open_before_join() {
+            assert_eq!(answer.unwrap(), "x", "{service:?}");
+        } else {
+            assert!(matches!(answer, Err(CallError::NotTaken(_))), "{service:?}");
         }
     }
     // Once the process has an id, its next call presents it.
@@ -180,7 +181,8 @@ async fn cluster_keys_must_agree() {
 async fn incompatible_versions_are_rejected_with_a_reason() {
     let two = Node::plain(2).await;
     let mut hello = raw::hello(claim(1));
-    (hello.newest, hello.oldest) = (VERSION + 8, VERSION + 1);
+    hello.newest = VERSION + 8;
+    hello.oldest = VERSION + 1;
     let mut stream = TcpStream::connect(&two.address).await.unwrap();
     raw::write(&mut stream, &Message::Hello(hello).encode()).await;
     let Message::Refusal { code, reason } = raw::read_message(&mut stream).await else {
@@ -200,7 +202,8 @@ async fn a_release_before_the_oldest_peer_is_refused_with_the_way_to_upgrade() {
     };
     for (newest, release) in [(VERSION, None), (NEWEST_VERSION, Some(previous))] {
         let mut hello = raw::hello(claim(1));
-        (hello.newest, hello.release) = (newest, release);
+        hello.newest = newest;
+        hello.release = release;
         let (_, verdict) = raw::handshake(&two.address, &Message::Hello(hello).encode()).await;
         let Message::Refusal { code, reason } = verdict else {
             panic!("{verdict:?}")

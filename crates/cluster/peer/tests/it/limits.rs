@@ -74,7 +74,8 @@ async fn budget_held_by_silent_peers_is_freed_when_they_time_out() {
     let one = Node::plain(1).await;
     let two = Node::with_timings(2, |it| it.silence = EXPIRY).await;
     one.ask(&two, "connect").await.unwrap();
-    let (mut silent, started) = (Vec::new(), Instant::now());
+    let mut silent = Vec::new();
+    let started = Instant::now();
     for _ in 0..8 {
         let mut stream = raw::connect(&two.address, claim(3)).await;
         let longest = u32::try_from(PEER_FRAME_BYTES_MAX - 4).unwrap();
@@ -88,7 +89,8 @@ async fn budget_held_by_silent_peers_is_freed_when_they_time_out() {
     assert!(control.unwrap() == large);
     assert!(started.elapsed() < EXPIRY, "the other lane is free");
     assert_eq!(one.ask(&two, "small").await.unwrap(), "small");
-    let (peers, target) = (&one.peers, two.target());
+    let peers = &one.peers;
+    let target = two.target();
     let data = peers.call(&target, Service::Broker, large.clone(), TIMEOUT * 3);
     let data = fast_forward(data).await;
     assert!(data.unwrap() == large, "the silent are cut off");
@@ -112,7 +114,9 @@ async fn an_unknown_service_or_a_wrong_lane_is_rejected() {
         assert_eq!(answer, Frame::UnknownService { call }, "{service}");
     }
 
-    let (one, target, dispatch) = (Node::plain(1).await, two.target(), SentFlag::default());
+    let one = Node::plain(1).await;
+    let target = two.target();
+    let dispatch = SentFlag::default();
     let on = (Lane::Data, Service::Control);
     let call = one
         .peers
@@ -140,7 +144,8 @@ async fn bytes_in_flight_are_bounded_and_freed_budget_is_reused() {
         body[..start.len()].copy_from_slice(start.as_bytes());
         Bytes::from(body)
     };
-    let (peers, target) = (one.peers.clone(), two.target());
+    let peers = one.peers.clone();
+    let target = two.target();
     let first = one.begin_to_ask(&two, large("wait"));
     two.until_running(1).await;
     let soon = Duration::from_millis(100);

@@ -119,7 +119,8 @@ impl Node {
     }
 
     pub(crate) fn spawn_call(&self, target: Target, body: impl Into<Bytes>) -> CallTask {
-        let (peers, body) = (self.peers.clone(), body.into());
+        let peers = self.peers.clone();
+        let body = body.into();
         tokio::spawn(async move { peers.call(&target, Service::Broker, body, TIMEOUT).await })
     }
 

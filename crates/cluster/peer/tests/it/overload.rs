@@ -126,7 +126,8 @@ async fn responses_beyond_the_queue_limit_are_dropped() {
     two.until_running(CALLS).await;
     two.service.gate.add_permits(CALLS);
     two.until_running(0).await;
-    let (mut answered, mut failed) = (0, 0);
+    let mut answered = 0;
+    let mut failed = 0;
     for _ in 0..CALLS {
         match raw::read_frame(&mut stream).await {
             Frame::Answer { body, .. } if body.len() == 20 * MIB => answered += 1,

@@ -108,9 +108,10 @@ fn normalize(schema: &mut Schema) {
             remove_null(property);
         }
     }
-    match required.is_empty() {
-        true => schema.remove("required"),
-        false => schema.insert("required".into(), required.into()),
+    if required.is_empty() {
+        schema.remove("required")
+    } else {
+        schema.insert("required".into(), required.into())
     };
 }
 

@@ -97,9 +97,10 @@ pub(crate) fn json_text(bytes: &[u8]) -> Result<&[u8], HttpError> {
 
 /// Converts a parser error: `invalid_json` for bad syntax, `invalid_request` for bad content.
 pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError {
-    let code = match error.is_data() {
-        true => ErrorCode::InvalidRequest,
-        false => ErrorCode::InvalidJson,
+    let code = if error.is_data() {
+        ErrorCode::InvalidRequest
+    } else {
+        ErrorCode::InvalidJson
     };
     HttpError::new(code, explained(text, error))
 }

@@ -37,7 +37,8 @@ impl Locations {
 
 impl FromIterator<Location> for Locations {
     fn from_iter<I: IntoIterator<Item = Location>>(locations: I) -> Self {
-        let (mut packed, mut previous) = (Writer::<PackedFormat>::default(), 0);
+        let mut packed = Writer::<PackedFormat>::default();
+        let mut previous = 0;
         for location in locations {
             let distance = location.offset.get().wrapping_sub(previous);
             packed

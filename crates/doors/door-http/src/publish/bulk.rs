@@ -55,9 +55,10 @@ pub(super) async fn publish_lines(
         Ok(()) => reply::ok(&bulk.written.receipt(&bulk.topic)),
         Err(refusal) => {
             let line = refusal.body().line;
-            let refusal = match bulk.written.records > 0 && acks != Acks::None {
-                true => after_stored_lines(refusal),
-                false => refusal,
+            let refusal = if bulk.written.records > 0 && acks != Acks::None {
+                after_stored_lines(refusal)
+            } else {
+                refusal
             };
             Err(refusal.at_line(line, bulk.written.lines))
         }
@@ -134,8 +135,10 @@ impl BulkPublisher<'_> {
     fn start_if_idle(&mut self) {
         if self.in_flight.is_none() && !self.pending.is_empty() {
             let chunk = self.pending.take();
-            let (door, mut memory) = (self.door.clone(), self.reader.serve(chunk.bytes));
-            let (topic, acks) = (self.topic.clone(), self.acks);
+            let door = self.door.clone();
+            let mut memory = self.reader.serve(chunk.bytes);
+            let topic = self.topic.clone();
+            let acks = self.acks;
             self.in_flight = Some(tokio::spawn(contain(async move {
                 door.budget().grow(&mut memory, chunk.record_bytes).await?;
                 send(&door, &topic, acks, chunk).await
@@ -191,9 +194,12 @@ async fn send(
     });
     let outcomes = join_all(publishes).await;
     let is_any_stored = outcomes.iter().flatten().any(|it| !it.is_empty());
-    let partial = |refusal| match is_any_stored {
-        true => after_stored_lines(refusal),
-        false => refusal,
+    let partial = |refusal| {
+        if is_any_stored {
+            after_stored_lines(refusal)
+        } else {
+            refusal
+        }
     };
     for outcome in outcomes {
         for receipt in &outcome.map_err(partial)? {
@@ -222,9 +228,10 @@ fn receipts_with_ids(
     let mut lines = id_lines.iter();
     let first = lines.find(|(at, _)| is_reused && receipts.get(*at) == Some(&None));
     let refusal = HttpError::from(error).at_line(first.map(|(_, line)| *line), 0);
-    Err(match receipts.iter().any(Option::is_some) {
-        true => after_stored_lines(refusal),
-        false => refusal,
+    Err(if receipts.iter().any(Option::is_some) {
+        after_stored_lines(refusal)
+    } else {
+        refusal
     })
 }
 

@@ -50,7 +50,8 @@ fn unquoted(value: &[u8]) -> Option<Vec<u8>> {
     let Some(quoted) = value.strip_prefix(b"\"") else {
         return Some(value.to_vec());
     };
-    let (mut bytes, mut text) = (quoted.iter().copied(), Vec::new());
+    let mut bytes = quoted.iter().copied();
+    let mut text = Vec::new();
     loop {
         match bytes.next()? {
             b'"' => return bytes.next().is_none().then_some(text),

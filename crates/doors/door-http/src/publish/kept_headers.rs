@@ -34,7 +34,8 @@ pub(super) fn kept_headers(
     let chosen = chosen.unwrap_or_default().split(',').map(str::trim);
     let chosen = chosen.filter(|it| !it.is_empty()).map(keepable);
     let chosen = chosen.collect::<Result<Vec<_>, _>>()?;
-    let (mut kept, mut bytes) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut bytes = 0;
     for (name, value) in request {
         if !is_always_kept(name, value) && !chosen.contains(name) {
             continue;

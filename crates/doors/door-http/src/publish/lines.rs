@@ -65,9 +65,10 @@ impl LineBuffer {
 
     fn end_line(&mut self) {
         let line = std::mem::take(&mut self.unfinished).into_buffer();
-        match self.whole.is_empty() {
-            true => self.whole = line,
-            false => self.whole.extend_from_slice(&line),
+        if self.whole.is_empty() {
+            self.whole = line;
+        } else {
+            self.whole.extend_from_slice(&line);
         }
     }
 }
@@ -174,7 +175,8 @@ impl Chunk {
         let size = record.size();
         self.record_bytes += size;
         self.largest = self.largest.max((size, self.next_line()));
-        let (partition, number) = (named.partition.or(default.partition), self.next_line());
+        let partition = named.partition.or(default.partition);
+        let number = self.next_line();
         if let Some(due) = named.due.or(default.due) {
             self.record_bytes += DELAYED_OVERHEAD_BYTES;
             self.delayed.push(DelayedMessage {

@@ -35,7 +35,8 @@ fn integer_fields_of_a_line_accept_whole_floats() {
 
 #[test]
 fn an_invalid_line_is_reported_and_ends_the_chunk() {
-    let (syntax, content) = ("invalid_json", "invalid_request");
+    let syntax = "invalid_json";
+    let content = "invalid_request";
     let wrong_type = r#"invalid type: string "1", expected a whole number"#;
     let cases = [
         (
@@ -53,7 +54,8 @@ fn an_invalid_line_is_reported_and_ends_the_chunk() {
         for end in ["", "\n"] {
             let (chunk, fault) = parse(&format!("{{\"message\":\"a\"}}\n{bad}{end}"));
             assert_eq!(chunk.next_line(), 11, "{bad}");
-            let (fault, expected) = (fault.unwrap(), format!("{code} line 11: {message}"));
+            let fault = fault.unwrap();
+            let expected = format!("{code} line 11: {message}");
             assert!(fault.starts_with(&expected), "{bad}{end}: {fault}");
         }
     }
@@ -63,7 +65,8 @@ fn an_invalid_line_is_reported_and_ends_the_chunk() {
 fn lines_are_reassembled_across_chunk_boundaries() {
     let text = b"one\ntwo\n\nthree";
     for size in 1..=text.len() {
-        let (mut buffer, mut taken) = (LineBuffer::default(), Vec::new());
+        let mut buffer = LineBuffer::default();
+        let mut taken = Vec::new();
         for piece in text.chunks(size) {
             buffer.push(piece);
             let block = buffer.take();

@@ -207,7 +207,9 @@ mod tests {
 
     fn read(bytes: &[u8], sizes: &[usize]) -> (Vec<Message>, Option<FrameError>) {
         let mut decoder = Decoder::new(MAX);
-        let (mut input, mut messages, mut rest) = (BytesMut::new(), Vec::new(), bytes);
+        let mut input = BytesMut::new();
+        let mut messages = Vec::new();
+        let mut rest = bytes;
         for size in sizes.iter().cycle() {
             let (piece, after) = rest.split_at(*size.min(&rest.len()));
             input.extend_from_slice(piece);
@@ -235,7 +237,8 @@ mod tests {
             mask in any::<[u8; 4]>(),
             sizes in prop::collection::vec(1..9_000_usize, 1..5),
         ) {
-            let (mut bytes, mut expected) = (Vec::new(), Vec::new());
+            let mut bytes = Vec::new();
+            let mut expected = Vec::new();
             for (text, repeat, frames) in texts {
                 let text = text.repeat(repeat).into_bytes();
                 let size = text.len().div_ceil(frames).max(1);

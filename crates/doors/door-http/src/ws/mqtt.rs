@@ -41,7 +41,8 @@ pub(crate) fn upgrade(
         HttpError::new(ErrorCode::WebsocketRequired, why)
     })?;
     let forwarded = forwarded_for(&request.headers).map(Vec::from).collect();
-    let (service, connection) = (Arc::clone(service), Arc::clone(from));
+    let service = Arc::clone(service);
+    let connection = Arc::clone(from);
     tasks::spawn(contain(async move {
         let Some(stream) = BinaryStream::after(upgraded).await else {
             return;

@@ -112,7 +112,8 @@ async fn malformed_http_is_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_paths_and_methods_are_rejected() {
-    let (node, long) = (node().await, "a".repeat(250));
+    let node = node().await;
+    let long = "a".repeat(250);
     let rows = format!(
         "
         404 not_found | GET /nothing/here | no such path
@@ -145,10 +146,8 @@ async fn only_navigations_from_other_sites_are_allowed() {
     let fetch = |site, mode, destination| {
         format!("sec-fetch-site: {site}\r\nsec-fetch-mode: {mode}\r\nsec-fetch-dest: {destination}")
     };
-    let (image, frame) = (
-        fetch("cross-site", "no-cors", "image"),
-        fetch("same-site", "navigate", "iframe"),
-    );
+    let image = fetch("cross-site", "no-cors", "image");
+    let frame = fetch("same-site", "navigate", "iframe");
     let group_poll = "GET /poll?topic=t&group=g&consumer=c&auto_commit=true";
     let refused = [
         (

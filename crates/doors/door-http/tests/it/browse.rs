@@ -67,7 +67,9 @@ async fn bad_parameters_are_rejected() {
     node.publish("t", "1").await;
     let page = node.get_ok("/topics/t/browse?max=1").await;
     let polled = node.get_ok("/poll?topic=t&from=0").await;
-    let (next, head, long) = (text(&page, "next"), text(&page, "head"), "x".repeat(1025));
+    let next = text(&page, "next");
+    let head = text(&page, "head");
+    let long = "x".repeat(1025);
     for (query, code) in [
         ("max=0".to_owned(), "invalid_query"),
         ("order=hlc".to_owned(), "invalid_query"),
@@ -101,7 +103,8 @@ async fn an_evicted_page_is_read_again_from_the_topic_and_its_predecessor() {
         node.publish_raw("t", message).await;
     }
     let start = || node.open("/topics/t/browse?truncate=900000");
-    let (slow, other) = (start().await, start().await);
+    let slow = start().await;
+    let other = start().await;
     // The second page is shorter, because the first one holds most of the memory.
     for (response, records_min) in [(other, 1), (slow, 8)] {
         let page: Value = response.json().await.unwrap();

@@ -75,7 +75,8 @@ async fn the_partitions_of_large_readers_count_while_they_wait() {
     let node = small_node().await;
     node.create(json!({"name": "wide", "partitions": 250}))
         .await;
-    let (mut waiting, mut counted) = (Vec::new(), 0);
+    let mut waiting = Vec::new();
+    let mut counted = 0;
     for (path, counts) in [
         ("/poll?topic=wide", true),
         ("/poll?topic=wide&partition=1,2", false),
@@ -161,7 +162,8 @@ async fn half_sent_bodies_delay_no_other_user() {
         let part = vec![b' '; LARGE];
         let _ = timeout(Duration::from_millis(1), stream.write_all(&part)).await;
     }
-    let (request, began) = (large_message(&node).bearer_auth(&tokens[1]), Instant::now());
+    let request = large_message(&node).bearer_auth(&tokens[1]);
+    let began = Instant::now();
     assert_eq!(execute(request).await.0, 200);
     assert!(began.elapsed() < Duration::from_millis(100));
 }

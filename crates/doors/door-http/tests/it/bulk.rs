@@ -71,7 +71,8 @@ async fn a_stream_of_many_lines_keeps_order_per_key() {
     );
 
     let mut last_of_key = std::collections::HashMap::new();
-    let (mut seen, mut at) = (0, "from=earliest".to_owned());
+    let mut seen = 0;
+    let mut at = "from=earliest".to_owned();
     while seen < LINES {
         let path = format!("/poll?topic=t&max=10000&{at}&timeout_ms=2000");
         let polled = node.get_ok(&path).await;
@@ -143,10 +144,8 @@ async fn lines_are_published_while_the_body_arrives() {
     let body = reqwest::Body::wrap_stream(tokio_stream::wrappers::ReceiverStream::new(receiver));
     let sent = tokio::spawn(execute(node.upload("/topics/t/records", NDJSON, body)));
 
-    let (first, rest) = (
-        "{\"message\":\"a\"}\n{\"mess",
-        "age\":\"b\"}\n{\"message\":\"c\"}\n",
-    );
+    let first = "{\"message\":\"a\"}\n{\"mess";
+    let rest = "age\":\"b\"}\n{\"message\":\"c\"}\n";
     sender.send(Ok(first.into())).await.unwrap();
     until_counted(&node, |counters| counters.published.records >= 1).await;
     node.store.set_health(Health::Full);
@@ -173,11 +172,10 @@ async fn lines_are_published_while_the_body_arrives() {
 async fn every_kind_of_line_end_works_and_blank_lines_are_counted() {
     let node = node().await;
     for (topic, end) in [("lf", "\n"), ("crlf", "\r\n"), ("cr", "\r")] {
-        let (a, b) = (r#"{"message":"a"}"#, r#"{"message":"b"}"#);
-        let (lines, path) = (
-            [a, "", " ", b, "{", "{}"],
-            format!("/topics/{topic}/records"),
-        );
+        let a = r#"{"message":"a"}"#;
+        let b = r#"{"message":"b"}"#;
+        let lines = [a, "", " ", b, "{", "{}"];
+        let path = format!("/topics/{topic}/records");
         let (_, response) = execute(node.upload(&path, NDJSON, lines.join(end))).await;
         let error = &response["error"];
         assert_eq!(

@@ -89,7 +89,8 @@ async fn the_files_need_no_login_and_scripts_get_no_password_dialog() {
 #[tokio::test(start_paused = true)]
 async fn the_console_works_behind_a_proxy_that_rewrites_the_host() {
     let from = |site| format!("origin: https://hark.example\r\nsec-fetch-site: {site}\r\n");
-    let (own, sibling) = (from("same-origin"), from("same-site"));
+    let own = from("same-origin");
+    let sibling = from("same-site");
     let rows = [
         ("GET /whoami", own.as_str(), 200, "servers"),
         ("GET /whoami", sibling.as_str(), 403, "cross_origin"),

@@ -116,7 +116,8 @@ async fn parameters_of_a_poll_may_come_in_a_body() {
 /// Browsers send a preflight before a cross-origin JSON request, and expose only responses with CORS headers.
 #[tokio::test(start_paused = true)]
 async fn requests_from_allowed_origins_are_accepted() {
-    let (own, foreign) = ("http://app.example", "http://evil.example");
+    let own = "http://app.example";
+    let foreign = "http://evil.example";
     let node = node_with(|it| it.options.origins = vec![own.parse().unwrap()]).await;
     let preflight =
         "access-control-request-method: POST\r\naccess-control-request-headers: content-type\r\n";

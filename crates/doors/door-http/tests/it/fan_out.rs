@@ -27,10 +27,8 @@ async fn publish(node: &Node, message: &str) {
 }
 
 async fn over_socket(node: &Node, count: usize, pause: Duration) -> Vec<Value> {
-    let (mut socket, mut frames) = (
-        ws::open(node, "/topics/t/ws?from=earliest").await,
-        Vec::new(),
-    );
+    let mut socket = ws::open(node, "/topics/t/ws?from=earliest").await;
+    let mut frames = Vec::new();
     while frames.len() < count {
         frames.push(ws::next(&mut socket).await);
         sleep(pause).await;

@@ -19,7 +19,8 @@ async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
 }
 
 async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
-    let (mut bytes, started) = (Vec::new(), Instant::now());
+    let mut bytes = Vec::new();
+    let started = Instant::now();
     loop {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         assert!(started.elapsed() < TIMEOUT, "no {wanted:?} in {text}");

@@ -107,7 +107,8 @@ async fn an_idempotency_key_deduplicates_each_ndjson_line() {
 #[tokio::test(start_paused = true)]
 async fn a_key_without_room_for_line_numbers_is_refused_before_the_first_line() {
     let node = node().await;
-    let (long, body) = ("k".repeat(1001), "{\"message\":1}\n".repeat(10));
+    let long = "k".repeat(1001);
+    let body = "{\"message\":1}\n".repeat(10);
     let (status, refusal) = post(&node, RECORDS, &[key(&long), NDJSON], &body).await;
     assert_eq!(status, 400);
     assert!(refusal.to_string().contains("1000 bytes"), "{refusal}");

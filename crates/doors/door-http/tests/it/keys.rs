@@ -252,7 +252,8 @@ async fn readers_of_a_pattern_get_their_messages_once_while_its_topics_change() 
     };
     let reader = async |n: usize| {
         let expected = Vec::from_iter(all.iter().skip(n).step_by(KEYS).cloned());
-        let (mut seen, mut position) = (Vec::new(), "from=earliest".to_owned());
+        let mut seen = Vec::new();
+        let mut position = "from=earliest".to_owned();
         while seen.len() < expected.len() {
             let path = format!("/poll?topic=t*&key=k{n}&max={}&{position}", 1 + n % 3);
             let polled = node.get_ok(&path).await;

@@ -55,7 +55,8 @@ async fn subscriptions_follow_a_topic_across_recreation() {
     let mut socket = crate::ws::open(&node, "/topics/t/ws?partition=0").await;
     let batches = node.spawn_get("/topics/t/batches");
     waiting_polls(&node, 3).await;
-    let (mut streamed, mut received) = (String::new(), String::new());
+    let mut streamed = String::new();
+    let mut received = String::new();
     for message in ["first", "second"] {
         // A topic that is created and deleted without a message must not disturb the readers.
         node.create(json!({"name": "t"})).await;

@@ -84,8 +84,11 @@ async fn invalid_selections_starts_and_cursors_are_refused() {
     let first = node.get_ok("/poll?topic=a*&from=earliest").await;
     let one = node.get_ok("/poll?topic=audit&from=earliest").await;
     let many_patterns = Vec::from_iter((0..101).map(|number| format!("{number}*")));
-    let (name, query, bad_cursor) = ("invalid_topic_name", "invalid_query", "invalid_cursor");
-    let (one, first) = (cursor(&one), cursor(&first));
+    let name = "invalid_topic_name";
+    let query = "invalid_query";
+    let bad_cursor = "invalid_cursor";
+    let one = cursor(&one);
+    let first = cursor(&first);
     let refused = [
         (json!({"topic": "a,", "timeout_ms": 0}), name),
         (json!({"topic": "a*>"}), name),

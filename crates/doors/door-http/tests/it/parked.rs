@@ -21,9 +21,10 @@ const LAST_REQUEST: &str = "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnecti
 
 /// Builds a request. Each line of `headers` must end in CRLF.
 fn request(line: &str, headers: &str, body: &str) -> String {
-    let length = match body.is_empty() || headers.contains("chunked") {
-        true => String::new(),
-        false => format!("content-length: {}\r\n", body.len()),
+    let length = if body.is_empty() || headers.contains("chunked") {
+        String::new()
+    } else {
+        format!("content-length: {}\r\n", body.len())
     };
     format!("{line}\r\nhost: localhost\r\nuser-agent: test\r\n{headers}{length}\r\n{body}")
 }
@@ -145,10 +146,8 @@ async fn settled_memory() -> usize {
 async fn a_poll_that_waited_is_answered_like_one_that_did_not() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
-    let (both, upgrade) = (
-        "connection: keep-alive\r\nconnection: close\r\n",
-        "connection: upgrade\r\nupgrade: h2c\r\n",
-    );
+    let both = "connection: keep-alive\r\nconnection: close\r\n";
+    let upgrade = "connection: upgrade\r\nupgrade: h2c\r\n";
     let in_chunks = "transfer-encoding: chunked\r\n";
     let chunked = format!("{:x}\r\n{POLL_BODY}\r\n0\r\n\r\n", POLL_BODY.len());
     // The last column is true if the connection is kept alive.
@@ -235,7 +234,8 @@ async fn unread_responses_survive_parking() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_has_polled_still_has_its_timeouts() {
-    let (short, long) = (Duration::from_millis(500), Duration::from_secs(3600));
+    let short = Duration::from_millis(500);
+    let long = Duration::from_secs(3600);
     for (header, idle, afterwards) in [(long, short, ""), (short, long, "GET /")] {
         let node =
             node_with(|it| (it.limits.header_timeout, it.limits.idle_timeout) = (header, idle))

@@ -235,7 +235,8 @@ fn the_cases_cover_every_documented_right_and_every_setting() {
 #[tokio::test(start_paused = true)]
 async fn the_rights_in_the_manual_suffice() {
     let node = guarded(node().await, &["read topic u"]).await;
-    let (topic, start) = ("t".parse().unwrap(), broker::ReadStart::Earliest);
+    let topic = "t".parse().unwrap();
+    let start = broker::ReadStart::Earliest;
     let cursor = node.broker.resolve(&topic, &start).await.unwrap().encode();
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();
@@ -259,10 +260,12 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
     let (_, polled) = as_ann(&node, "GET /poll?topic=t&from=earliest", "").await;
     let broker = &node.broker;
     let state = || (broker.topics(), broker.users(), broker.rules());
-    let (before, mut tried) = (state(), SortedSet::new());
+    let before = state();
+    let mut tried = SortedSet::new();
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();
-        let (route, body) = (row[0], row[1].replace("CURSOR", cursor(&polled)));
+        let route = row[0];
+        let body = row[1].replace("CURSOR", cursor(&polled));
         tried.insert(route.split('?').next().unwrap().to_owned());
         let expected = if route.ends_with('z') { 200 } else { 401 };
         let (status, _) = execute(request(&node, route, &body)).await;
@@ -469,7 +472,8 @@ async fn concurrently_created_tokens_are_all_kept() {
 #[tokio::test(start_paused = true)]
 async fn a_revoked_token_ends_only_its_own_share_of_a_read() {
     let node = guarded(node().await, &["all topic t"]).await;
-    let (mut sockets, tokens) = (Vec::new(), ["0", "1", "2", "3"]);
+    let mut sockets = Vec::new();
+    let tokens = ["0", "1", "2", "3"];
     for name in tokens {
         let (_, token) = node.broker.add_token("ann", name, None).await.unwrap();
         let path = format!("/topics/t/ws?access_token={}", token.exposed());

@@ -51,7 +51,8 @@ async fn messages_are_scheduled_listed_and_cancelled() {
 async fn bad_input_is_refused() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
-    let (query, request) = ("invalid_query", "invalid_request");
+    let query = "invalid_query";
+    let request = "invalid_request";
     let rows = [
         ("POST", "records?delay_ms=1&deliver_at=1", request),
         ("POST", "records?delay_ms=-1", query),
@@ -65,7 +66,8 @@ async fn bad_input_is_refused() {
         ("DELETE", "scheduled/x?id=y", query),
     ];
     for (method, path, code) in rows {
-        let (method, path) = (method.parse().unwrap(), format!("/topics/t/{path}"));
+        let method = method.parse().unwrap();
+        let path = format!("/topics/t/{path}");
         let (_, refusal) = send(&node, method, &path, "").await;
         assert_eq!(refusal["error"]["code"], code, "{path}");
     }

@@ -46,7 +46,8 @@ async fn read(path: &str, response: Response) -> Vec<u8> {
             Err(_) => body[memchr(b'\n', &body).unwrap()..].to_vec(),
         };
     }
-    let (mut stream, mut text) = (response.bytes_stream(), Vec::new());
+    let mut stream = response.bytes_stream();
+    let mut text = Vec::new();
     while text.len() < MESSAGES * MESSAGE_BYTES || !text.ends_with(b"\n\n") {
         let piece = tokio::time::timeout(TIMEOUT, stream.next()).await;
         text.extend_from_slice(&piece.unwrap().unwrap().unwrap());

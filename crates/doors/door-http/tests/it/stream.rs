@@ -27,7 +27,9 @@ pub(crate) async fn events(
     let response = request.send().await;
     assert_eq!(response.status(), 200);
     assert_eq!(response.headers()["content-type"], "text/event-stream");
-    let (mut bytes, mut text, mut events) = (response.bytes_stream(), String::new(), Vec::new());
+    let mut bytes = response.bytes_stream();
+    let mut text = String::new();
+    let mut events = Vec::new();
     while !enough(&events) {
         let piece = tokio::time::timeout(TIMEOUT, bytes.next()).await;
         let Some(piece) = piece.unwrap_or_else(|_| panic!("no more than {events:?}")) else {

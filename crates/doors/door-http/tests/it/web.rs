@@ -109,10 +109,8 @@ async fn every_error_response_has_cors_headers_for_allowed_origins() {
         check("GET /status", invalid, 400).await;
     }
 
-    let (records, chunks) = (
-        "POST /topics/t/records",
-        "transfer-encoding: gzip, chunked\r\n",
-    );
+    let records = "POST /topics/t/records";
+    let chunks = "transfer-encoding: gzip, chunked\r\n";
     for (line, more, status) in [
         ("GET /no/such/path", "", 404),
         ("GET /topics/%2e%2e/last", "", 400),

@@ -144,7 +144,8 @@ async fn receipts_and_refusals_come_in_order() {
     send(&mut socket, json!({"message": "c", "partition": 7})).await;
     socket.send(Message::text("{")).await.unwrap();
     send(&mut socket, json!({"message": "d"})).await;
-    let (mut replies, mut records) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut records = Vec::new();
     while replies.len() < 5 || records.len() < 2 {
         let frame = next(&mut socket).await;
         match frame.get("record") {

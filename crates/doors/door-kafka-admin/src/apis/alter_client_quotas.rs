@@ -21,7 +21,8 @@ pub(super) async fn handle(
 ) -> AlterClientQuotasResponse {
     let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
     let allowed = allowed.map_err(acl::access_error);
-    let (mut changes, mut entries) = (Changes::default(), Vec::new());
+    let mut changes = Changes::default();
+    let mut entries = Vec::new();
     for entry in request.entries {
         let outcome = match allowed.clone().and_then(|()| parse(&entry)) {
             Ok(_) if request.validate_only => Ok(()),

@@ -57,6 +57,7 @@ async fn delete(cx: &Context, row: &mut DeletableTopicResult) -> Result<(), Kafk
         }
         _ => return Err(invalid_request("give either the name or the id of a topic")),
     };
-    (row.name, row.topic_id) = (Some(kafka_name(&route.name)), uuid(route.id));
+    row.name = Some(kafka_name(&route.name));
+    row.topic_id = uuid(route.id);
     Ok(client.delete_topic_with_id(&route.name, route.id).await?)
 }

@@ -43,9 +43,10 @@ pub(super) async fn handle(
             && configured(cx, &it.resource_name, &Ok(()))
                 .is_err_and(|error| error.code == ResponseError::UnknownTopicOrPartition)
     };
-    let refreshed = match resources.iter().any(is_unknown) {
-        true => cx.client().refresh_topics().await,
-        false => Ok(()),
+    let refreshed = if resources.iter().any(is_unknown) {
+        cx.client().refresh_topics().await
+    } else {
+        Ok(())
     };
     let bytes = resources.len() * RESOURCE_BYTES;
     let _memory = cx.door.budget().response_memory(bytes).await;

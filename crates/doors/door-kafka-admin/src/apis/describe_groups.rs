@@ -60,20 +60,21 @@ fn member(member: MemberDescription, is_stable: bool) -> DescribedGroupMember {
         .with_group_instance_id(member.instance.map(|id| text(id.as_str())))
         .with_client_id(text(&member.client))
         .with_client_host(text(&member.host));
-    match is_stable {
-        true => described
+    if is_stable {
+        described
             .with_member_metadata(member.metadata)
-            .with_member_assignment(assignment_bytes(member.assignment)),
-        false => described,
+            .with_member_assignment(assignment_bytes(member.assignment))
+    } else {
+        described
     }
 }
 
 fn dead(version: i16) -> DescribedGroup {
     let dead = DescribedGroup::default().with_group_state(text("Dead"));
-    match version >= FIRST_VERSION_WITH_GROUP_NOT_FOUND {
-        true => dead
-            .with_error_code(ResponseError::GroupIdNotFound.code())
-            .with_error_message(Some(text("the group does not exist"))),
-        false => dead,
+    if version >= FIRST_VERSION_WITH_GROUP_NOT_FOUND {
+        dead.with_error_code(ResponseError::GroupIdNotFound.code())
+            .with_error_message(Some(text("the group does not exist")))
+    } else {
+        dead
     }
 }

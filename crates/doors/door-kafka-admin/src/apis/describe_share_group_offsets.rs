@@ -53,7 +53,8 @@ async fn describe(cx: &Context, asked: AskedGroup) -> (GroupRow, Vec<i64>) {
         Ok(progress) => progress,
         Err(error) if error.code == ResponseError::GroupIdNotFound => Vec::new(),
         Err(error) => {
-            (row.error_code, row.error_message) = (error.code.code(), Some(error.message));
+            row.error_code = error.code.code();
+            row.error_message = Some(error.message);
             return (row, Vec::new());
         }
     };

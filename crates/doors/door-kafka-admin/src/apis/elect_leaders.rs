@@ -82,12 +82,13 @@ async fn elect(
         .iter()
         .filter(|it| is_preferred && needed.binary_search(it).is_ok());
     let due = Vec::from_iter(due.map(|it| PartitionIndex(it.cast_unsigned())));
-    let remaining = match due.is_empty() {
-        true => needed.clone(),
-        false => in_need(
+    let remaining = if due.is_empty() {
+        needed.clone()
+    } else {
+        in_need(
             &cx.client().elect_preferred_leaders(&name, &due).await?,
             is_preferred,
-        ),
+        )
     };
     let outcome = |index: &i32| {
         let (code, why) = if index.cast_unsigned() as usize >= before.partitions.len() {
@@ -117,9 +118,12 @@ async fn elect(
 
 /// Returns the partitions that an election of this type would change, in ascending order.
 fn in_need(route: &TopicRoute, is_preferred: bool) -> Vec<i32> {
-    let needs = |it: &PartitionRoute| match is_preferred {
-        true => it.leader != it.replicas.first().copied(),
-        false => it.leader.is_none(),
+    let needs = |it: &PartitionRoute| {
+        if is_preferred {
+            it.leader != it.replicas.first().copied()
+        } else {
+            it.leader.is_none()
+        }
     };
     let partitions = (0..).zip(&route.partitions);
     partitions

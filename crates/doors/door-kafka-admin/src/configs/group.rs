@@ -295,7 +295,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
                     .parse()
                     .ok()
                     .filter(|_| number.chars().all(is_digit))?;
-                (seconds, rest) = (number.mul_add(*size, seconds), after);
+                seconds = number.mul_add(*size, seconds);
+                rest = after;
             }
         }
         rest.is_empty().then_some(())?;

@@ -64,12 +64,13 @@ pub(crate) fn respond(
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    match version >= 3 {
-        true => response
+    if version >= 3 {
+        response
             .with_supported_features(supported.into())
             .with_finalized_features_epoch(0)
-            .with_finalized_features(finalized.into()),
-        false => response,
+            .with_finalized_features(finalized.into())
+    } else {
+        response
     }
     .with_api_keys(apis)
 }

@@ -48,7 +48,8 @@ async fn heartbeat(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, KafkaError> {
     let heartbeat = Box::new(parse(cx, request).await?);
-    let (group, epoch) = (heartbeat.group.clone(), heartbeat.epoch);
+    let group = heartbeat.group.clone();
+    let epoch = heartbeat.epoch;
     let reply = at_coordinator(cx, &request.group_id, cx.client().reconcile(heartbeat)).await;
     let mut reply = reply.map_err(KafkaError::cut_off)?.map_err(refused)?;
     let response =
@@ -170,10 +171,8 @@ async fn matches(cx: &Context, pattern: &str) -> Result<PatternMatches, KafkaErr
     if pattern.is_empty() {
         return Ok(PatternMatches::default());
     }
-    let (regex, mut found) = (
-        whole_name_pattern(pattern)?,
-        cx.client().candidates_for(pattern),
-    );
+    let regex = whole_name_pattern(pattern)?;
+    let mut found = cx.client().candidates_for(pattern);
     for name in std::mem::take(&mut found.topics) {
         if regex.is_match(name.as_str()) {
             found.topics.insert(name);

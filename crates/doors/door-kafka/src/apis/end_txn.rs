@@ -34,9 +34,10 @@ async fn end(cx: &Context, request: &EndTxnRequest) -> Result<Producer, Response
         id: transactional_id(&request.transactional_id)?,
         producer,
         outcome: Outcome::of(request.committed),
-        protocol: match cx.version >= FIRST_WITH_NEXT_EPOCH {
-            true => EndProtocol::NextEpoch,
-            false => EndProtocol::SameEpoch(cx.session.serials.get(producer.id)),
+        protocol: if cx.version >= FIRST_WITH_NEXT_EPOCH {
+            EndProtocol::NextEpoch
+        } else {
+            EndProtocol::SameEpoch(cx.session.serials.get(producer.id))
         },
     };
     let ended = at_coordinator(

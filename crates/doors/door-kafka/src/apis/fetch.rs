@@ -50,7 +50,8 @@ pub(super) async fn handle(
 ) -> Result<Option<FetchResponseWithBatches>, Close> {
     if !FULL_REQUEST_EPOCHS.contains(&request.session_epoch) {
         let code = ResponseError::FetchSessionIdNotFound.code();
-        let (response, records) = (FetchResponse::default().with_error_code(code), Vec::new());
+        let response = FetchResponse::default().with_error_code(code);
+        let records = Vec::new();
         return Ok(Some(FetchResponseWithBatches { response, records }));
     }
     let mut topics = distinct(request.topics);
@@ -76,9 +77,8 @@ pub(super) async fn handle(
         );
         planned.extend(partitions);
     }
-    let (me, nearby) = (cx.client().node(), || {
-        planned.iter().flatten().filter_map(|(_, node)| *node)
-    });
+    let me = cx.client().node();
+    let nearby = || planned.iter().flatten().filter_map(|(_, node)| *node);
     read.reads_followers = nearby().next().is_some();
     if planned.iter().any(Result::is_err) || nearby().any(|node| node != me) {
         read.wait = Duration::ZERO;
@@ -111,10 +111,12 @@ fn respond(
     mut rows: impl Iterator<Item = (PartitionData, Vec<Batch>)>,
     max_bytes: i32,
 ) -> FetchResponseWithBatches {
-    let (mut all, mut sizes) = (FetchResponseWithBatches::default(), Vec::new());
+    let mut all = FetchResponseWithBatches::default();
+    let mut sizes = Vec::new();
     let limit = cx.door.share().bytes();
     for topic in topics {
-        let (mut partitions, mut bytes) = (Vec::with_capacity(topic.partitions.len()), 0);
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut bytes = 0;
         for (asked, (row, batches)) in topic.partitions.iter().zip(rows.by_ref()) {
             partitions.push(row.with_partition_index(asked.partition));
             let read_bytes_max = size(asked.partition_max_bytes.min(max_bytes)).min(limit);
@@ -143,7 +145,8 @@ fn respond(
 
 /// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
 fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
-    let (mut all, mut places) = (Vec::<FetchTopic>::new(), HashMap::new());
+    let mut all = Vec::<FetchTopic>::new();
+    let mut places = HashMap::new();
     let mut numbers = HashMap::new();
     for mut topic in topics {
         let count = numbers.len();
@@ -180,9 +183,10 @@ fn plan(
     rack: &str,
     checks_majority: bool,
 ) -> (Option<TopicKey>, Vec<Planned>) {
-    let key = match cx.version >= FIRST_VERSION_WITH_IDS {
-        true => Some(TopicKey::Id(topic_id(topic.topic_id))),
-        false => topic_name(&topic.topic).ok().map(TopicKey::Name),
+    let key = if cx.version >= FIRST_VERSION_WITH_IDS {
+        Some(TopicKey::Id(topic_id(topic.topic_id)))
+    } else {
+        topic_name(&topic.topic).ok().map(TopicKey::Name)
     };
     let Some(key) = key else {
         let unknown = Err(ResponseError::UnknownTopicOrPartition);
@@ -190,7 +194,8 @@ fn plan(
     };
     let positions: Vec<_> = topic.partitions.iter().map(position).collect();
     let indexes: Vec<_> = positions.iter().map(|it| it.partition).collect();
-    let (client, redirects) = (cx.client(), &cx.session.redirects);
+    let client = cx.client();
+    let redirects = &cx.session.redirects;
     let near = (!rack.is_empty())
         .then(|| client.replicas_in_rack(&key, &indexes, rack))
         .flatten();
@@ -219,18 +224,19 @@ fn plan(
             || cx.session.referrals.is_due((*id, index), Instant::now()) && has_own_address();
         (node == client.node() || is_referred()).then_some(node)
     };
-    let planned = positions
-        .into_iter()
-        .map(|it| match moved.contains(&it.partition) {
-            true => Err(ResponseError::NotLeaderOrFollower),
-            false => Ok(match nearby(it.partition) {
+    let planned = positions.into_iter().map(|it| {
+        if moved.contains(&it.partition) {
+            Err(ResponseError::NotLeaderOrFollower)
+        } else {
+            Ok(match nearby(it.partition) {
                 // A referral has no records.
                 Some(node) if node != client.node() => {
                     (ChainPosition { max_bytes: 0, ..it }, Some(node))
                 }
                 nearby => (it, nearby),
-            }),
-        });
+            })
+        }
+    });
     (Some(key), planned.collect())
 }
 

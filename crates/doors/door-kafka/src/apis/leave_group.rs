@@ -15,9 +15,10 @@ const FIRST_BATCHED_VERSION: i16 = 3;
 
 pub(super) async fn handle(cx: &Context, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let is_batched = cx.version >= FIRST_BATCHED_VERSION;
-    let members = match is_batched {
-        true => request.members,
-        false => vec![MemberIdentity::default().with_member_id(request.member_id)],
+    let members = if is_batched {
+        request.members
+    } else {
+        vec![MemberIdentity::default().with_member_id(request.member_id)]
     };
     let response = LeaveGroupResponse::default();
     match leave(cx, &request.group_id, &members).await {

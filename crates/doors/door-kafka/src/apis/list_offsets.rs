@@ -32,9 +32,11 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
         }
     }
     // For each partition, the error that keeps it from being looked up.
-    let (mut refusals, mut queries) = (Vec::new(), Vec::new());
+    let mut refusals = Vec::new();
+    let mut queries = Vec::new();
     for topic in &request.topics {
-        let (name, counts) = (topic_name(&topic.name).ok(), mentions.get(&topic.name));
+        let name = topic_name(&topic.name).ok();
+        let counts = mentions.get(&topic.name);
         let mut of_topic = Vec::new();
         for asked in &topic.partitions {
             let query = match counts.and_then(|it| it.get(&asked.partition_index)) {

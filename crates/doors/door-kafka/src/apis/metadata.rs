@@ -72,7 +72,9 @@ pub(super) async fn handle(
 
 /// Looks up each distinct topic once. As in Kafka, an id takes precedence over a name.
 pub async fn find(cx: &Context, topics: Vec<MetadataRequestTopic>, may_create: bool) -> Vec<Found> {
-    let (mut found, mut names, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+    let mut found = Vec::new();
+    let mut names = Vec::new();
+    let mut seen = HashSet::new();
     for MetadataRequestTopic { name, topic_id, .. } in topics {
         let name = name.filter(|_| topic_id.is_nil());
         if !seen.insert((topic_id, name.clone())) {

@@ -119,7 +119,8 @@ pub(super) async fn handle(
 
 fn enqueue(cx: &Context, topic: TopicProduceData) -> (TopicName, Vec<Entry<'_>>) {
     let entries = topic.partition_data.into_iter().map(|partition| {
-        let (index, records) = (partition.index, partition.records.unwrap_or_default());
+        let index = partition.index;
+        let records = partition.records.unwrap_or_default();
         let order = &cx.session.appends;
         let turn = batch::mark(&records).map(|mark| order.enqueue(&topic.name, index, mark));
         Entry {
@@ -151,13 +152,16 @@ fn parse_name(cx: &Context, name: &str) -> Result<model::TopicName, KafkaError> 
         let message = "Produce needs version 3 or later; upgrade the client";
         return Err(fixed(ResponseError::UnsupportedVersion, message));
     }
-    topic_name(name).map_err(|error| match name.parse::<model::TopicName>().is_ok() {
-        true => error,
-        // Kafka only looks the name up.
-        false => KafkaError {
-            code: ResponseError::UnknownTopicOrPartition,
-            ..error
-        },
+    topic_name(name).map_err(|error| {
+        if name.parse::<model::TopicName>().is_ok() {
+            error
+        } else {
+            // Kafka only looks the name up.
+            KafkaError {
+                code: ResponseError::UnknownTopicOrPartition,
+                ..error
+            }
+        }
     })
 }
 
@@ -181,7 +185,8 @@ impl Appends<'_> {
         writers: &[Writer<'_>],
         entries: Vec<Vec<Entry<'_>>>,
     ) -> Vec<PartitionProduceResponse> {
-        let (mut rows, mut running) = (Vec::new(), stream::FuturesOrdered::new());
+        let mut rows = Vec::new();
+        let mut running = stream::FuturesOrdered::new();
         for (writer, entries) in writers.iter().zip(entries) {
             for entry in entries {
                 if running.len() == APPENDS_IN_FLIGHT_MAX {
@@ -231,14 +236,15 @@ impl Appends<'_> {
 
     /// Returns a base offset from which the client derives a negative offset for every record of a batch.
     fn unknown_offset(&self, batch: &Batch) -> i64 {
-        match self
+        if self
             .cx
             .session
             .knows_unknown_offsets
             .load(Ordering::Relaxed)
         {
-            true => -1,
-            false => -i64::from(batch.header().record_count),
+            -1
+        } else {
+            -i64::from(batch.header().record_count)
         }
     }
 
@@ -327,7 +333,8 @@ impl Appends<'_> {
         if turn.would_overtake(Instant::now()) {
             return retry("the batch before this one was refused; send both again");
         }
-        let (redirects, me) = (&self.cx.session.redirects, self.cx.client().node());
+        let redirects = &self.cx.session.redirects;
+        let me = self.cx.client().node();
         if let Some((id, route)) = writer.remote_route(partition)
             && redirects.is_due(me, (id, partition), &route)
         {

@@ -21,7 +21,8 @@ pub(super) async fn handle(
     cx: &Context,
     request: AnyShareAcknowledgeRequest,
 ) -> AnyShareAcknowledgeResponse {
-    let (mut response, mut lock_timeout_ms) = (ShareAcknowledgeResponse::default(), 0);
+    let mut response = ShareAcknowledgeResponse::default();
+    let mut lock_timeout_ms = 0;
     match exchange(cx, parse(request)).await {
         Ok(done) => {
             lock_timeout_ms = done.lock_timeout_ms;
@@ -33,8 +34,8 @@ pub(super) async fn handle(
             response.responses = topics.collect();
         }
         Err(error) => {
-            (response.error_code, response.error_message) =
-                (error.code.code(), Some(error.message));
+            response.error_code = error.code.code();
+            response.error_message = Some(error.message);
         }
     }
     AnyShareAcknowledgeResponse {

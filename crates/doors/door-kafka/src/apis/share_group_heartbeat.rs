@@ -36,13 +36,12 @@ async fn heartbeat(
     cx: &Context,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, KafkaError> {
-    let (client, group) = (cx.client(), request.group_id.as_str());
+    let client = cx.client();
+    let group = request.group_id.as_str();
     let allowed = client.check(Operation::Read, Resource::Group(group));
     allowed.map_err(|it| group_error(it.into()))?;
-    let (identity, response) = (
-        identity(cx, request)?,
-        ShareGroupHeartbeatResponse::default(),
-    );
+    let identity = identity(cx, request)?;
+    let response = ShareGroupHeartbeatResponse::default();
     if request.member_epoch == LEAVING_EPOCH {
         let left = client.share_leave(group, &identity.id).await;
         return left

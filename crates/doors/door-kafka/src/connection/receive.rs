@@ -58,9 +58,10 @@ impl<'a> Receiver<'a> {
     pub(super) async fn run(mut self) -> Result<(), Close> {
         let ended = self.start_all().await;
         // Appends are finished even without a client. A long poll or a join is not worth waiting for.
-        let grace = match self.is_exclusive && !self.kafka.door.listener().is_closing() {
-            true => LINGER,
-            false => self.kafka.door.limits().drain_timeout,
+        let grace = if self.is_exclusive && !self.kafka.door.listener().is_closing() {
+            LINGER
+        } else {
+            self.kafka.door.limits().drain_timeout
         };
         let _ = timeout(grace, take(&self.turns, REQUESTS_IN_FLIGHT_MAX)).await;
         ended
@@ -76,9 +77,10 @@ impl<'a> Receiver<'a> {
             }
             let budget = self.session.budget();
             let frame = self.read_frame(&budget).await?;
-            let prefix = match self.session.expects_raw_sasl() {
-                true => None,
-                false => Some(Prefix::parse(&frame.bytes)?),
+            let prefix = if self.session.expects_raw_sasl() {
+                None
+            } else {
+                Some(Prefix::parse(&frame.bytes)?)
             };
             self.is_exclusive = prefix.is_none_or(|prefix| !apis::overlaps(prefix.key));
             if self.is_exclusive {
@@ -116,12 +118,14 @@ impl<'a> Receiver<'a> {
     }
 
     async fn read_frame(&mut self, budget: &Budget) -> Result<Frame, Close> {
-        let (limits, max) = (budget.limits(), self.session.request_bytes_max());
+        let limits = budget.limits();
+        let max = self.session.request_bytes_max();
         let bytes = timeout(limits.header_timeout, self.reader.read_i32()).await;
         let bytes = bytes.map_err(|_| LimitError::BodyTimeout)??;
         let length = usize::try_from(bytes).ok().filter(|length| *length <= max);
         let length = length.ok_or(Close::RequestSize { bytes, max })?;
-        let (mut frame, mut upload) = (Vec::new(), budget.upload());
+        let mut frame = Vec::new();
+        let mut upload = budget.upload();
         let is_large = length > FIRST_ALLOCATION_BYTES_MAX;
         let permit = is_large.then(|| self.kafka.preallocations.try_acquire());
         let first_bytes = match permit {
@@ -165,9 +169,10 @@ impl<'a> Receiver<'a> {
 /// Returns the size of the next read. Its bytes are counted only afterwards, so it is small when that may need a wait.
 fn read_bytes_max(budget: &Budget) -> usize {
     let memory = budget.memory();
-    match memory.requests.bytes() < memory.requests.bytes_max() / 4 {
-        true => usize::MAX,
-        false => memory.plan.unsent,
+    if memory.requests.bytes() < memory.requests.bytes_max() / 4 {
+        usize::MAX
+    } else {
+        memory.plan.unsent
     }
 }
 

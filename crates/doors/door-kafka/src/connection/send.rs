@@ -26,7 +26,8 @@ pub(super) async fn send_all(
 ) -> Result<(), Close> {
     while let Some(InFlight { value, turn }) = outcomes.recv().await {
         if let Some(response) = value? {
-            let (budget, bytes) = (session.budget(), response.remaining());
+            let budget = session.budget();
+            let bytes = response.remaining();
             let response = budget.count(response, bytes).await?;
             let written = poll_fn(|cx| {
                 let written = response.with(|response| poll_write(writer, cx, response));

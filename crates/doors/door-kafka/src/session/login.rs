@@ -129,7 +129,8 @@ impl Session {
         if is_one_of(key, &LOGIN_APIS) || is_one_of(key, &ACCESS_APIS) {
             return request;
         }
-        let (session, door) = (Arc::clone(self), self.door());
+        let session = Arc::clone(self);
+        let door = self.door();
         Box::pin(async move {
             let check = || session.check_login();
             // `tokio::select!` may yield before it polls the request, and a later request would then take its turn to append.
@@ -168,9 +169,10 @@ impl Session {
         let is_anonymous =
             !door.client().has_all_rights()? && door.client().caller().principal.user().is_none();
         // The credentials were ignored while the cluster had no users.
-        match is_anonymous && self.login.lock().has_sasl {
-            true => Err(LoginError::Required.into()),
-            false => Ok(()),
+        if is_anonymous && self.login.lock().has_sasl {
+            Err(LoginError::Required.into())
+        } else {
+            Ok(())
         }
     }
 }
@@ -182,7 +184,8 @@ impl Session {
         let mechanism = Mechanism::ALL.into_iter().find(|it| it.name() == name);
         let error = match (&login.step, mechanism) {
             (Step::Idle, Some(mechanism)) => {
-                (login.step, login.is_raw) = (Step::AwaitsFirst(mechanism), is_raw);
+                login.step = Step::AwaitsFirst(mechanism);
+                login.is_raw = is_raw;
                 return Ok(());
             }
             (Step::Idle, None) => KafkaError::new(
@@ -231,7 +234,8 @@ impl Session {
                 Ok((Step::Idle, String::new()))
             }
             Step::AwaitsFirst(Mechanism::Scram(mechanism)) => {
-                let (start, door) = (self.parsed(ScramStart::parse(message)).await?, self.door());
+                let start = self.parsed(ScramStart::parse(message)).await?;
+                let door = self.door();
                 let exchange = door.client().start_scram(mechanism, start).await?;
                 let challenge = exchange.challenge().to_owned();
                 Ok((Step::AwaitsProof(Box::new(exchange)), challenge))

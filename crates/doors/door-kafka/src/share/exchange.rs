@@ -164,7 +164,8 @@ async fn enter<'a>(
         // A member that opens its session again may still acknowledge its records.
         release_all(client, slot.take_if(|it| !is_own(it))).await;
         let session = slot.get_or_insert_with(|| ShareSession::new(group, member, memory));
-        (session.epoch, session.partitions) = (OPENING_EPOCH, SortedSet::new());
+        session.epoch = OPENING_EPOCH;
+        session.partitions = SortedSet::new();
     }
     let session = slot.as_mut().filter(|it| is_own(it));
     let session = match session {
@@ -228,9 +229,12 @@ fn plan(
     done: &mut Exchanged,
 ) -> Call {
     let wanted = options.map_or(0, |it| it.max_records.min(TAKE_RECORDS_MAX));
-    let max_with_batch = options.map_or(0, |it| match it.has_record_limit {
-        true => it.max_records,
-        false => it.max_records.saturating_mul(SHARE_BATCH_FACTOR),
+    let max_with_batch = options.map_or(0, |it| {
+        if it.has_record_limit {
+            it.max_records
+        } else {
+            it.max_records.saturating_mul(SHARE_BATCH_FACTOR)
+        }
     });
     let room = session.room(Instant::now(), wanted);
     let mut call = Call {
@@ -403,9 +407,10 @@ impl Exchanged {
         for ((AssignedTopic { id, .. }, acks), topic) in topics.into_iter().zip(response.topics) {
             let Some(topic) = topic else { continue };
             for ack in &acks {
-                let refused = match topic.refused.is_empty() {
-                    true => 0,
-                    false => ack.leases().filter(|it| topic.refused.contains(it)).count(),
+                let refused = if topic.refused.is_empty() {
+                    0
+                } else {
+                    ack.leases().filter(|it| topic.refused.contains(it)).count()
                 };
                 let is_renewed = ack.kind == AckKind::Renew && refused < ack.count;
                 // A record whose renewal was refused can still be acknowledged, if its lock has not expired.

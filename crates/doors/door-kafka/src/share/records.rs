@@ -42,7 +42,8 @@ pub(super) fn batches_of(records: &[LeasedRecord]) -> impl Iterator<Item = Lease
 /// Joins sorted batches. Also returns their delivery counts.
 pub(crate) fn encode(batches: &[LeasedBatch]) -> (Bytes, Vec<AcquiredRecords>) {
     let size = batches.iter().map(|it| it.batch.bytes().len()).sum();
-    let (mut bytes, mut acquired) = (Vec::with_capacity(size), Vec::new());
+    let mut bytes = Vec::with_capacity(size);
+    let mut acquired = Vec::new();
     for leased in batches {
         put_batch(&mut bytes, &leased.batch, usize::MAX);
         acquire(&mut acquired, leased);
@@ -52,7 +53,8 @@ pub(crate) fn encode(batches: &[LeasedBatch]) -> (Bytes, Vec<AcquiredRecords>) {
 
 fn acquire(acquired: &mut Vec<AcquiredRecords>, leased: &LeasedBatch) {
     let header = leased.batch.header();
-    let (first, last) = (header.base_offset.to_wire(), header.last_offset.to_wire());
+    let first = header.base_offset.to_wire();
+    let last = header.last_offset.to_wire();
     let count = i16::try_from(leased.attempt).unwrap_or(i16::MAX);
     match acquired.last_mut() {
         Some(before) if before.last_offset == first - 1 && before.delivery_count == count => {

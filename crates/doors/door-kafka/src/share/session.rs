@@ -241,7 +241,8 @@ impl ShareSession {
 
 /// Checks that ranges ascend, and have known types in the right number.
 pub(super) fn check_ranges(ranges: &[AckRange], may_renew: bool) -> Result<(), KafkaError> {
-    let (mut end, types) = (-1, GAP..=if may_renew { RENEW } else { REJECT });
+    let mut end = -1;
+    let types = GAP..=if may_renew { RENEW } else { REJECT };
     for range in ranges {
         if range.first <= end || range.last < range.first {
             return Err(invalid_request(

@@ -69,7 +69,8 @@ async fn describe(client: &mut Connection, version: i16, line: &str) -> Result<V
         for acl in &it.acls {
             let operation = name(OPERATIONS, acl.operation);
             let effect = name(PERMISSIONS, acl.permission_type);
-            let (resource, user) = (&it.resource_name, &acl.principal);
+            let resource = &it.resource_name;
+            let user = &acl.principal;
             lines.push(format!(
                 "{kind} {resource} {pattern} {user} {operation} {effect}"
             ));
@@ -104,7 +105,8 @@ async fn acls_and_rules_are_the_same_in_every_version() {
         "transactional-id t literal User:ann write allow = allow ann write transactional-id t",
     ];
     let rows = rows.map(|row| row.split_once(" = ").unwrap());
-    let (acls, mut rules) = (rows.map(|it| it.0), rows.map(|it| rule(it.1)));
+    let acls = rows.map(|it| it.0);
+    let mut rules = rows.map(|it| rule(it.1));
     rules.sort();
     let server = Server::start().await;
     let client = &mut server.connect();

@@ -36,14 +36,17 @@ pub(crate) async fn append(
         _ => Compression::Zstd,
     };
     let batch = compress::build(builder, compression).unwrap();
-    let (name, index) = (name.parse().unwrap(), PartitionIndex(partition));
+    let name = name.parse().unwrap();
+    let index = PartitionIndex(partition);
     let appended = server.broker.append(&name, None, index, batch, Acks::Usual);
     appended.await.unwrap().unwrap().offset.to_wire()
 }
 
 pub(crate) async fn delete_before(server: &Server, name: &str, before: i64) {
-    let (name, before) = (name.parse().unwrap(), Offset::from_wire(before).unwrap());
-    let (broker, index) = (&server.broker, PartitionIndex(0));
+    let name = name.parse().unwrap();
+    let before = Offset::from_wire(before).unwrap();
+    let broker = &server.broker;
+    let index = PartitionIndex(0);
     broker.delete_records(&name, index, before).await.unwrap();
 }
 
@@ -83,7 +86,8 @@ async fn fetch(
 
 /// Checks that `records` is not null and that leader epochs are -1.
 fn batches(row: &PartitionData) -> Vec<Batch> {
-    let (mut rest, mut all) = (row.records.clone().unwrap(), Vec::new());
+    let mut rest = row.records.clone().unwrap();
+    let mut all = Vec::new();
     while !rest.is_empty() {
         assert_eq!(rest.get(12..16).unwrap(), [0xff; 4]);
         let batch = Batch::parse_first(&rest).unwrap();

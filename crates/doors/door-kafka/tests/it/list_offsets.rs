@@ -43,9 +43,12 @@ async fn every_version_finds_bounds_and_timestamps() {
     }
     let mut client = server.connect();
     for version in 1..=10 {
-        let since = |first, found| match version >= first {
-            true => found,
-            false => Err(UnsupportedVersion.code()),
+        let since = |first, found| {
+            if version >= first {
+                found
+            } else {
+                Err(UnsupportedVersion.code())
+            }
         };
         for (timestamp, filled, empty) in [
             (-1, Ok((7, -1)), Ok((0, -1))),
@@ -93,7 +96,8 @@ async fn deleted_records_of_a_retained_batch_are_not_found() {
 async fn each_partition_has_its_own_error() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
-    let (unknown, repeated) = (UnknownTopicOrPartition.code(), InvalidRequest.code());
+    let unknown = UnknownTopicOrPartition.code();
+    let repeated = InvalidRequest.code();
     let (queries, expected): (Vec<_>, Vec<_>) = [
         (("t", 0, -1), Err(repeated)),
         (("missing", 0, -1), Err(unknown)),

@@ -127,7 +127,8 @@ async fn a_broken_exchange_gets_an_error_and_is_closed() {
 #[tokio::test(start_paused = true)]
 async fn a_scram_proof_cannot_be_replayed() {
     let server = secured().await;
-    let (bare, mut recorded) = ("n=ann,r=nonce,tokenauth=false", None);
+    let bare = "n=ann,r=nonce,tokenauth=false";
+    let mut recorded = None;
     for expected in [0, FAILED] {
         let mut client = server.connect();
         client.handshake(1, SHA_256).await;
@@ -153,7 +154,8 @@ async fn a_connection_may_log_in_again_as_the_same_user_only() {
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_closed_when_its_credential_ends() {
     let server = secured().await;
-    let (owner, hour) = (&server.broker, Duration::from_secs(3600));
+    let owner = &server.broker;
+    let hour = Duration::from_secs(3600);
     let (_, token) = owner.add_token("ann", "ci", Some(hour)).await.unwrap();
     let mut by_token = server.connect();
     by_token.handshake(1, PLAIN).await;
@@ -205,7 +207,8 @@ async fn a_waiting_fetch_ends_without_a_response_when_its_user_is_deleted() {
 async fn a_cluster_without_users_ignores_plain_until_it_has_some() {
     let server = Server::start().await;
     assert_eq!(server.try_login(SHA_256, "ann", PASSWORD).await, FAILED);
-    let (mut plain, mut anonymous) = (server.connect_as("ann").await, server.connect());
+    let mut plain = server.connect_as("ann").await;
+    let mut anonymous = server.connect();
     assert_eq!(plain.visible_topics().await, Some(0));
     server.add_rule("allow anonymous describe cluster").await;
     let _server = server.with_users().await;

@@ -28,7 +28,8 @@ async fn every_version_names_this_node_and_the_topics() {
     for version in 0..=13 {
         let all = named(&[]).with_topics((version == 0).then(Vec::new));
         let response = connection.call(version, &all).await;
-        let (broker, news) = (&response.brokers[0], &response.topics[0]);
+        let broker = &response.brokers[0];
+        let news = &response.topics[0];
         let address = format!("{}:{}", broker.host, broker.port);
         assert_eq!(address, server.address.to_string());
         assert_eq!((news.error_code, news.partitions.len()), (0, 3));
@@ -67,7 +68,8 @@ async fn a_topic_is_created_only_on_request_and_answered_once() {
 async fn a_topic_keeps_its_id_and_partitions_until_it_is_deleted() {
     let server = Server::start().await;
     server.create_topic("news", 3).await;
-    let (mut connection, client) = (server.connect(), server.door.client());
+    let mut connection = server.connect();
+    let client = server.door.client();
     let id = connection.call(12, &named(&["news"])).await.topics[0].topic_id;
     let name = "news".parse().unwrap();
     client.switch_mode(&name, Mode::Gossip, None).await.unwrap();

@@ -14,7 +14,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 async fn trusting() -> Server {
     let server = Server::start().await.with_users().await;
-    let (settings, keys) = (settings(KeySource::Fixed), key_set(&[TestKey(1)]));
+    let settings = settings(KeySource::Fixed);
+    let keys = key_set(&[TestKey(1)]);
     let set = server.broker.set_issuer("corp", settings, Some(&keys));
     set.await.unwrap();
     server

@@ -97,7 +97,8 @@ fn poll(start: ReadStart) -> PollRequest {
 }
 
 async fn stored(server: &Server) -> Vec<Delivered> {
-    let (mut start, mut all) = (ReadStart::Earliest, Vec::new());
+    let mut start = ReadStart::Earliest;
+    let mut all = Vec::new();
     loop {
         let polled = server.broker.poll(poll(start)).await.unwrap();
         if polled.records.is_empty() {

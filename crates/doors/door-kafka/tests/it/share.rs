@@ -96,7 +96,8 @@ fn deliveries(response: &ShareFetchResponse) -> Vec<Delivery> {
             (it.first_offset..=it.last_offset)
                 .map(|at| (row.partition_index, at, it.delivery_count))
         });
-        let (mut bytes, mut offsets) = (row.records.clone().unwrap().to_vec(), Vec::new());
+        let mut bytes = row.records.clone().unwrap().to_vec();
+        let mut offsets = Vec::new();
         while !bytes.is_empty() {
             assert_eq!(bytes[12..16], [0xff; 4], "the leader epoch");
             bytes[12..16].fill(0);
@@ -244,7 +245,8 @@ async fn bad_heartbeats_are_refused_with_a_reason() {
         ),
     };
     reset.commit(commit).await.unwrap();
-    let (join, long) = (|| beat("b", 0, Some(&["t"])), "x".repeat(250));
+    let join = || beat("b", 0, Some(&["t"]));
+    let long = "x".repeat(250);
     for (request, expected) in [
         (beat("", 0, Some(&["t"])), InvalidRequest),
         (beat(&long, 0, Some(&["t"])), InvalidRequest),

@@ -68,12 +68,13 @@ pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Conne
                 .body(&mut packet)
                 .sized()
                 .is_some_and(|it| it == b"MQTT" || it == b"MQIsdp");
-        return Err(match is_mqtt {
-            true => Fault::new(
+        return Err(if is_mqtt {
+            Fault::new(
                 UNSUPPORTED_VERSION,
                 "this node speaks MQTT 3.1, 3.1.1 and 5",
-            ),
-            false => Fault::new(MALFORMED, "the first packet is not an MQTT CONNECT"),
+            )
+        } else {
+            Fault::new(MALFORMED, "the first packet is not an MQTT CONNECT")
         });
     };
     let prepared = prepare(frame.body(&mut packet), version);
@@ -95,11 +96,14 @@ pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Conne
 /// Checks what the codec does not, and rewrites the valid values that it refuses. Returns the bridge flag and the clean flag.
 fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     body.sized()?;
-    let (level, flags) = (body.byte()?, body.byte()?);
-    let (is_bridge, given) = (*level & BRIDGE != 0, *flags);
+    let level = body.byte()?;
+    let flags = body.byte()?;
+    let is_bridge = *level & BRIDGE != 0;
+    let given = *flags;
     let has = |flag| given & flag != 0;
     // The codec wants the clean flag with an empty client id, which version 5 does not.
-    (*level, *flags) = (*level & !BRIDGE, given | CLEAN);
+    *level &= !BRIDGE;
+    *flags = given | CLEAN;
     body.take(2)?;
     if version == Version::V5 {
         body.properties()?;

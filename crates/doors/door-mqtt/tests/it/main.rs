@@ -57,7 +57,8 @@ async fn only_keep_alive_ends_an_idle_connection() {
 #[tokio::test(start_paused = true)]
 async fn a_connect_must_arrive_within_the_header_timeout() {
     let server = Server::start(options()).await;
-    let (mut device, began) = (server.open(), Instant::now());
+    let mut device = server.open();
+    let began = Instant::now();
     device
         .stream
         .write_all(b"\x10\x20\0\x04MQTT")
@@ -103,7 +104,8 @@ async fn subscribers_that_do_not_read_give_their_memory_up() {
     options.memory.deliveries = 4 * PAYLOAD_BYTES;
     let server = Server::start(options).await;
     let (mut publisher, _) = server.connect("publisher", true, 0).await;
-    let (mut reader, mut stalled) = (server.subscriber("reader").await, Vec::new());
+    let mut reader = server.subscriber("reader").await;
+    let mut stalled = Vec::new();
     for number in 0..12 {
         let name = format!("stalled-{number}");
         stalled.push(server.subscriber(&name).await);
@@ -133,10 +135,8 @@ impl Server {
 
     async fn with_limits(options: BrokerOptions, limits: Limits) -> Self {
         let node = TestBroker::start(options).await;
-        let (client, listener) = (
-            node.broker.client(LoginOptions::default()),
-            Listener::new(limits, None),
-        );
+        let client = node.broker.client(LoginOptions::default());
+        let listener = Listener::new(limits, None);
         let door = Door::new("hark".to_owned(), ADDRESS, client, listener);
         let service = MqttDoor::new(door.clone());
         Self {
@@ -177,7 +177,8 @@ impl Server {
     /// Returns a client that subscribes to its own id.
     async fn subscriber(&self, id: &str) -> Device {
         let (mut device, _) = self.connect(id, true, 0).await;
-        let (packet_id, topic_filters) = (PacketId::MIN, vec![(id.into(), QoS::AtLeastOnce)]);
+        let packet_id = PacketId::MIN;
+        let topic_filters = vec![(id.into(), QoS::AtLeastOnce)];
         device
             .send(Packet::Subscribe {
                 packet_id,

@@ -93,7 +93,8 @@ impl User<'_> {
 
 impl Device {
     async fn subscribe(&mut self, filter: &str) -> bool {
-        let (packet_id, topic_filters) = (PacketId::MIN, vec![(filter.into(), QoS::AtLeastOnce)]);
+        let packet_id = PacketId::MIN;
+        let topic_filters = vec![(filter.into(), QoS::AtLeastOnce)];
         self.send(Packet::Subscribe {
             packet_id,
             topic_filters,
@@ -171,7 +172,8 @@ async fn exchange(stream: &mut DuplexStream, kind: u8, body: &[u8]) -> (u8, Vec<
 }
 
 fn with_length(bytes: &[u8]) -> Vec<u8> {
-    let (mut sized, mut rest) = (Vec::new(), bytes.len());
+    let mut sized = Vec::new();
+    let mut rest = bytes.len();
     while rest > 127 {
         sized.push(rest.to_le_bytes()[0] | 128);
         rest >>= 7;
@@ -220,7 +222,8 @@ async fn one_user_cannot_take_the_last_connections() {
         ..Limits::default()
     };
     let server = Server::with_limits(options(), limits).await;
-    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let ann = server.user("ann", &[]).await;
+    let bob = server.user("bob", &[]).await;
     let mut open = Vec::new();
     while let Some(device) = ann.connect(&open.len().to_string(), true).await {
         open.push(device);
@@ -232,7 +235,8 @@ async fn one_user_cannot_take_the_last_connections() {
 #[tokio::test(start_paused = true)]
 async fn one_user_cannot_take_the_last_memory_for_sessions_and_retained_names() {
     let server = with_session_memory(128 << 10).await;
-    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let ann = server.user("ann", &[]).await;
+    let bob = server.user("bob", &[]).await;
     assert!((700..800).contains(&ann.retain_up_to("ann", 800).await));
     let mut refused = 0;
     for number in 0..60 {
@@ -355,11 +359,13 @@ async fn rates_slow_a_client_down_and_drop_nothing() {
     let bob = server
         .user("bob", &[(Quota::BytesOutPerSecond, 10 * RATE)])
         .await;
-    let (mut publisher, began) = (ann.connect("ann", true).await.unwrap(), Instant::now());
+    let mut publisher = ann.connect("ann", true).await.unwrap();
+    let began = Instant::now();
     assert!(publisher.retain("large", vec![7; 510_000]).await);
     assert_eq!(began.elapsed().as_secs(), 24);
 
-    let (mut reader, began) = (bob.connect("bob", true).await.unwrap(), Instant::now());
+    let mut reader = bob.connect("bob", true).await.unwrap();
+    let began = Instant::now();
     assert!(reader.subscribe("large").await);
     assert!(
         matches!(reader.receive().await, Some(Packet::Publish(it)) if it.payload == vec![7; 510_000])
@@ -425,7 +431,8 @@ async fn slow_readers_of_large_retained_messages_delay_no_small_one() {
 #[tokio::test(start_paused = true)]
 async fn deleting_a_user_ends_its_sessions_and_their_shared_subscriptions() {
     let server = Server::start(options()).await;
-    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let ann = server.user("ann", &[]).await;
+    let bob = server.user("bob", &[]).await;
     assert!(ann.store_session("kept", Some("a/#")).await);
     assert!(bob.store_session("stored", Some("$share/g/a/#")).await);
     let _online = bob.connect("online", false).await.unwrap();

@@ -80,7 +80,8 @@ impl<'a> KeySubscriber<'a> {
             let feed = feeds
                 .entry(FeedKey::new(door, topic.clone(), options))
                 .or_insert_with_key(|key| {
-                    let (key, state) = (key.clone(), Mutex::default());
+                    let key = key.clone();
+                    let state = Mutex::default();
                     Arc::new(Feed { key, state })
                 });
             feed.state.lock().subscribers += 1;
@@ -135,7 +136,8 @@ impl<'a> KeySubscriber<'a> {
         cursors: &mut [Cursor],
         scan: &KeyScan<'_>,
     ) -> Option<(Vec<Vec<Delivered>>, Vec<Waiting<'_>>)> {
-        let (mut found, mut waiting) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut waiting = Vec::new();
         let mut ends = cursors.to_vec();
         let mut records_left = scan.max_records;
         let mut bytes_left = self.door.share().bytes();
@@ -305,9 +307,10 @@ impl Waiting<'_> {
     /// Returns the position up to which nothing has matched, unless that was received already.
     fn passed(&mut self) -> Option<Arc<Cursor>> {
         let state = self.feed.state.lock();
-        match state.waiters.contains_key(&self.key) {
-            true => state.recent.as_ref().map(|it| Arc::clone(&it.head)),
-            false => self.woken.try_recv().ok(),
+        if state.waiters.contains_key(&self.key) {
+            state.recent.as_ref().map(|it| Arc::clone(&it.head))
+        } else {
+            self.woken.try_recv().ok()
         }
     }
 }

@@ -48,7 +48,8 @@ impl Chunk {
     ) -> Option<Vec<Self>> {
         // A long cursor is sent with each chunk, and must stay a small part of it.
         let bytes_max = PIECE_BYTES.max(2 * POSITION_BYTES * end.positions().len());
-        let (mut chunks, mut chunk) = (Vec::new(), Self::new(before));
+        let mut chunks = Vec::new();
+        let mut chunk = Self::new(before);
         for item in items {
             let bytes = item.record_bytes();
             let is_large = bytes > Some(PIECE_BYTES);
@@ -82,13 +83,15 @@ impl Chunk {
         {
             return bytes.clone();
         }
-        let (mut text, mut cursor) = (Vec::new(), self.before.clone());
+        let mut text = Vec::new();
+        let mut cursor = self.before.clone();
         let is_cheap = self.after.positions().len() <= CURSOR_PER_RECORD_PARTITIONS_MAX;
         for (count, item) in (1..).zip(&self.items) {
             item.advance(&mut cursor);
-            let due = match count == self.items.len() {
-                true => Some(&self.after),
-                false => is_cheap.then_some(&cursor),
+            let due = if count == self.items.len() {
+                Some(&self.after)
+            } else {
+                is_cheap.then_some(&cursor)
             };
             (encoding.write)(
                 &mut text,

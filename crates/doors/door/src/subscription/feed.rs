@@ -105,18 +105,18 @@ impl Subscriber {
 
     /// Waits for the items after `cursor`. Cancel safe.
     pub(super) async fn next(&self, cursor: &Cursor, until: Instant) -> Result<Next, GroupError> {
-        let (client, feed) = (self.door.client(), &self.feed);
+        let client = self.door.client();
+        let feed = &self.feed;
         client.check(Operation::Read, Resource::Topic(&feed.key.topic))?;
         if cursor.snapshot().is_some() != feed.key.follows_snapshot
             || client.filters_records(cursor)
         {
             return Ok(Next::Alone);
         }
-        let (mut denied, mut timeout) = (
-            pin!(client.wait_shared(&feed.key.topic)),
-            pin!(sleep_until(until)),
-        );
-        let (mut failures, mut reads) = (None, 0);
+        let mut denied = pin!(client.wait_shared(&feed.key.topic));
+        let mut timeout = pin!(sleep_until(until));
+        let mut failures = None;
+        let mut reads = 0;
         loop {
             let mut changed = pin!(feed.changed.notified());
             let _waiting = {
@@ -160,7 +160,9 @@ impl Subscriber {
         encoding: &'static Encoding,
         bytes_max: usize,
     ) -> Option<Bytes> {
-        let (mut parts, mut bytes, mut size) = (Vec::new(), 0, (0, 0));
+        let mut parts = Vec::new();
+        let mut bytes = 0;
+        let mut size = (0, 0);
         let take = |chunks: &mut VecDeque<Chunk>| {
             let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
             chunks.get(first).filter(|it| it.before == *cursor)?;
@@ -233,11 +235,16 @@ impl Feed {
 
     /// Starts a read at the head, with the rights of `door`, unless one is running.
     fn read_next(self: &Arc<Self>, state: &mut State, door: &Door) {
-        let (None, Some(head)) = (&state.read, &state.head) else {
+        let None = &state.read else {
             return;
         };
-        let (feed, door, head, version) =
-            (Arc::clone(self), door.clone(), head.clone(), state.version);
+        let Some(head) = &state.head else {
+            return;
+        };
+        let feed = Arc::clone(self);
+        let door = door.clone();
+        let head = head.clone();
+        let version = state.version;
         let read = tokio::spawn(async move {
             let mut chunks = None;
             contain(async { chunks = feed.read(&door, head).await }).await;
@@ -261,21 +268,24 @@ impl Feed {
     async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
         let polled = self.key.read(door, &head, READ_WAIT).await?;
         let end = polled.cursor.clone();
-        match end == head {
-            true => Some(Vec::new()),
-            false => Chunk::split(head, Page::of_topic(polled, None).items, end, pool(door)),
+        if end == head {
+            Some(Vec::new())
+        } else {
+            Chunk::split(head, Page::of_topic(polled, None).items, end, pool(door))
         }
     }
 
     fn move_to(self: &Arc<Self>, state: &mut State, head: Option<Cursor>) {
         state.read.as_ref().inspect(|read| read.abort());
-        (state.head, state.chunks) = (head, Evictable::gone());
+        state.head = head;
+        state.chunks = Evictable::gone();
         self.publish(state);
     }
 
     /// Ends the current read, and wakes the waiting subscribers.
     fn publish(self: &Arc<Self>, state: &mut State) {
-        (state.read, state.version) = (None, state.version + 1);
+        state.read = None;
+        state.version += 1;
         let is_waking = state.due > 0;
         state.due += std::mem::take(&mut state.waiting);
         if !is_waking && self.wake_some(state) {
@@ -309,10 +319,12 @@ impl State {
                 .is_some()
             {}
             let chunk = chunks.get(chunks.partition_point(|it| is_passed(&it.after, cursor)))?;
-            Some(match chunk.before == *cursor && !chunk.is_large {
-                true => Next::Encoded,
-                false if is_passed(&chunk.before, cursor) => Next::Page(chunk.page_after(cursor)),
-                false => Next::Alone,
+            Some(if chunk.before == *cursor && !chunk.is_large {
+                Next::Encoded
+            } else if is_passed(&chunk.before, cursor) {
+                Next::Page(chunk.page_after(cursor))
+            } else {
+                Next::Alone
             })
         });
         // The head of an idle feed may be in a predecessor of the subscriber's topic.

@@ -127,7 +127,8 @@ impl Subscription {
         Box::pin(async move {
             let mut memory = None;
             loop {
-                let (door, budget) = (&self.door, self.door.budget());
+                let door = &self.door;
+                let budget = self.door.budget();
                 let bytes = {
                     let filter = self.filter.as_deref();
                     let poll =
@@ -176,7 +177,9 @@ impl Subscription {
             Some(start) => self.cursor = start,
             None => {}
         }
-        (self.assignment, self.end, self.runs) = (page.assignment, page.end, page.runs);
+        self.assignment = page.assignment;
+        self.end = page.end;
+        self.runs = page.runs;
         self.prefetched = self.door.budget().keep_in(memory, page.items);
         let unavailable = page.unavailable.iter();
         let unavailable =

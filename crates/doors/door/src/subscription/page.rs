@@ -113,7 +113,9 @@ impl Page {
         let mut items = VecDeque::with_capacity(polled.topics.iter().map(len).sum());
         let mut runs = VecDeque::with_capacity(polled.topics.len());
         for topic in polled.topics.into_iter().filter(|it| len(it) > 0) {
-            let (left, name, id) = (len(&topic), topic.name, topic.id);
+            let left = len(&topic);
+            let name = topic.name;
+            let id = topic.id;
             runs.push_back(TopicRun { name, id, left });
             append_in_order(&mut items, topic.records, topic.gaps);
         }

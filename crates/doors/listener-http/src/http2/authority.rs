@@ -121,7 +121,8 @@ mod tests {
     }
 
     fn huffman(text: &str) -> Vec<u8> {
-        let (mut bytes, mut coded) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut coded = Vec::new();
         httlib_huffman::encode(text.as_bytes(), &mut coded).unwrap();
         put_length(&mut bytes, coded.len());
         bytes[0] |= 0x80;

@@ -79,7 +79,8 @@ fn begin_frame(input: &mut BytesMut) -> Option<usize> {
 
 /// Returns the payload of a HEADERS frame with a repaired `:authority`, or `None` if it needs no repair.
 fn repair_headers(payload: &[u8], flags: u8) -> Option<Vec<u8>> {
-    let (mut start, mut end) = (0, payload.len());
+    let mut start = 0;
+    let mut end = payload.len();
     if flags & PADDED != 0 {
         start += 1;
         end = end.checked_sub(usize::from(*payload.first()?))?;
@@ -105,7 +106,8 @@ mod tests {
 
     /// Filters frames that arrive in chunks of this size, one frame per turn.
     fn filtered(frames: &[u8], piece_bytes: usize) -> Vec<u8> {
-        let (mut filter, mut input) = (FrameFilter::default(), BytesMut::from(HTTP2_PREFACE));
+        let mut filter = FrameFilter::default();
+        let mut input = BytesMut::from(HTTP2_PREFACE);
         let mut output = Vec::new();
         for piece in frames.chunks(piece_bytes) {
             input.extend_from_slice(piece);

@@ -64,9 +64,10 @@ pub(super) async fn send(
         let producer = parts.extensions.remove().and_then(BodyProducer::take);
         let stream = respond.send_response(Response::from_parts(parts, ()), is_end);
         let sending = async {
-            match is_end {
-                true => stream.map(drop),
-                false => send_body(body, stream?, &guard).await,
+            if is_end {
+                stream.map(drop)
+            } else {
+                send_body(body, stream?, &guard).await
             }
         };
         match producer {

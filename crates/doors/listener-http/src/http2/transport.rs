@@ -54,9 +54,10 @@ impl Meter {
 
     /// Returns the bytes sent so far, or 0 for a client that reads promptly and so has no backlog.
     pub(super) fn sent_to_slow_reader(&self) -> u64 {
-        match self.reads_promptly.load(Relaxed) {
-            true => 0,
-            false => self.sent.load(Relaxed),
+        if self.reads_promptly.load(Relaxed) {
+            0
+        } else {
+            self.sent.load(Relaxed)
         }
     }
 }

@@ -27,7 +27,8 @@ pub enum InputEnd {
 impl BinaryDecoder {
     /// Consumes all of `bytes`, moves the stream's bytes among them to the front, and returns their number.
     pub fn decode(&mut self, bytes: &mut [u8]) -> usize {
-        let (mut read, mut decoded) = (0, 0);
+        let mut read = 0;
+        let mut decoded = 0;
         while self.end.is_none()
             && let Some(rest) = bytes.get_mut(read..)
         {

@@ -35,7 +35,8 @@ pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     let Some(([first, second], rest)) = input.split_first_chunk::<2>() else {
         return Ok(None);
     };
-    let (is_final, opcode) = (first & 0x80 != 0, first & 0x0f);
+    let is_final = first & 0x80 != 0;
+    let opcode = first & 0x0f;
     if first & 0x70 != 0 {
         return Err(FrameError::Protocol(
             "a frame uses an extension that was not agreed on",

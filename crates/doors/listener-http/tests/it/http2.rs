@@ -170,7 +170,8 @@ impl Client {
     }
 
     async fn request(&mut self, path: &str) -> String {
-        let (stream, mut body) = (self.open(path, END_STREAM), Vec::new());
+        let stream = self.open(path, END_STREAM);
+        let mut body = Vec::new();
         loop {
             let frame = self.expect(DATA).await;
             assert_eq!(frame.stream, stream);
@@ -249,7 +250,8 @@ async fn the_connection_window_has_room_for_all_stream_windows() {
     let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
     let settings = client.expect(SETTINGS).await.payload;
     let setting = |id: u8| number(&settings.chunks(6).find(|it| it[1] == id).unwrap()[2..]);
-    let (streams, window) = (setting(3), setting(4));
+    let streams = setting(3);
+    let window = setting(4);
     let increment = number(&client.expect(WINDOW_UPDATE).await.payload);
     assert_eq!(65_535 + increment, streams * window);
 }

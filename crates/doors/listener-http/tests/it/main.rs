@@ -101,7 +101,8 @@ async fn an_early_http2_response_does_not_reset_the_stream() {
     // Clear END_STREAM in the flags of the HEADERS frame.
     unfinished.splice(37..38, [4]);
     stream.write_all(&unfinished).await.unwrap();
-    let (mut head, mut is_answered) = ([0; 9], false);
+    let mut head = [0; 9];
+    let mut is_answered = false;
     while stream.read_exact(&mut head).await.is_ok() {
         let [_, high, low, kind, ..] = head;
         assert_ne!(kind, RESET);

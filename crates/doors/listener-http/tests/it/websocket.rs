@@ -38,7 +38,8 @@ impl Handler for EchoStream {
         request: Request<Body>,
         from: &Arc<Connection>,
     ) -> BoxFuture<'static, Response<Body>> {
-        let (upgrade, connection) = (hyper::upgrade::on(request), Arc::clone(from));
+        let upgrade = hyper::upgrade::on(request);
+        let connection = Arc::clone(from);
         tokio::spawn(async move {
             let mut stream = BinaryStream::after(upgrade).await.unwrap();
             let mut buffer = vec![0; 50_000];
@@ -66,7 +67,8 @@ fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
     let mut payload = bytes.split_off(bytes.len() - payload.len());
     frame::unmask(&mut payload, MASK);
     if let [opcode, length, ..] = bytes.as_mut_slice() {
-        (*opcode, *length) = (first, *length | 0x80);
+        *opcode = first;
+        *length |= 0x80;
     }
     [bytes, MASK.to_vec(), payload].concat()
 }
@@ -83,7 +85,8 @@ async fn exchange(frames: &[u8], piece_bytes: usize, pause: Duration) -> Receive
         }
     };
     let receive = async {
-        let (mut head, mut received) = (Vec::new(), Received::default());
+        let mut head = Vec::new();
+        let mut received = Received::default();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(input.read_u8().await.unwrap());
         }
@@ -176,7 +179,8 @@ proptest! {
         piece_bytes in 1..400_usize,
     ) {
         let mut input = Vec::from_iter(payloads.iter().flat_map(|it| masked(FINAL | BINARY, it)));
-        let (mut decoder, mut stream) = (BinaryDecoder::default(), Vec::<u8>::new());
+        let mut decoder = BinaryDecoder::default();
+        let mut stream = Vec::<u8>::new();
         for piece in input.chunks_mut(piece_bytes) {
             let count = decoder.decode(piece);
             stream.extend(piece.iter().take(count));

@@ -72,8 +72,10 @@ async fn finish(mut stream: Stream, text: &str) {
 
 async fn listen(limits: Limits, tls: Option<Tls>) -> (Listener, SocketAddr) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (listener, address) = (Listener::new(limits, tls), port.local_addr().unwrap());
-    let (accepting, service) = (listener.clone(), Arc::new(Lines(Budget::new(&listener))));
+    let listener = Listener::new(limits, tls);
+    let address = port.local_addr().unwrap();
+    let accepting = listener.clone();
+    let service = Arc::new(Lines(Budget::new(&listener)));
     tokio::spawn(async move { accepting.accept(&port, service).await });
     (listener, address)
 }

@@ -64,7 +64,8 @@ async fn start(
     service: Arc<impl Service>,
 ) -> (Listener, SocketAddr) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (listener, address) = (Listener::new(limits, tls), port.local_addr().unwrap());
+    let listener = Listener::new(limits, tls);
+    let address = port.local_addr().unwrap();
     let accepting = listener.clone();
     tokio::spawn(async move { accepting.accept(&port, service).await });
     (listener, address)

@@ -109,7 +109,8 @@ fn no_argument_of_any_command_repeats_a_secret() {
 fn no_unknown_argument_repeats_a_secret() {
     let mut command = Cli::command().styles(Styles::plain());
     for (secret, part) in SECRETS {
-        let (option, assigned) = (format!("--{secret}"), format!("--password={secret}"));
+        let option = format!("--{secret}");
+        let assigned = format!("--password={secret}");
         for words in [
             &[secret][..],
             &["topic", secret],

@@ -115,9 +115,10 @@ pub(super) async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
 /// Without options, shows the settings. That needs only the right to describe the queue.
 pub(super) async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let change = QueueConfigRequest::from(args.settings);
-    let request = match change == QueueConfigRequest::default() {
-        true => group_request(&args.name, Request::get, &[])?,
-        false => group_request(&args.name, Request::patch, &[])?.json(&change),
+    let request = if change == QueueConfigRequest::default() {
+        group_request(&args.name, Request::get, &[])?
+    } else {
+        group_request(&args.name, Request::patch, &[])?.json(&change)
     };
     show_settings(&request, context).await
 }
@@ -183,7 +184,8 @@ pub(super) async fn dispose(
 ) -> Outcome {
     messages.sort_by_key(|it| (it.partition, it.offset));
     messages.dedup();
-    let (chosen, messages) = (messages.len() as u64, ChosenMessages(messages));
+    let chosen = messages.len() as u64;
+    let messages = ChosenMessages(messages);
     let request = group_request(name, Request::post, &[route])?.json(&DiscardRequest { messages });
     let answer: RedriveAnswer = context.client.call(&request).await?;
     show_count(verb, &answer, context)?;

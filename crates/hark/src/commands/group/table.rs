@@ -62,9 +62,10 @@ pub(super) fn list(groups: &[&GroupAnswer]) -> Table {
 }
 
 pub(super) fn summary(group: &GroupAnswer) -> Table {
-    let state = match group.members.is_empty() {
-        true => format!("{}, no members", group.state),
-        false => group.state.to_string(),
+    let state = if group.members.is_empty() {
+        format!("{}, no members", group.state)
+    } else {
+        group.state.to_string()
     };
     let last_commit = group.last_commit.map(|time| ago(time, now()));
     let mut table = Table::new(&["GROUP", &group.name]);

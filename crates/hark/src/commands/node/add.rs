@@ -136,9 +136,10 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
         id: id.map(|id| id.0),
         changed: false,
         serve: serve(args, cluster, id, is_local, cluster_dir) + &template.shared.options(),
-        first: (all_here && !is_local).then_some(match template.has_certificates {
-            true => OPEN_PORTS_FIRST,
-            false => OPEN_FIRST,
+        first: (all_here && !is_local).then_some(if template.has_certificates {
+            OPEN_PORTS_FIRST
+        } else {
+            OPEN_FIRST
         }),
         copy: (!is_local).then_some(made),
         needs_authority: init.is_some() && authority.is_none(),
@@ -204,11 +205,10 @@ impl Plan {
         let mut text = format!("{who}Nothing has changed yet: the node joins when it starts.\n");
         text.extend(self.first.map(|first| format!("\n{first}\n")));
         if let Some(init) = &self.init {
-            text += match self.needs_authority {
-                true => {
-                    "\nCreate its certificate on the machine that has the cluster's ca.key, and pass that directory as --dir:"
-                }
-                false => "\nCreate its certificate:",
+            text += if self.needs_authority {
+                "\nCreate its certificate on the machine that has the cluster's ca.key, and pass that directory as --dir:"
+            } else {
+                "\nCreate its certificate:"
             };
             text += &format!("\n  {init}\n");
         }

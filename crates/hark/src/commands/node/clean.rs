@@ -74,7 +74,8 @@ pub(crate) struct CleanArgs {
 pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Outcome {
     let data = args.data.or(data).unwrap_or_else(|| "hark-data".into());
     let data = std::path::absolute(&data).unwrap_or(data);
-    let (shown, doing) = (data.display(), || format!("clean {}", data.display()));
+    let shown = data.display();
+    let doing = || format!("clean {}", data.display());
     // An unreadable directory must not be reported as empty.
     unless_missing(fs::read_dir(&data).map(drop)).while_doing(doing())?;
     let has_data = is_data_directory(&data);
@@ -90,13 +91,17 @@ pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Out
     }
     let answer = json!({ "data": shown.to_string(), "deleted": has_data });
     let invitation = data.join(serve::invitation::FOLDER);
-    Out::new(format)?.show_text(&answer, || match has_data {
-        true if invitation.exists() => format!(
-            "deleted the data in {shown}; to forget its cluster too, delete {}",
-            invitation.display()
-        ),
-        true => format!("deleted the data in {shown}"),
-        false => format!("no node has data in {shown}"),
+    Out::new(format)?.show_text(&answer, || {
+        if !has_data {
+            format!("no node has data in {shown}")
+        } else if invitation.exists() {
+            format!(
+                "deleted the data in {shown}; to forget its cluster too, delete {}",
+                invitation.display()
+            )
+        } else {
+            format!("deleted the data in {shown}")
+        }
     })
 }
 
@@ -115,10 +120,13 @@ fn delete(data: &Path) -> io::Result<()> {
 fn delete_in(folder: &Path, is_own: IsOwn) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        match entry.file_name().to_str().is_some_and(is_own) {
-            true if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
-            true => fs::remove_file(entry.path())?,
-            false => {}
+        if !entry.file_name().to_str().is_some_and(is_own) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
         }
     }
     let _ = fs::remove_dir(folder);

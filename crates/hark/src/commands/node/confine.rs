@@ -58,9 +58,10 @@ pub(super) async fn run(args: ConfineArgs, mut context: Context) -> Outcome {
         && let Ok(TopicNamesAnswer { topics: all, .. }) = context.client.call(&list).await
     {
         let names = Vec::from_iter(all.iter().map(String::as_str));
-        let what = match users.is_empty() {
-            true => "topic",
-            false => "topic; if it is a user, separate the users with commas",
+        let what = if users.is_empty() {
+            "topic"
+        } else {
+            "topic; if it is a user, separate the users with commas"
         };
         warn_of_unmatched(&topics, &names, what);
     }

@@ -179,16 +179,18 @@ fn text(
     peers: &[PeerAddress],
     notes: &[String],
 ) -> String {
-    let (role, ports) = match invitee.is_edge {
-        true => ("edge node", "needs no open port"),
-        false => (
+    let (role, ports) = if invitee.is_edge {
+        ("edge node", "needs no open port")
+    } else {
+        (
             "node",
             "must be open to the other nodes on port 7946, TCP and UDP",
-        ),
+        )
     };
-    let step = match is_member {
-        true => "Copy it to that node's machine, stop the node",
-        false => "Copy it to the new machine",
+    let step = if is_member {
+        "Copy it to that node's machine, stop the node"
+    } else {
+        "Copy it to the new machine"
     };
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let mut text = format!(

@@ -63,9 +63,10 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     }
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
-        let round_trip = match node.id == cluster.id {
-            true => "here".to_owned(),
-            false => or_dash(node.round_trip_us.map(round_trip)),
+        let round_trip = if node.id == cluster.id {
+            "here".to_owned()
+        } else {
+            or_dash(node.round_trip_us.map(round_trip))
         };
         let mut row = vec![
             node.id.to_string(),

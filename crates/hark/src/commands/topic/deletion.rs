@@ -54,12 +54,13 @@ pub(super) async fn show_preview(
     context: &mut Context,
 ) -> Outcome {
     let answer: PreviewAnswer = context.client.call(&preview(name, changes)).await?;
-    context
-        .out
-        .show_text(&answer, || match answer.warnings.is_empty() {
-            true => "This change deletes no stored message.".to_owned(),
-            false => Vec::from_iter(answer.warnings.iter().map(|it| escaped(it))).join("\n"),
-        })?;
+    context.out.show_text(&answer, || {
+        if answer.warnings.is_empty() {
+            "This change deletes no stored message.".to_owned()
+        } else {
+            Vec::from_iter(answer.warnings.iter().map(|it| escaped(it))).join("\n")
+        }
+    })?;
     note("hark: nothing was changed");
     Ok(())
 }

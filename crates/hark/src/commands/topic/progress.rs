@@ -65,21 +65,24 @@ fn heard(node: &NodeProgressAnswer, now: i64) -> String {
 /// Returns the records that a node lacks in all logs. A `+` marks a total that excludes logs of unknown state.
 fn behind(node: &NodeProgressAnswer) -> String {
     let known: u64 = node.logs.iter().filter_map(|log| log.behind).sum();
-    match node.logs.iter().all(|log| log.behind.is_some()) {
-        true => known.to_string(),
-        false if known == 0 => "?".to_owned(),
-        false => format!("{known}+"),
+    if node.logs.iter().all(|log| log.behind.is_some()) {
+        known.to_string()
+    } else if known == 0 {
+        "?".to_owned()
+    } else {
+        format!("{known}+")
     }
 }
 
 fn switch_lines(switch: &SwitchAnswer, progress: &ProgressAnswer) -> Vec<String> {
-    let change = match switch.from == switch.to {
-        true => format!(
+    let change = if switch.from == switch.to {
+        format!(
             "from {} to {} partitions",
             switch.from_partitions,
             progress.logs.len()
-        ),
-        false => format!("from {} to {} mode", mode(switch.from), mode(switch.to)),
+        )
+    } else {
+        format!("from {} to {} mode", mode(switch.from), mode(switch.to))
     };
     let state = if switch.done { "done" } else { "in progress" };
     let mut lines = vec![format!(
@@ -91,7 +94,8 @@ fn switch_lines(switch: &SwitchAnswer, progress: &ProgressAnswer) -> Vec<String>
         lines.push(format!("  node {label}: {}", escaped(&node.state)));
     }
     for group in &switch.groups {
-        let (name, remaining) = (escaped(&group.name), or_unknown(group.remaining));
+        let name = escaped(&group.name);
+        let remaining = or_unknown(group.remaining);
         lines.push(format!(
             "  group {name}: earlier records to commit: {remaining}"
         ));

@@ -32,7 +32,8 @@ pub(super) async fn list(args: &ScheduledArgs, context: &mut Context) -> Outcome
     let page: ScheduledAnswer<'_> = context.client.call(&request).await?;
     context.out.show(&page, || table(&page))?;
     if let Some(next) = &page.next {
-        let (total, next) = (page.total, escaped(next));
+        let total = page.total;
+        let next = escaped(next);
         note(&format!(
             "hark: {total} in all; continue with --after {next}"
         ));

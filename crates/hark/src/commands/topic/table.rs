@@ -52,9 +52,11 @@ const fn incomplete(unavailable: &[UnavailableAnswer]) -> &'static str {
 
 /// Returns the nodes whose replicas of a topic are all in sync, and the nodes with at least one that is not.
 fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
-    let (mut in_sync, mut behind) = (SortedSet::<u16>::new(), SortedSet::new());
+    let mut in_sync = SortedSet::<u16>::new();
+    let mut behind = SortedSet::new();
     for partition in &topic.placement {
-        let (replicas, isr) = (partition.replicas.iter(), &partition.isr);
+        let replicas = partition.replicas.iter();
+        let isr = &partition.isr;
         behind.extend(replicas.filter(|node| !isr.contains(node)));
         in_sync.extend(isr);
     }
@@ -182,7 +184,8 @@ fn nodes(names: &NodeNameMap, ids: &[u16]) -> String {
 }
 
 pub(super) fn summary(topic: &TopicAnswer) -> Table {
-    let (own, effective) = (&topic.config, &topic.effective);
+    let own = &topic.config;
+    let effective = &topic.effective;
     let time = |millis| Span(std::time::Duration::from_millis(millis)).to_string();
     let size = |bytes| Size(bytes).to_string();
     let in_sync_min = setting(own.min_isr, effective.min_isr, |it| it.to_string());

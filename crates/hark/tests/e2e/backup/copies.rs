@@ -24,9 +24,10 @@ pub(super) async fn while_stopped(nodes: &mut [Node], restores: bool) {
     }
     for node in &mut *nodes {
         let saved = node.data.with_extension("saved");
-        match restores {
-            true => copy(&saved, &node.data),
-            false => copy(&node.data, &saved),
+        if restores {
+            copy(&saved, &node.data);
+        } else {
+            copy(&node.data, &saved);
         }
     }
     nodes.iter_mut().for_each(|it| it.start().unwrap());
@@ -36,10 +37,8 @@ pub(super) async fn while_stopped(nodes: &mut [Node], restores: bool) {
 }
 
 async fn publish_when_led(node: &Node, topic: &str, number: usize) -> u64 {
-    let (body, mut offset) = (
-        json!({"topic": topic, "message": format!("m{number}"), "id": number.to_string()}),
-        None,
-    );
+    let body = json!({"topic": topic, "message": format!("m{number}"), "id": number.to_string()});
+    let mut offset = None;
     until("the topic has a leader", async || {
         offset = node
             .post("/publish", Some(body.clone()))
@@ -93,7 +92,8 @@ async fn a_directory_that_moves_while_the_cluster_runs_keeps_dense_offsets() {
     let mut cluster = Cluster::form(3).await;
     run(&cluster.servers(), "topic create orders --partitions 1").ok();
     for id in 0..3 {
-        let (data, moved) = (cluster.nodes[id].data.clone(), cluster.path("moved"));
+        let data = cluster.nodes[id].data.clone();
+        let moved = cluster.path("moved");
         cluster.nodes[id].stop().await.unwrap();
         copy(&data, &moved);
         copy(&moved, &data);

@@ -70,7 +70,8 @@ async fn a_later_run_copies_only_what_is_new_and_prunes_what_was_deleted() {
 #[tokio::test]
 async fn a_run_that_fails_is_continued_and_is_not_restored() {
     let mut source = Cluster::form(2).await;
-    let (server, dir) = (source.nodes[0].url(), source.path("backup"));
+    let server = source.nodes[0].url();
+    let dir = source.path("backup");
     run(&server, "topic create bulk --partitions 1").ok();
     publish_bulk(&source.nodes[0], "bulk", 500);
     // One of these partitions has no leader, so the run waits until it is interrupted.
@@ -128,23 +129,19 @@ async fn an_interrupted_restore_hides_its_topic_and_is_continued() {
             .body(archive::encode(&request));
         archive::decode::<Response>(&post.send().await.unwrap().bytes().await.unwrap()).unwrap()
     };
-    let (topic, backup) = (
-        manifest.topics[0].topic.clone().into(),
-        manifest.id.map(|it| format!("{it:02x}")).concat(),
-    );
+    let topic = manifest.topics[0].topic.clone().into();
+    let backup = manifest.id.map(|it| format!("{it:02x}")).concat();
     let Response::Begun { links, .. } = call(Request::BeginTopic { topic, backup }).await else {
         panic!()
     };
     let mut batches: Vec<wire::Batch> =
         archive::decode(&contents(&files_in(&dir.join("data"))[0])).unwrap();
     batches.truncate(4);
-    let (log, zero) = (
-        model::PartitionId {
-            topic: links[0],
-            index: model::PartitionIndex(0),
-        },
-        model::Offset::ZERO,
-    );
+    let log = model::PartitionId {
+        topic: links[0],
+        index: model::PartitionIndex(0),
+    };
+    let zero = model::Offset::ZERO;
     call(Request::Append(archive::AppendLogRequest {
         log,
         from: zero,
@@ -200,7 +197,8 @@ async fn damage_to_any_file_is_refused_before_anything_changes() {
     summary(&target, "restore", &dir, "--check");
     summary(&source, "backup", &dir, "");
     fs::remove_file(dir.join("manifest.copy")).unwrap();
-    let (files, restore) = (files_in(&dir), format!("restore {}", dir.display()));
+    let files = files_in(&dir);
+    let restore = format!("restore {}", dir.display());
     for (file, other) in files.iter().zip(files.iter().cycle().skip(1)) {
         let intact = fs::read(file).unwrap();
         let mut flipped = intact.clone();
@@ -240,11 +238,10 @@ async fn the_backup_of_an_encrypted_cluster_is_encrypted() {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         format!("--encryption-key-file={}", path.display())
     };
-    let (key, wrong) = (
-        key("key", format!("1:{}", "ab".repeat(32))),
-        key("wrong", format!("1:{}", "cd".repeat(32))),
-    );
-    let ((_source_dir, source), (_plain_dir, plain)) = (single(&[&key]).await, single(&[]).await);
+    let wrong = key("wrong", format!("1:{}", "cd".repeat(32)));
+    let key = key("key", format!("1:{}", "ab".repeat(32)));
+    let (_source_dir, source) = single(&[&key]).await;
+    let (_plain_dir, plain) = single(&[]).await;
     let dir = temp.path().join("backup");
     run(&source.url(), "pub confidential secret-text").ok();
     run(&source.url(), "pub confidential secret-later --delay 1h").ok();

@@ -7,7 +7,8 @@ use super::*;
 #[tokio::test]
 async fn the_records_of_an_emptied_topic_stay_until_they_are_pruned() {
     let (temp, node) = single(&[]).await;
-    let (server, dir) = (node.url(), temp.path().join("backup"));
+    let server = node.url();
+    let dir = temp.path().join("backup");
     let topics = [
         "plain",
         "expiring --retention 1d",
@@ -85,7 +86,8 @@ async fn retention_needs_no_pruning() {
 #[tokio::test]
 async fn an_unavailable_partition_keeps_its_earlier_records_and_stops_no_other() {
     let mut source = Cluster::form(2).await;
-    let (server, dir) = (source.nodes[0].url(), source.path("backup"));
+    let server = source.nodes[0].url();
+    let dir = source.path("backup");
     run(
         &server,
         "topic create split --partitions 2 --replication-factor 1",
@@ -139,7 +141,8 @@ async fn an_unavailable_partition_keeps_its_earlier_records_and_stops_no_other()
 #[tokio::test]
 async fn a_node_without_a_majority_saves_what_it_has() {
     let mut source = Cluster::form(3).await;
-    let (server, dir) = (source.nodes[0].url(), source.path("backup"));
+    let server = source.nodes[0].url();
+    let dir = source.path("backup");
     run(&server, "topic create sales --mode gossip").ok();
     run(&server, "topic create orders --partitions 3").ok();
     publish(&source.nodes[0], "orders", 0..3).await;

@@ -80,7 +80,8 @@ async fn rejoin_all(sites: &mut [Node], hub: &Node) {
 #[tokio::test]
 async fn edge_nodes_upload_what_the_backup_lacks_once() {
     let mut hubs = Cluster::form(1).await;
-    let (server, dir) = (hubs.nodes[0].url(), hubs.path("backup"));
+    let server = hubs.nodes[0].url();
+    let dir = hubs.path("backup");
     run(&server, "topic create sales --mode gossip").ok();
     run(
         &server,
@@ -140,7 +141,8 @@ async fn edge_nodes_upload_what_the_backup_lacks_once() {
 #[tokio::test]
 async fn copies_of_a_log_that_start_at_different_offsets_are_uploaded_once() {
     let mut hubs = Cluster::form(1).await;
-    let (server, dir) = (hubs.nodes[0].url(), hubs.path("backup"));
+    let server = hubs.nodes[0].url();
+    let dir = hubs.path("backup");
     run(&server, "topic create sales --mode gossip").ok();
     let mut sites = start_sites(&hubs, 1..4).await;
     let hub = &mut hubs.nodes[0];
@@ -302,7 +304,8 @@ async fn lost_messages_are_uploaded_once_although_their_topic_has_changed_its_mo
 #[tokio::test]
 async fn a_confined_edge_node_rejoins_confined() {
     let mut hubs = Cluster::form(1).await;
-    let (server, dir) = (hubs.nodes[0].url(), hubs.path("backup"));
+    let server = hubs.nodes[0].url();
+    let dir = hubs.path("backup");
     let mut sites = start_sites(&hubs, 1..2).await;
     run(&server, "node confine 1 sales --users till").ok();
     summary(&hubs.nodes[0], "backup", &dir, "");

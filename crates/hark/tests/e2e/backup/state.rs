@@ -38,7 +38,9 @@ async fn drain(node: &Node, topic: &str, count: usize) -> Vec<Value> {
 #[tokio::test]
 async fn groups_queues_and_delayed_messages_continue_in_both_modes() {
     let source = Cluster::form(3).await;
-    let (server, dir, node) = (source.servers(), source.path("backup"), &source.nodes[0]);
+    let server = source.servers();
+    let dir = source.path("backup");
+    let node = &source.nodes[0];
     let mut expected = Vec::new();
     for mode in ["leader", "gossip"] {
         run(&server, &format!("topic create {mode} --mode {mode}")).ok();
@@ -134,7 +136,8 @@ async fn a_waiting_worker_gets_only_the_open_jobs_of_a_restored_topic() {
 async fn users_and_rules_return_and_only_an_administrator_may_back_up() {
     const PASSWORD: &str = "correct horse battery";
     let (temp, source) = single(&[]).await;
-    let (server, dir) = (source.url(), temp.path().join("backup"));
+    let server = source.url();
+    let dir = temp.path().join("backup");
     std::fs::write(temp.path().join("password"), PASSWORD).unwrap();
     let password = format!("--password-file {}", temp.path().join("password").display());
     publish(&source, "orders", 0..3).await;
@@ -149,7 +152,8 @@ async fn users_and_rules_return_and_only_an_administrator_may_back_up() {
     as_user(&server, "ann", &backup).ok();
 
     let (_temp, target) = single(&[]).await;
-    let (server, restored) = (target.url(), summary(&target, "restore", &dir, ""));
+    let server = target.url();
+    let restored = summary(&target, "restore", &dir, "");
     assert_eq!(
         (&restored["users"], &restored["rules"]),
         (&json!(2), &json!(2))
@@ -168,7 +172,8 @@ async fn users_and_rules_return_and_only_an_administrator_may_back_up() {
 #[tokio::test]
 async fn claims_and_rules_for_mqtt_names_return() {
     let (temp, source) = single(&[]).await;
-    let (server, dir) = (source.url(), temp.path().join("backup"));
+    let server = source.url();
+    let dir = temp.path().join("backup");
     run(&server, "topic create commands --mqtt-filter d/+/cmd/#").ok();
     run(&server, "topic config commands --partitions 3").ok();
     run(&server, "acl allow * read,write --mqtt d/{user}/#").ok();
@@ -211,7 +216,8 @@ async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
 #[tokio::test]
 async fn a_single_topic_comes_back_with_its_subscriptions_and_retained_messages() {
     let (temp, node) = single(&[]).await;
-    let (server, dir) = (node.url(), temp.path().join("backup"));
+    let server = node.url();
+    let dir = temp.path().join("backup");
     run(
         &server,
         "topic create t --retention-policy consumed --mqtt-filter t/#",

@@ -155,10 +155,8 @@ async fn a_backup_passes_open_transactions_and_the_next_run_adds_them() {
         run(&node.url(), &format!("topic create {topic} --partitions 1")).ok();
     }
     publish(&node, "a", 0..1).await;
-    let (mut late, mut doomed) = (
-        Producer::new(&node, "late").await,
-        Producer::new(&node, "doomed").await,
-    );
+    let mut late = Producer::new(&node, "late").await;
+    let mut doomed = Producer::new(&node, "doomed").await;
     late.send("a", "late").await;
     doomed.send("a", "aborted").await;
     let messages = json!([{"topic": "a", "message": "whole"}, {"topic": "b", "message": "whole"}]);
@@ -205,14 +203,10 @@ async fn a_transaction_stays_whole_if_compaction_overtakes_the_run() {
         node.post("/transactions", Some(body)).await.unwrap();
     };
     transact("old").await;
-    let (relay, listener) = (
-        Arc::new(Relay::default()),
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
-    let (url, words) = (
-        format!("http://{}", listener.local_addr().unwrap()),
-        format!("backup {}", dir.display()),
-    );
+    let relay = Arc::new(Relay::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let words = format!("backup {}", dir.display());
     tokio::spawn(Arc::clone(&relay).serve(listener, node.http));
     let backup = tokio::task::spawn_blocking(move || run(&url, &words).ok());
     until("the run has its cut", async || relay.holds.initialized()).await;
@@ -235,8 +229,10 @@ async fn a_transaction_stays_whole_if_compaction_overtakes_the_run() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_under_load_has_the_output_of_exactly_the_input_that_its_group_has_committed() {
-    let (source, (_dir, target)) = (Cluster::form(3).await, single(&[]).await);
-    let (dir, node) = (source.path("backup"), &source.nodes[0]);
+    let source = Cluster::form(3).await;
+    let (_dir, target) = single(&[]).await;
+    let dir = source.path("backup");
+    let node = &source.nodes[0];
     for topic in ["in", "a", "b"] {
         run(&node.url(), &format!("topic create {topic} --partitions 1")).ok();
     }
@@ -261,7 +257,8 @@ async fn a_backup_under_load_has_the_output_of_exactly_the_input_that_its_group_
         transact(ids.next().unwrap()).await.is_some()
     })
     .await;
-    let (server, words) = (node.url(), format!("backup {}", dir.display()));
+    let server = node.url();
+    let words = format!("backup {}", dir.display());
     // On a busy machine a run may outlast the pause of the transactions. It says so, and the operator repeats it.
     let is_consistent = move |_: &_| {
         let (code, _, said) = run(&server, &words).output();

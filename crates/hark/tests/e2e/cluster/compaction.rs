@@ -62,7 +62,8 @@ fn newest(lines: &[Line]) -> SortedMap<String, String> {
 
 /// Reads a node's own replica. Returns the last value of each key, and the number of records.
 async fn read(member: &Node, node: usize) -> (SortedMap<String, String>, usize) {
-    let (mut table, mut count) = (SortedMap::new(), 0);
+    let mut table = SortedMap::new();
+    let mut count = 0;
     let mut place = "from=earliest".to_owned();
     loop {
         let target = format!("/poll?topic={TOPIC}&prefer={node}&max=10000&timeout_ms=0&{place}");

@@ -54,7 +54,8 @@ async fn kill_and_restart(cluster: &mut Cluster, victim: usize) {
 async fn pause_and_resume(cluster: &mut Cluster, victim: usize) {
     let topic = format!("while-{victim}-is-held");
     cluster.node(victim).signal(Signal::STOP).unwrap();
-    let (since, others) = (Instant::now(), others(victim));
+    let since = Instant::now();
+    let others = others(victim);
     another_leads(cluster, victim).await;
     let other = *others.first().unwrap();
     create_topic(cluster.node(other), &topic, 5).await;

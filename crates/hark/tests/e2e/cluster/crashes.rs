@@ -28,7 +28,8 @@ async fn each_line_is_delivered_once_although_nodes_are_killed() {
 
     let publisher = Publisher::start(&servers, TOPIC, &lines);
     for (turn, victim) in VICTIMS.into_iter().enumerate() {
-        let (before, end) = (events.len(), count * (turn + 1) / (VICTIMS.len() + 1));
+        let before = events.len();
+        let end = count * (turn + 1) / (VICTIMS.len() + 1);
         publisher.release(end);
         events.until_received(before + 1).await;
         cluster.node(victim).kill();

@@ -37,19 +37,22 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
     let publishing = Arc::new(Publishing::default());
     let members: Vec<Arc<Node>> = cluster.nodes.drain(..).map(Arc::new).collect();
     let publishers = members.iter().enumerate().map(|(id, member)| {
-        let (member, publishing) = (Arc::clone(member), Arc::clone(&publishing));
+        let member = Arc::clone(member);
+        let publishing = Arc::clone(&publishing);
         tokio::spawn(async move { publish(id, &member, &publishing).await })
     });
     let publishers: Vec<_> = publishers.collect();
     let counted = Arc::new(tokio::sync::OnceCell::new());
     let readers = members.iter().map(|member| {
-        let (member, counted) = (Arc::clone(member), Arc::clone(&counted));
+        let member = Arc::clone(member);
+        let counted = Arc::clone(&counted);
         tokio::spawn(async move { read(&member, &counted).await })
     });
     let readers: Vec<_> = readers.collect();
     let group = Arc::new(Group::default());
     let of_group = members.iter().enumerate().map(|(id, member)| {
-        let (member, group) = (Arc::clone(member), Arc::clone(&group));
+        let member = Arc::clone(member);
+        let group = Arc::clone(&group);
         tokio::spawn(async move { read_in_group(id, &member, &group).await })
     });
     let of_group: Vec<_> = of_group.collect();
@@ -169,7 +172,8 @@ async fn publish(id: usize, member: &Node, publishing: &Publishing) -> u64 {
 
 /// Reads until all published messages have arrived and one more poll is empty.
 async fn read(member: &Node, counted: &tokio::sync::OnceCell<usize>) -> Messages {
-    let (mut messages, mut count) = (Messages::new(), 0);
+    let mut messages = Messages::new();
+    let mut count = 0;
     let mut place = "from=earliest".to_owned();
     let mut late = None;
     loop {

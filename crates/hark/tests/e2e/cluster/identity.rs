@@ -71,7 +71,8 @@ async fn a_copy_of_a_running_single_node_is_rejected() {
     let original = cluster.node(0);
     original.up().await.unwrap();
     create_topic(original, "t", 1).await;
-    let (copy, original) = (cluster.path("copy"), cluster.node(0).data.clone());
+    let copy = cluster.path("copy");
+    let original = cluster.node(0).data.clone();
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &[]).await;
     assert!(second.contains("node 0 is running already"), "{second}");
@@ -89,7 +90,8 @@ async fn the_same_directory_twice(cluster: &mut Cluster) {
 }
 
 async fn a_copy_beside_its_original(cluster: &mut Cluster, peers: &str) {
-    let (copy, original) = (cluster.path("copy"), cluster.node(2).data.clone());
+    let copy = cluster.path("copy");
+    let original = cluster.node(2).data.clone();
     copy_directory(&original, &copy);
     let second = refused_at(&copy, &["--peers", peers]).await;
     assert!(second.contains("node 2 is running already"), "{second}");
@@ -99,7 +101,8 @@ async fn a_copy_beside_its_original(cluster: &mut Cluster, peers: &str) {
 /// Starts a backup of a node that has run since the backup was taken.
 async fn a_copy_that_is_older(cluster: &mut Cluster, peers: &str) {
     cluster.node(2).stop().await.unwrap();
-    let (copy, original) = (cluster.path("backup"), cluster.node(2).data.clone());
+    let copy = cluster.path("backup");
+    let original = cluster.node(2).data.clone();
     copy_directory(&original, &copy);
     // Restart twice: a directory that is one boot behind is tolerated, because that boot may have failed halfway.
     for _ in 0..2 {

@@ -41,7 +41,9 @@ async fn call_all_the_time(urls: Vec<String>, done: Arc<AtomicBool>) -> (u32, Du
         .timeout(ANSWER_TIMEOUT)
         .build()
         .unwrap();
-    let (mut calls, mut longest, mut last) = (0, Duration::ZERO, running_time());
+    let mut calls = 0;
+    let mut longest = Duration::ZERO;
+    let mut last = running_time();
     let mut servers = urls.iter().cycle();
     let mut server = servers.next().unwrap();
     while !done.load(Ordering::Relaxed) {

@@ -61,7 +61,8 @@ async fn a_pause_within_the_timeout_changes_nothing() {
     let (mut cluster, controller) = cluster([MINUTE; 3]).await;
     let before = versions(cluster.node(0)).await;
     for victim in [controller, 1] {
-        let (paused, other) = (&cluster.nodes[victim], &cluster.nodes[0]);
+        let paused = &cluster.nodes[victim];
+        let other = &cluster.nodes[0];
         paused.signal(Signal::STOP).unwrap();
         let resume = async {
             tokio::time::sleep(PAUSE).await;

@@ -70,10 +70,8 @@ fn nodes_are_installed_restarted_under_load_upgraded_and_cleaned() {
     let Some(Fleet { shell, .. }) = &fleet() else {
         return;
     };
-    let (states, pids) = (
-        || column(shell, "status", "state"),
-        || column(shell, "status", "pid"),
-    );
+    let states = || column(shell, "status", "state");
+    let pids = || column(shell, "status", "pid");
     shell.ok(&format!(
         "{COMPILE} -DCANNOT_SERVE=0 -o new; hark fleet upgrade new"
     ));

@@ -39,7 +39,8 @@ fn a_node_starts_with_the_manifest_settings_and_the_documented_secrets() {
         "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin))[-1]))";
     let set = shell.json(&format!("{PYTHON}/python -c '{to_json}' <{MANIFESTS}"));
     let container = &set["spec"]["template"]["spec"]["containers"][0];
-    let (here, help) = (shell.ok("pwd"), shell.ok("hark serve --help"));
+    let here = shell.ok("pwd");
+    let help = shell.ok("hark serve --help");
     for variable in container["env"].as_array().unwrap() {
         let name = variable["name"].as_str().unwrap();
         assert!(

@@ -67,7 +67,8 @@ fn panels_are_unaffected_when_target_labels_collide_with_metric_labels() {
     ];
     let of_target = of_target.map(|label| format!("{label}=\"x\"")).join(",");
     let series = (1..).zip(LABELLED_SERIES).flat_map(|(step, series)| {
-        let (plain, renamed) = (series.replace('@', ""), series.replace('@', "exported_"));
+        let plain = series.replace('@', "");
+        let renamed = series.replace('@', "exported_");
         [
             format!("{plain},job=\"plain\"}}"),
             format!("{renamed},{of_target},job=\"renamed\"}}"),

@@ -34,9 +34,10 @@ async fn call(hubs: &Cluster, (id, is_edge): (u16, bool), service: Service, body
         cluster: None,
         id: Some(NodeId(id)),
         storage: StorageId::from_bytes([7; 16]),
-        boot: match is_edge {
-            true => catalog::edge_boot_id(boot),
-            false => boot,
+        boot: if is_edge {
+            catalog::edge_boot_id(boot)
+        } else {
+            boot
         },
         known_boots: Vec::new(),
         incarnation: Incarnation(99),
@@ -66,7 +67,8 @@ async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
     let mut hubs = Cluster::new(1).with_certificates();
     hubs.introduce();
     hubs.node(0).up().await.unwrap();
-    let (hub, secrets) = (hubs.servers(), hubs.path("secrets"));
+    let hub = hubs.servers();
+    let secrets = hubs.path("secrets");
     let init = run(&hub, "init --ids 5 --edge");
     init.env("HARK_INIT_DIR", secrets.to_str().unwrap()).ok();
     let key = |dir: &str| std::fs::read(secrets.join(dir).join("cluster.key")).unwrap();
@@ -157,7 +159,8 @@ async fn an_edge_node_keeps_only_the_credentials_of_its_users() {
     administer("topic create sales --mode gossip");
     let (root, root_hash) = add_token("root", "first");
     let (till, till_hash) = add_token("till", "first");
-    let (url, data) = (shop.url(), shop.data.clone());
+    let url = shop.url();
+    let data = shop.data.clone();
     let publish = |token: &str| run(&url, "pub sales tea").env("HARK_TOKEN", token);
     publish(&root).ok();
     assert!(has_bytes(&data, &root_hash));

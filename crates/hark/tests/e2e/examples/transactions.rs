@@ -109,10 +109,8 @@ async fn check(
 #[tokio::test]
 async fn the_shell_loops_of_the_manual_process_each_message_once() {
     if test_support::has_programs(&["bash", "curl", "jq", "hostname"]) {
-        let (bash, [group, queue]) = (
-            Path::new("bash"),
-            ["/poll", "/take"].map(|it| example("bash", it)),
-        );
+        let bash = Path::new("bash");
+        let [group, queue] = ["/poll", "/take"].map(|it| example("bash", it));
         tokio::join!(
             check(
                 bash,

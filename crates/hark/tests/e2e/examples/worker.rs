@@ -28,7 +28,8 @@ async fn the_worker_finishes_every_job() {
         node.get("/admin/groups/mail").await.unwrap_or_default()["queue"].take()
     };
 
-    let (mut example, python) = (examples(true).remove(0), python.as_path());
+    let mut example = examples(true).remove(0);
+    let python = python.as_path();
     let code = example.code.clone();
     example.code = code.replace("    print(job", "    time.sleep(3600); print(job");
     let stuck = example.start(python, &node, dir.path().join("stuck"));

@@ -115,7 +115,8 @@ async fn topics_are_created_changed_and_deleted() {
 #[tokio::test]
 async fn groups_are_described_reset_and_deleted() {
     let (_dir, node) = single(&[]).await;
-    let (hark, group) = (Hark::of(&node), || "g".to_owned());
+    let hark = Hark::of(&node);
+    let group = || "g".to_owned();
     hark.publish(message("t", "m")).await.unwrap();
     let (_, cursor) = records(&mut hark.subscribe(follow("t", "earliest")).await, 1).await;
     commit(&hark, "", cursor).await.unwrap();

@@ -74,7 +74,8 @@ impl Hark {
         method: &str,
         messages: impl Stream<Item = Q> + Send + 'static,
     ) -> Result<Streaming<A>, Status> {
-        let (mut grpc, mut request) = (self.grpc.clone(), Request::new(messages));
+        let mut grpc = self.grpc.clone();
+        let mut request = Request::new(messages);
         if let Some(header) = &self.authorization {
             request
                 .metadata_mut()

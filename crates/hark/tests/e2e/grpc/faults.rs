@@ -27,16 +27,16 @@ async fn killing_the_leader_loses_and_duplicates_no_acknowledged_message() {
     })
     .await;
     let leader = partition(&cluster).await["leader"].as_u64().unwrap() as usize;
-    let (hark, other) = (
-        Hark::of(cluster.node(leader)),
-        Hark::of(cluster.node((leader + 1) % 3)),
-    );
+    let hark = Hark::of(cluster.node(leader));
+    let other = Hark::of(cluster.node((leader + 1) % 3));
 
     let mut reader = hark.subscribe(follow("t", "earliest")).await;
     let endless = tokio_stream::iter((0..).map(|n: usize| message("t", n.to_string())));
-    let (mut receipts, mut acknowledged) = (hark.publish_stream(endless).await.unwrap(), 0);
+    let mut receipts = hark.publish_stream(endless).await.unwrap();
+    let mut acknowledged = 0;
     let kill_after = scaled(4_000, 20_000);
-    let (mut read, mut cursor) = (Vec::new(), next(&mut reader).await);
+    let mut read = Vec::new();
+    let mut cursor = next(&mut reader).await;
     while let Ok(response) = receipts.message().await {
         assert!(matches!(response.unwrap().outcome, Some(Outcome::Receipt(it)) if it.copies > 1));
         acknowledged += 1;
@@ -83,7 +83,8 @@ async fn a_stopping_node_acknowledges_every_stored_message() {
     let mut reader = hark.subscribe(follow("quiet", "")).await;
     next(&mut reader).await;
     let endless = tokio_stream::iter((0..).map(|n: usize| message("t", n.to_string())));
-    let (mut receipts, mut acknowledged) = (hark.publish_stream(endless).await.unwrap(), 0);
+    let mut receipts = hark.publish_stream(endless).await.unwrap();
+    let mut acknowledged = 0;
     let ended = loop {
         if let Err(ended) = receipts.message().await {
             break ended;

@@ -192,7 +192,8 @@ async fn large_messages_beyond_the_memory_budget_are_all_received() {
 #[tokio::test]
 async fn idle_streams_send_heartbeats_that_older_programs_can_handle() {
     let (_dir, node) = single(&[]).await;
-    let (hark, client) = (Hark::of(&node), RawClient::of(&node).await);
+    let hark = Hark::of(&node);
+    let client = RawClient::of(&node).await;
     hark.publish(message("t", "m")).await.unwrap();
     let (mut plain, mut sender) = client.call(PUBLISH_STREAM, b"", false).await;
     let head = format!("{PUBLISH_STREAM} hark-heartbeat true");

@@ -303,7 +303,8 @@ async fn status_of(hark: &Hark, method: &str) -> Code {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_method_needs_the_rights_in_the_manual() {
-    let (it, manual) = (Secured::start(&[]).await, required_rights());
+    let it = Secured::start(&[]).await;
+    let manual = required_rights();
     it.admin("user add app --no-password").ok();
     let token = it.admin("token add ci --for app").ok();
     let endpoint = Endpoint::from_shared(it.node.url()).unwrap();

@@ -33,7 +33,8 @@ async fn messages_are_scheduled_listed_and_cancelled() {
         ]
     );
 
-    let (topic, id) = ("t".to_owned(), "a".to_owned());
+    let topic = "t".to_owned();
+    let id = "a".to_owned();
     let list = ListScheduledRequest {
         topic: topic.clone(),
         ..ListScheduledRequest::default()

@@ -38,10 +38,8 @@ async fn a_member_commits_a_response_together_with_its_output() {
         cursor: response.cursor,
     };
     let transact = |id: &str| {
-        let (messages, input) = (
-            vec![message("out", id)],
-            Some(Input::Commit(commit.clone())),
-        );
+        let messages = vec![message("out", id)];
+        let input = Some(Input::Commit(commit.clone()));
         hark.call::<TransactResponse>(
             "Transact",
             TransactRequest {

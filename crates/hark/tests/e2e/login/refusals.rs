@@ -49,11 +49,10 @@ async fn every_door_accepts_and_rejects_the_same_credentials() {
             .trim()
             .to_owned()
     };
-    let (valid, expired) = (
-        token("valid --for alice"),
-        token("short --for alice --expires 1ms"),
-    );
-    let (revoked, of_bob) = (token("old --for alice"), token("own --for bob"));
+    let valid = token("valid --for alice");
+    let expired = token("short --for alice --expires 1ms");
+    let revoked = token("old --for alice");
+    let of_bob = token("own --for bob");
     it.admin("token revoke old --for alice").ok();
     let ours = Authority::load(Path::new(&it.path("pki"))).unwrap();
     issue(&it, "expired", &ours, "alice", (2001, 2002));

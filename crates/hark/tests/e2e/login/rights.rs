@@ -55,7 +55,8 @@ manage other users | user delete eve
 
 #[tokio::test]
 async fn each_command_works_with_only_the_rights_in_the_manual() {
-    let (it, manual) = (Secured::start(&[]).await, required_rights());
+    let it = Secured::start(&[]).await;
+    let manual = required_rights();
     for (number, line) in COMMANDS.trim().lines().enumerate() {
         let (action, command) = line.split_once(" | ").unwrap();
         let row = manual.iter().find(|row| row.action.starts_with(action));

@@ -17,7 +17,8 @@ async fn old_passwords_and_revoked_tokens_do_not_lock_out_the_right_password() {
         stale.push(token.trim().to_owned());
     }
     for _start in 0..2 {
-        let (node, before) = (&it.node, it.logins_failed().await);
+        let node = &it.node;
+        let before = it.logins_failed().await;
         let attempts = stale.iter().cycle().take(120);
         let attempts = attempts.map(|secret| publish(node, Some(("app", secret))));
         assert_eq!(join_all(attempts).await, [401; 120], "none is throttled");

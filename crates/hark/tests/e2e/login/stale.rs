@@ -7,7 +7,8 @@ use crate::{DEADLINE, until};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_refuses_a_token_that_was_revoked_while_it_was_down() {
     let mut cluster = Cluster::form(3).await;
-    let (url, returning) = (cluster.nodes[1].url(), cluster.nodes[0].url());
+    let url = cluster.nodes[1].url();
+    let returning = cluster.nodes[0].url();
     run(&url, "user add root --admin --password-file -")
         .input(PASSWORD)
         .ok();

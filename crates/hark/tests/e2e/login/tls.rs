@@ -92,10 +92,8 @@ async fn a_poll_over_tls_is_answered_in_full_or_freed_when_its_client_is_gone() 
 #[test]
 fn a_secret_is_not_sent_in_clear_to_another_machine() {
     // The client treats this name as remote, but it can only resolve to loopback.
-    let (plain, refusal) = (
-        "http://far.localhost:1".to_owned(),
-        "not sent over plain HTTP",
-    );
+    let plain = "http://far.localhost:1".to_owned();
+    let refusal = "not sent over plain HTTP";
     run(&plain, "topic list")
         .login("alice", "secret")
         .fails(77, refusal);

@@ -100,7 +100,8 @@ impl ProxyClient {
 
     /// Consumes the topic in the background, reconnecting with the last cursor, until the returned receiver is dropped.
     pub(super) fn keep_following(&self, transport: Transport) -> watch::Receiver<Vec<String>> {
-        let (front, (messages, received)) = (self.clone(), watch::channel(Vec::new()));
+        let front = self.clone();
+        let (messages, received) = watch::channel(Vec::new());
         tokio::spawn(async move {
             let mut cursor = None;
             while !messages.is_closed() {

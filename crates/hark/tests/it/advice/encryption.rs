@@ -132,9 +132,11 @@ fn a_cluster_that_moves_to_encryption_keeps_running_with_a_warning() {
 
 #[test]
 fn a_node_without_a_key_does_not_found_a_cluster_for_peers_that_have_one() {
-    let (shell, addresses) = (shell_with_key(), free(2));
+    let shell = shell_with_key();
+    let addresses = free(2);
     let serve = |id: usize| {
-        let (own, other) = (addresses[id], addresses[1 - id]);
+        let own = addresses[id];
+        let other = addresses[1 - id];
         format!(
             "hark serve --id {id} --data d{id} --http 127.0.0.1:0 --peer-address {own} --peers {other}"
         )

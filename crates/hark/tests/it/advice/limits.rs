@@ -35,7 +35,8 @@ fn codes_of_limits() -> Vec<String> {
     let pages = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/errors"));
     let codes = pages.unwrap().filter_map(|page| {
         let path = page.unwrap().path();
-        let (code, text) = (path.file_stem()?.to_str()?, fs::read_to_string(&path).ok()?);
+        let code = path.file_stem()?.to_str()?;
+        let text = fs::read_to_string(&path).ok()?;
         let by_name =
             ["too_", "limit", "full", "busy", "timeout", "quota"].map(|it| code.contains(it));
         let by_status = [408, 413, 429].map(|it| text.contains(&format!("HTTP status {it}")));
@@ -47,7 +48,8 @@ fn codes_of_limits() -> Vec<String> {
 fn provoked() -> Vec<Refusal> {
     let (_data, node) = node();
     node.ok("topic create t --max-message-bytes 1KiB");
-    let (large, deep) = ("x".repeat(2000), "[".repeat(100));
+    let large = "x".repeat(2000);
+    let deep = "[".repeat(100);
     let rows = [
         ("/topics/t/records", large.as_str(), "--max-message-bytes"),
         ("/publish", &deep, FIXED),

@@ -136,7 +136,8 @@ impl Catalog {
         if ends.iter().any(|it| it.partition.0 >= after.partitions) {
             return Err(Refusal::UnknownTopic);
         }
-        let (closed, mut unproven) = (after.ends.len(), Vec::new());
+        let closed = after.ends.len();
+        let mut unproven = Vec::new();
         for end in ends {
             let state = topic.partition(end.partition);
             let known = after

@@ -160,9 +160,10 @@ impl EdgeRights<'_> {
         let topic = self.catalog.topic_by_id(partition.topic);
         let is_gossip = topic.is_some_and(|it| it.mode == Mode::Gossip);
         require(is_gossip && self.is_own_log(partition.index))?;
-        match end == Offset::ZERO {
-            true => Ok(()),
-            false => self.check_topic_id(partition.topic),
+        if end == Offset::ZERO {
+            Ok(())
+        } else {
+            self.check_topic_id(partition.topic)
         }
     }
 

@@ -49,11 +49,12 @@ impl Confinement {
         let (Command::PutUser(user) | Command::SwapUser { user, .. }) = command else {
             return command.clone();
         };
-        match self.has_user(&user.name) {
-            true => Command::PutUser(user.clone()),
-            false => Command::WithholdUser {
+        if self.has_user(&user.name) {
+            Command::PutUser(user.clone())
+        } else {
+            Command::WithholdUser {
                 name: user.name.clone(),
-            },
+            }
         }
     }
 }

@@ -122,16 +122,18 @@ impl EdgeRights<'_> {
 
     /// Checks a request that may concern any topic.
     pub fn check_every_topic(self) -> Result<(), EdgeRefusal> {
-        match self.is_confined() {
-            true => Err(EdgeRefusal::UnknownTopic),
-            false => Ok(()),
+        if self.is_confined() {
+            Err(EdgeRefusal::UnknownTopic)
+        } else {
+            Ok(())
         }
     }
 }
 
 pub(super) const fn require(is_allowed: bool) -> Result<(), EdgeRefusal> {
-    match is_allowed {
-        true => Ok(()),
-        false => Err(EdgeRefusal::HubOnly),
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(EdgeRefusal::HubOnly)
     }
 }

@@ -180,7 +180,8 @@ fn the_limit_on_users_rises_with_the_version() {
 
 #[test]
 fn users_fit_in_a_snapshot() {
-    let (mut catalog, version) = (cluster(1), catalog::VERSION_OF_MQTT);
+    let mut catalog = cluster(1);
+    let version = catalog::VERSION_OF_MQTT;
     applied(&mut catalog, &Command::RaiseVersion { version });
     let large = [0; model::limits::CREDENTIAL_BYTES_MAX];
     let why = (0..4000).find_map(|n| catalog.apply(&swap(&n.to_string(), None, &large)).err());

@@ -45,8 +45,10 @@ fn full() -> Catalog {
 fn results() -> Vec<Result<CommandOutcome, Refusal>> {
     let catalog = full();
     let topic = Arc::clone(catalog.topics().next().unwrap());
-    let (id, address) = (NodeId(700), "h:1".to_owned());
-    let (registered, given) = (storage(1), storage(2));
+    let id = NodeId(700);
+    let address = "h:1".to_owned();
+    let registered = storage(1);
+    let given = storage(2);
     let registration = CommandOutcome::Registered {
         cluster: CLUSTER,
         id,

@@ -66,7 +66,8 @@ fn defined() -> Catalog {
 
 #[test]
 fn a_topic_is_defined_and_updated_in_one_revision_each() {
-    let (mut catalog, id) = (defined(), topic_id(1));
+    let mut catalog = defined();
+    let id = topic_id(1);
     assert!(catalog.is_compacted(id));
     assert_eq!(catalog.replication_of(id).in_sync_min, Some(1));
     let change = update(false, &[("a", None), ("c", Some("3"))]);

@@ -36,7 +36,8 @@ fn a_new_node_must_encrypt_if_a_member_does() {
         ([Some(Off), Some(Waived)], None, Ok(())),
     ];
     for (members, joiner, expected) in cases {
-        let (catalog, boot) = (cluster_of(members), boot(joiner));
+        let catalog = cluster_of(members);
+        let boot = boot(joiner);
         let check = |storage| {
             catalog.check_encryption(&Registration {
                 boot,

@@ -9,7 +9,8 @@ use crate::clusters::{applied, cluster, topic_id};
 
 /// Returns a catalog in which `a` has copies from `jobs`, and `b` from these sources.
 fn with_sources(sources: &[String]) -> Catalog {
-    let (mut catalog, version) = (cluster(1), VERSION_OF_MQTT);
+    let mut catalog = cluster(1);
+    let version = VERSION_OF_MQTT;
     applied(&mut catalog, &Command::RaiseVersion { version });
     for (id, name, sources) in [(1, "a", ["jobs".to_owned()].as_slice()), (2, "b", sources)] {
         // Logs, snapshots and backups contain this prefix, so it must never change.
@@ -42,7 +43,8 @@ fn a_failed_topic_inherits_sources_and_lists_only_so_many() {
         (&["*".to_owned()], "a", ""),
     ];
     for (known, source, expected) in rows {
-        let (failed, source) = ("b".parse().unwrap(), source.parse().unwrap());
+        let failed = "b".parse().unwrap();
+        let source = source.parse().unwrap();
         let missing = with_sources(known).missing_failed_sources(&failed, &source);
         assert_eq!(missing.join(" ").replace("hark.from.", ""), expected);
     }

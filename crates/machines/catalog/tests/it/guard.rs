@@ -56,9 +56,10 @@ fn a_guard_holds_until_its_basis_changes() {
             let mut catalog = with_ann();
             let guarded = catalog.guard(basis.clone(), &create(1, "t", 1));
             applied(&mut catalog, &change);
-            match survives {
-                true => drop(applied(&mut catalog, &guarded)),
-                false => assert_eq!(refused(&mut catalog, &guarded), Refusal::AccessChanged),
+            if survives {
+                drop(applied(&mut catalog, &guarded));
+            } else {
+                assert_eq!(refused(&mut catalog, &guarded), Refusal::AccessChanged);
             }
         }
     }

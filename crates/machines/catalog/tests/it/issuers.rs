@@ -51,7 +51,8 @@ fn with_corp() -> Catalog {
 
 #[test]
 fn an_outdated_fetch_and_a_second_name_are_refused() {
-    let (mut catalog, first) = (with_corp(), issuer("corp", "a", 1));
+    let mut catalog = with_corp();
+    let first = issuer("corp", "a", 1);
     applied(
         &mut catalog,
         &swap(issuer("corp", "a", 3), Some(Arc::clone(&first))),
@@ -75,7 +76,8 @@ fn the_rules_of_an_issuer_guard_its_commands_and_end_with_it() {
         ("other:corp:ann", false),
     ];
     for (principal, is_own) in rows {
-        let (mut catalog, name) = (with_corp(), "corp".to_owned());
+        let mut catalog = with_corp();
+        let name = "corp".to_owned();
         let guarded = catalog.guard(AuthorizationBasis::Issuer(name.clone()), &create(1, "t", 1));
         applied(&mut catalog, &rule(principal));
         assert_eq!(catalog.apply(&guarded).is_err(), is_own, "{principal}");
@@ -92,7 +94,8 @@ fn an_issuer_has_default_quotas_until_it_is_removed() {
         ("corp:*", Sessions, 2),
         ("corp:ann", TransactionalIds, 3),
     ] {
-        let (user, changes) = (user.to_owned(), vec![(quota, Some(value))]);
+        let user = user.to_owned();
+        let changes = vec![(quota, Some(value))];
         applied(
             &mut catalog,
             &Command::UpdateQuotas(QuotaUpdate { user, changes }),

@@ -27,7 +27,8 @@ fn a_node_that_holds_partitions_is_removed_only_if_their_loss_is_accepted() {
     let before = states(&catalog);
     let held = catalog.held_by(NodeId(1)).count();
     let refusal = refused(&mut catalog, &remove_node(1, false));
-    let (id, partitions) = (NodeId(1), held);
+    let id = NodeId(1);
+    let partitions = held;
     assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
     applied(&mut catalog, &remove_node(1, true));
     assert_eq!(catalog.held_by(NodeId(1)).count(), 0);
@@ -83,7 +84,8 @@ fn partitions_start_over_on_a_new_disk() {
     set_fenced(&mut catalog, 2, true);
     let keeping = forget(&catalog, 2, false);
     let refusal = refused(&mut catalog, &keeping);
-    let (id, partitions) = (NodeId(2), held);
+    let id = NodeId(2);
+    let partitions = held;
     assert_eq!(refusal, Refusal::HoldsPartitions { id, partitions });
     let losing = forget(&catalog, 2, true);
     applied(&mut catalog, &losing);

@@ -39,7 +39,8 @@ fn set(id: u8, property: &str, value: Option<&str>) -> Command {
 }
 
 fn claimed() -> Catalog {
-    let (mut catalog, version) = (cluster(1), VERSION_OF_MQTT);
+    let mut catalog = cluster(1);
+    let version = VERSION_OF_MQTT;
     applied(&mut catalog, &Command::RaiseVersion { version });
     applied(&mut catalog, &claim(1, "commands", "d/+/cmd/#"));
     catalog
@@ -56,7 +57,8 @@ fn claims(catalog: &Catalog) -> String {
 
 #[test]
 fn invalid_claims_are_refused() {
-    let (mut catalog, long) = (claimed(), "t".repeat(241));
+    let mut catalog = claimed();
+    let long = "t".repeat(241);
     let rows = [
         ("t", "d/1/#", "overlaps 'd/+/cmd/#', which topic 'commands'"),
         ("t", "#", "topic 'commands'"),
@@ -112,7 +114,8 @@ fn a_claim_is_fixed_passes_to_a_successor_and_ends_with_its_topic() {
 
 #[test]
 fn a_topic_that_is_being_restored_only_reserves_its_names() {
-    let (mut catalog, mut hidden) = (claimed(), definition(topic_id(2), "t", "a/#"));
+    let mut catalog = claimed();
+    let mut hidden = definition(topic_id(2), "t", "a/#");
     hidden
         .properties
         .insert(RESTORING_PROPERTY.into(), "backup".into());
@@ -129,7 +132,8 @@ fn a_topic_that_is_being_restored_only_reserves_its_names() {
 fn a_cluster_has_at_most_256_claims() {
     let mut catalog = claimed();
     for n in 1..256u128 {
-        let (id, name) = (TopicId::from_bytes(n.to_be_bytes()), format!("t{n}"));
+        let id = TopicId::from_bytes(n.to_be_bytes());
+        let name = format!("t{n}");
         let command = Command::DefineTopic(definition(id, &name, &name));
         catalog.apply(&command).unwrap();
     }

@@ -33,9 +33,11 @@ fn a_user_has_its_own_quotas_and_the_defaults_for_the_rest() {
     assert_eq!(limits("bob"), [(Connections, 7), (Groups, 5)]);
     assert_one_encoding(&catalog);
 
-    let (name, credential) = ("ann".to_owned(), Vec::new());
+    let name = "ann".to_owned();
+    let credential = Vec::new();
     applied(&mut catalog, &Command::PutUser(User { name, credential }));
-    let (name, may_be_last) = ("ann".to_owned(), true);
+    let name = "ann".to_owned();
+    let may_be_last = true;
     applied(&mut catalog, &Command::RemoveUser { name, may_be_last });
     applied(
         &mut catalog,
@@ -81,7 +83,8 @@ fn deleted_topics_count_towards_their_creator_only_in_the_version_of_quotas() {
         totals.get("ann").map(|it| it.deleted_links)
     }
 
-    let (mut catalog, version) = (cluster(1), VERSION_OF_QUOTAS);
+    let mut catalog = cluster(1);
+    let version = VERSION_OF_QUOTAS;
     assert_eq!(create_and_delete(&mut catalog, 1), None);
     applied(&mut catalog, &Command::RaiseVersion { version });
     assert_eq!(create_and_delete(&mut catalog, 2), Some(1));

@@ -22,7 +22,8 @@ fn a_change_copies_no_topic_but_its_own() {
     let before = catalog.clone();
     applied(&mut catalog, &create(200, "made", 1));
     applied(&mut catalog, &Command::DeleteTopic { id: topic_id(7) });
-    let (before, after) = (places(&before), places(&catalog));
+    let before = places(&before);
+    let after = places(&catalog);
     let shared = after.iter().filter(|place| before.contains(place));
     assert_eq!((after.len(), shared.count()), (100, 99));
 }

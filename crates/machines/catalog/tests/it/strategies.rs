@@ -226,8 +226,9 @@ fn of_closing() -> impl Strategy<Value = Command> {
             }
         }),
         (partition(), 0..2u32, 0..9u64, any::<bool>()).prop_map(|(it, epoch, end, is_proven)| {
-            let (partition, leader_epoch, end) =
-                (it.index, LeaderEpoch(epoch), Offset::new(end).unwrap());
+            let partition = it.index;
+            let leader_epoch = LeaderEpoch(epoch);
+            let end = Offset::new(end).unwrap();
             let ends = vec![FinalOffset {
                 partition,
                 leader_epoch,

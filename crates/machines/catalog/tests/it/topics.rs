@@ -73,7 +73,8 @@ fn many_topics_fill_the_nodes_evenly() {
         );
     }
     let loads: Vec<_> = catalog.loads().map(|(_, load)| load.leads).collect();
-    let (least, most) = (loads.iter().min().unwrap(), loads.iter().max().unwrap());
+    let least = loads.iter().min().unwrap();
+    let most = loads.iter().max().unwrap();
     assert!(most - least <= 2, "{loads:?}");
 }
 

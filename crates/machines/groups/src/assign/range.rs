@@ -16,18 +16,22 @@ pub fn assign_ranges(
     for topic in members.iter().copied().flatten() {
         *subscribers.entry(*topic).or_default() += 1;
     }
-    let (mut starts, mut assigned) = (SortedMap::new(), vec![Vec::new(); members.len()]);
+    let mut starts = SortedMap::new();
+    let mut assigned = vec![Vec::new(); members.len()];
     for (wanted, share) in members.iter().zip(&mut assigned) {
         for &topic in *wanted {
-            let (Some(count), Some(waiting)) = (topics.get(&topic), subscribers.get_mut(&topic))
-            else {
+            let Some(count) = topics.get(&topic) else {
+                continue;
+            };
+            let Some(waiting) = subscribers.get_mut(&topic) else {
                 continue;
             };
             let start: &mut u32 = starts.entry(topic).or_default();
             let end = *start + (count - *start).div_ceil(*waiting);
             let indexes = (*start..end).map(PartitionIndex);
             share.extend(indexes.map(|index| PartitionId { topic, index }));
-            (*start, *waiting) = (end, *waiting - 1);
+            *start = end;
+            *waiting -= 1;
         }
     }
     assigned

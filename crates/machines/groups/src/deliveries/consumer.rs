@@ -45,7 +45,8 @@ impl Consumer {
     /// Measures the time since the last request, if a batch was in progress. Returns the new pace.
     pub(super) fn measure(&mut self, now: Instant) -> Option<Pace> {
         let took = now.since(core::mem::replace(&mut self.last_seen, now));
-        let (batch, requested) = (self.batch.as_ref()?.0, self.requested_session);
+        let batch = self.batch.as_ref()?.0;
+        let requested = self.requested_session;
         if took > self.session {
             let pace = self.pace.get_or_insert_default();
             pace.time_out(now, batch, took, requested);
@@ -86,9 +87,10 @@ impl Consumer {
     /// Records that another member claims a held partition. Returns true if that member must keep waiting.
     pub(super) fn blocks_handover(&mut self, now: Instant, partition: PartitionId) -> bool {
         // A consumer that has never committed may never do so, so the new owner waits only one session for it.
-        let timeout = match self.will_commit {
-            true => self.session.max(HANDOVER_TIMEOUT),
-            false => self.session,
+        let timeout = if self.will_commit {
+            self.session.max(HANDOVER_TIMEOUT)
+        } else {
+            self.session
         };
         self.holds.get_mut(&partition).is_some_and(|hold| {
             let wanted = *hold.wanted.get_or_insert(now);

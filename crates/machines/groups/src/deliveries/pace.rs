@@ -65,9 +65,10 @@ impl Pace {
 
     /// Lowers the batch limit after another member failed to finish `lost` within its session.
     pub(super) fn take_over(&mut self, lost: Batch) {
-        let records = match lost.is_paced {
-            true => (lost.records / 4).clamp(1, TAKEOVER_RECORDS),
-            false => TAKEOVER_RECORDS,
+        let records = if lost.is_paced {
+            (lost.records / 4).clamp(1, TAKEOVER_RECORDS)
+        } else {
+            TAKEOVER_RECORDS
         };
         self.records_max = self.records_max.min(records);
     }
@@ -101,10 +102,11 @@ impl Pace {
         self.fastest = self.fastest.min(took);
         let target = (requested / 3).max(2 * self.fastest);
         let fitting = fitting(batch.records, took, target);
-        self.records_max = match took > target {
-            true => fitting,
+        self.records_max = if took > target {
+            fitting
+        } else {
             // The batch finished in time, so never lower the limit: it may have been small for lack of records.
-            false => fitting.clamp(self.records_max, GROWTH_MAX * self.records_max),
+            fitting.clamp(self.records_max, GROWTH_MAX * self.records_max)
         };
         self.expected = target;
     }

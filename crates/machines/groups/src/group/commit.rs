@@ -178,9 +178,10 @@ impl Group {
             return self.check(fence);
         };
         self.members.check(&fence.member, fence.instance.as_ref())?;
-        match state.is_away || fence.generation > state.epoch {
-            true => Err(Error::StaleMemberEpoch),
-            false => Ok(()),
+        if state.is_away || fence.generation > state.epoch {
+            Err(Error::StaleMemberEpoch)
+        } else {
+            Ok(())
         }
     }
 

@@ -52,17 +52,16 @@ impl Group {
                 .iter()
                 .filter_map(|it| it.state()?.selection.assignor)
         };
-        let (ranges, all) = (
-            asked().filter(|it| *it == Assignor::Range).count(),
-            asked().count(),
-        );
+        let ranges = asked().filter(|it| *it == Assignor::Range).count();
+        let all = asked().count();
         let keeps_ranges = || {
             self.protocol.as_deref() == Some(Assignor::Range.as_str())
                 && !self.members.iter().any(Member::reads_through_coordinator)
         };
-        match 2 * ranges > all || all == 0 && keeps_ranges() {
-            true => Assignor::Range,
-            false => Assignor::Uniform,
+        if 2 * ranges > all || all == 0 && keeps_ranges() {
+            Assignor::Range
+        } else {
+            Assignor::Uniform
         }
     }
 

@@ -23,14 +23,13 @@ impl Group {
     ) -> Result<(), Error> {
         let members = &self.members;
         let had_reconciling = members.reconciling() > 0;
-        let adds_nothing = match members.needs_server_assignment() {
-            false => !joiner.is_by_server(),
+        let adds_nothing = if members.needs_server_assignment() {
             // Most members have the same topics, so their joins need not visit the others.
-            true => {
-                let known = replaced.map_or_else(|| members.iter().next(), |it| members.get(it));
-                (had_reconciling || !is_reconciling)
-                    && known.is_some_and(|it| joiner.topics().is_subset(it.subscription.topics()))
-            }
+            let known = replaced.map_or_else(|| members.iter().next(), |it| members.get(it));
+            (had_reconciling || !is_reconciling)
+                && known.is_some_and(|it| joiner.topics().is_subset(it.subscription.topics()))
+        } else {
+            !joiner.is_by_server()
         };
         if adds_nothing {
             return Ok(());
@@ -60,9 +59,10 @@ impl Group {
 
     pub(super) fn wanted_partition_memory(&self, topics: &Topics) -> usize {
         let all = self.members.iter().map(|it| &it.subscription);
-        match self.members.needs_server_assignment() {
-            true => memory_of(topics, all, self.members.reconciling() > 0),
-            false => 0,
+        if self.members.needs_server_assignment() {
+            memory_of(topics, all, self.members.reconciling() > 0)
+        } else {
+            0
         }
     }
 }
@@ -76,9 +76,10 @@ fn memory_of<'a>(
     let names = subscriptions.flat_map(MemberSubscription::topics);
     let ids: SortedSet<TopicId> = names.filter_map(|it| Some(topics.get(it)?.0)).insert_all();
     let counts = ids.iter().map(|it| topics.chain_partitions(*it) as usize);
-    let bytes = match has_reconciling {
-        true => HELD_BYTES,
-        false => size_of::<PartitionId>(),
+    let bytes = if has_reconciling {
+        HELD_BYTES
+    } else {
+        size_of::<PartitionId>()
     };
     bytes * counts.sum::<usize>()
 }

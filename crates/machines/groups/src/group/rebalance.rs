@@ -41,7 +41,8 @@ impl Group {
             && self.members.reconciling() > 0
         {
             let at = cx.now.after(RETRY_DELAY);
-            (*earliest, *deadline) = (at, at.max(*deadline));
+            *earliest = at;
+            *deadline = at.max(*deadline);
             self.wake_at(at);
         }
         self.complete_if_joined(cx);
@@ -118,9 +119,12 @@ impl Group {
 
     /// Rebalances if created, deleted or enlarged topics make the assignment incomplete or stale.
     pub(crate) fn on_topics_changed(&mut self, cx: &mut Context<'_>) {
-        let is_stale = || match self.members.shares_chains() {
-            true => self.is_mixed_assignment_stale(cx.topics),
-            false => self.assigned() != self.assignable(cx.topics),
+        let is_stale = || {
+            if self.members.shares_chains() {
+                self.is_mixed_assignment_stale(cx.topics)
+            } else {
+                self.assigned() != self.assignable(cx.topics)
+            }
         };
         if self.is_assigned_by_server() && is_stale() {
             self.rebalance(cx);

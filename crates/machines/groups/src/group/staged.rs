@@ -73,7 +73,8 @@ impl Group {
         if let Some(Err(error)) = fence.map(|it| self.check_commit_fence(it)) {
             return cx.out.refuse(token, error);
         }
-        let (mut results, mut records) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut records = Vec::new();
         for (partition, commit) in request.offsets {
             let result = self.check_staged(cx, (transaction, fence), partition, &commit);
             if result.is_ok() {

@@ -23,7 +23,8 @@ impl Group {
 
     /// Forgets the users of departed members, once there are more entries than members.
     pub(crate) fn prune_users(&mut self) {
-        let (members, reserved) = (&self.members, &self.reserved);
+        let members = &self.members;
+        let reserved = &self.reserved;
         if self.users.len() > members.len() + reserved.len() {
             self.users
                 .retain(|id, _| members.get(id).is_some() || reserved.contains_key(id));

@@ -88,7 +88,8 @@ fn check_balanced(topics: &Topics, subscriptions: &Subscriptions, assigned: &Ass
     };
     for (a, wish_a) in subscriptions.iter().enumerate() {
         for (b, wish_b) in subscriptions.iter().enumerate() {
-            let (of_a, of_b) = (&assigned[a], &assigned[b]);
+            let of_a = &assigned[a];
+            let of_b = &assigned[b];
             if real(wish_a) == real(wish_b) {
                 assert!(of_a.len() <= of_b.len() + 1, "{of_a:?} and {of_b:?}");
                 for topic in wish_a {
@@ -130,7 +131,8 @@ fn moved(
 /// Returns the minimum number of moves that balances one topic, given each member's current count in `held`.
 fn fewest_moves(mut held: Vec<usize>, partitions: usize) -> usize {
     held.sort_unstable_by(|a, b| b.cmp(a));
-    let (each, extras) = (partitions / held.len(), partitions % held.len());
+    let each = partitions / held.len();
+    let extras = partitions % held.len();
     let quota = |rank: usize| each + usize::from(rank < extras);
     held.iter()
         .enumerate()

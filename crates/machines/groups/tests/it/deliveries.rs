@@ -56,7 +56,8 @@ impl World {
         assigned: &[PartitionId],
         after: Option<u64>,
     ) -> (usize, Duration) {
-        let (consumer, ahead) = (name.parse().unwrap(), after.map(cursor));
+        let consumer = name.parse().unwrap();
+        let ahead = after.map(cursor);
         let session = self.deliveries.begin_poll(self.now, &consumer, SESSION);
         self.deliveries.give_up(&consumer, TOPIC, ahead.as_ref());
         let claim = DeliveryRequest {
@@ -114,7 +115,8 @@ fn the_batch_size_adapts_to_a_slow_member_after_one_timeout() {
         (12_000, 30, false, 400..=500),
     ];
     for (per_batch, per_record, is_alone, expected) in cases {
-        let (mut world, mut records) = (World::default(), 0);
+        let mut world = World::default();
+        let mut records = 0;
         for round in 0..20 {
             if !is_alone {
                 world.poll("other", &[], None);

@@ -60,7 +60,8 @@ enum Op {
 }
 
 fn op(clients: usize) -> impl Strategy<Value = Op> {
-    let (client, topic) = (|| 0..clients, || 0..2_usize);
+    let client = || 0..clients;
+    let topic = || 0..2_usize;
     prop_oneof![
         60 => (client(), prop::bool::weighted(0.05)).prop_map(|(client, loses_reply)| Op::Send { client, loses_reply }),
         20 => client().prop_map(|client| Op::Revoke { client }),
@@ -85,7 +86,8 @@ fn history() -> impl Strategy<Value = (usize, Vec<Op>)> {
 #[test]
 fn a_large_group_rebalances_once_for_many_changes_and_assigns_meanwhile() {
     let join = |member: usize| format!("> reconcile g m{member} join topics=t\n");
-    let (burst, late) = (String::from_iter((0..300).map(join)), join(300));
+    let burst = String::from_iter((0..300).map(join));
+    let late = join(300);
     let script = format!(
         "> topic t 600\n{burst}> advance 1\n{late}> reconcile g m0 1 owns=\n> reconcile g m299 99\n"
     );

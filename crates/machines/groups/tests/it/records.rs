@@ -195,13 +195,15 @@ fn record() -> impl Strategy<Value = StateRecord> {
 proptest! {
     #[test]
     fn records_round_trip(record in record()) {
-        let (key, value) = (record.key(), record.value());
+        let key = record.key();
+        let value = record.value();
         prop_assert_eq!(StateRecord::decode(&key, value.as_deref()), Ok(record));
     }
 
     #[test]
     fn truncated_records_and_trailing_bytes_are_rejected(record in record(), cut in any::<prop::sample::Index>()) {
-        let (key, value) = (record.key(), record.value());
+        let key = record.key();
+        let value = record.value();
         let short = &key[..cut.index(key.len())];
         prop_assert!(StateRecord::decode(short, value.as_deref()).is_err());
         if let Some(value) = value {
@@ -324,7 +326,8 @@ fn unknown_versions_and_tags_are_rejected() {
 }
 
 fn membership_key() -> Vec<u8> {
-    let (group, value) = ("g".parse().unwrap(), None);
+    let group = "g".parse().unwrap();
+    let value = None;
     StateRecord::Membership { group, value }.key().into()
 }
 

@@ -180,9 +180,10 @@ impl Script {
         };
         let topics: SortedSet<TopicName> =
             list("topics").map(|name| name.parse().unwrap()).collect();
-        let metadata = match options.contains_key("owns") {
-            true => owning(&topics, list("owns")),
-            false => Bytes::from(format!("{who} wants {topics:?}").replace("TopicName", "")),
+        let metadata = if options.contains_key("owns") {
+            owning(&topics, list("owns"))
+        } else {
+            Bytes::from(format!("{who} wants {topics:?}").replace("TopicName", ""))
         };
         let subscription = match options.get("by") {
             None | Some(&"server") => MemberSubscription::ByServer { topics },
@@ -282,7 +283,8 @@ impl Script {
     }
 
     fn supersede(&mut self, old: &str, new: &str) {
-        let (topic, next) = (self.topics[old].0, self.topics[new].0);
+        let topic = self.topics[old].0;
+        let next = self.topics[new].0;
         self.successions.push((topic, next));
         self.handle(Input::Superseded { topic, next });
     }
@@ -338,7 +340,8 @@ impl Script {
         self.processes += 1;
         let mut loader = CoordinatorLoader::new();
         for record in &self.log {
-            let (key, value) = (record.key(), record.value());
+            let key = record.key();
+            let value = record.value();
             loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
         }
         for (topic, next) in &self.successions {
@@ -351,7 +354,8 @@ impl Script {
     }
 
     fn handle(&mut self, input: Input) {
-        let (groups, bytes) = (self.coordinator.group_count(), self.coordinator.bytes());
+        let groups = self.coordinator.group_count();
+        let bytes = self.coordinator.bytes();
         self.coordinator.set_room(groups::GrowthAllowance {
             groups: self.groups_max.saturating_sub(groups),
             new_group_bytes: (self.memory / 4 * 3).saturating_sub(bytes),
@@ -412,10 +416,8 @@ impl Script {
 fn owning<'a>(topics: &SortedSet<TopicName>, indexes: impl Iterator<Item = &'a str>) -> Bytes {
     let indexes = SortedSet::from_iter(indexes.map(|it| PartitionIndex(it.parse().unwrap())));
     let owned = topics.iter().map(|topic| (topic.clone(), indexes.clone()));
-    let (subscription, owned) = (
-        encode_subscription(topics),
-        encode_assignment(&owned.collect()),
-    );
+    let subscription = encode_subscription(topics);
+    let owned = encode_assignment(&owned.collect());
     [&[0, 1], &subscription[2..], &owned[2..]].concat().into()
 }
 

@@ -34,7 +34,8 @@ pub(super) fn source_groups<'a>(
     let numbered = numbered.filter(|(_, number)| number.parse::<u32>().is_ok());
     let stem = numbered.map_or("", |(stem, _)| stem);
     let owners = stem.match_indices('.').filter_map(move |(at, _)| {
-        let (group, topic) = (stem.get(..at)?, stem.get(at + 1..)?);
+        let group = stem.get(..at)?;
+        let topic = stem.get(at + 1..)?;
         let exists = topic.parse().is_ok_and(|it| catalog.topic(&it).is_some());
         (exists || stem.len() >= CUT_NAME_BYTES).then_some(group)
     });

@@ -74,12 +74,13 @@ impl<'a> Translation<'a> {
     ) -> Vec<Entry<'a>> {
         let mut entries = Vec::new();
         // The principal of the `topic` lines, or the reason to leave them out.
-        let mut section = match settings.allows_anonymous {
-            true => Ok(ANONYMOUS),
-            false => Err((
+        let mut section = if settings.allows_anonymous {
+            Ok(ANONYMOUS)
+        } else {
+            Err((
                 Note,
                 "left out: it is for clients without a login; add --allow-anonymous if Mosquitto admits them",
-            )),
+            ))
         };
         for (line, text) in lines(File::Acl, text) {
             match (text.split_once(' '), section) {
@@ -221,12 +222,12 @@ fn translate(filter: &str, is_pattern: bool) -> Result<Filter, String> {
             "{USER} and {CLIENT} are placeholders in Hark's rules, but text in Mosquitto's"
         ));
     }
-    let filter = match is_pattern {
-        true => filter.replace("%u", USER).replace("%c", CLIENT),
-        false if filter.contains("%u") => {
-            return Err("Mosquitto replaces %u only in a 'pattern' line".to_owned());
-        }
-        false => filter.to_owned(),
+    let filter = if is_pattern {
+        filter.replace("%u", USER).replace("%c", CLIENT)
+    } else if filter.contains("%u") {
+        return Err("Mosquitto replaces %u only in a 'pattern' line".to_owned());
+    } else {
+        filter.to_owned()
     };
     check_rule(&rule(EVERYBODY, All, Allow, &filter)).map_err(|why| why.0)?;
     filter.parse::<Filter>().map_err(|why| why.to_string())

@@ -155,7 +155,8 @@ mod tests {
     #[test]
     fn a_personal_denial_is_a_gap_in_every_topic() {
         let rules = ["allow * all topic *", "deny * write topic a.{user}"];
-        let (rules, ann) = (Rules::new(&rules.map(rule)), Subject::parse("ann"));
+        let rules = Rules::new(&rules.map(rule));
+        let ann = Subject::parse("ann");
         assert!(rules.allow_every_topic(ann, Read) && !rules.allow_every_topic(ann, Write));
     }
 

@@ -24,10 +24,8 @@ impl Rules {
     /// Returns whether a rule allows the operation on `*`, and none denies it on any topic.
     #[must_use]
     pub fn allow_every_topic(&self, subject: Subject<'_>, operation: Operation) -> bool {
-        let (indexes, mut all) = (
-            self.topic_indexes(subject),
-            self.resource_rights_of(subject),
-        );
+        let indexes = self.topic_indexes(subject);
+        let mut all = self.resource_rights_of(subject);
         let verdicts = indexes
             .iter()
             .map(|(_, it)| it.exact.values().chain(it.prefixes.values()));

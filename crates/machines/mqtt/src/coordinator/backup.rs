@@ -16,7 +16,8 @@ impl Coordinator {
         let all = self.table.sessions(after);
         let all = all.filter(|(_, it)| it.header.expiry.is_persistent());
         let mut all = all.filter(|(_, it)| !it.header.has_ended(self.time));
-        let (mut sessions, mut bytes) = (Vec::new(), 0);
+        let mut sessions = Vec::new();
+        let mut bytes = 0;
         while bytes < LIST_BYTES_MAX
             && let Some((client, session)) = all.next()
         {

@@ -114,9 +114,10 @@ impl Coordinator {
         {
             self.hold(Output::ShareVacated(share.clone()));
         }
-        match refused.is_empty() {
-            true => Reply::Done,
-            false => Reply::Refused(refused),
+        if refused.is_empty() {
+            Reply::Done
+        } else {
+            Reply::Refused(refused)
         }
     }
 
@@ -209,9 +210,10 @@ impl Coordinator {
         let client = &connect.client;
         let old = &self.table.get(client)?.header;
         if old.connection == connect.connection {
-            return Some(match old.is_online() {
-                true => self.export(client),
-                false => Reply::Fenced,
+            return Some(if old.is_online() {
+                self.export(client)
+            } else {
+                Reply::Fenced
             });
         }
         if old.is_closed_to(connect.user.as_deref(), self.time) {

@@ -77,7 +77,9 @@ impl Coordinator {
             .sessions(after.or(Some(prefix)))
             .take_while(|(client, _)| client.starts_with(prefix))
             .map(|(client, session)| SessionSummary::of(client, session));
-        let (mut sessions, mut bytes, mut has_more) = (Vec::new(), 0, false);
+        let mut sessions = Vec::new();
+        let mut bytes = 0;
+        let mut has_more = false;
         for summary in first.into_iter().chain(others) {
             has_more = sessions.len() >= max || bytes >= LIST_BYTES_MAX;
             if has_more {

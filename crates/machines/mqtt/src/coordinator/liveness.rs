@@ -62,9 +62,10 @@ impl Liveness {
             .is_some_and(|it| it.0 != owner.boot);
         let rounds = self.silent_rounds.entry(owner).or_default();
         *rounds += 1;
-        match has_restarted || down.contains(&owner.node) {
-            true => *rounds > ROUNDS_IF_DOWN,
-            false => *rounds > ROUNDS_IF_UP,
+        if has_restarted || down.contains(&owner.node) {
+            *rounds > ROUNDS_IF_DOWN
+        } else {
+            *rounds > ROUNDS_IF_UP
         }
     }
 }
@@ -77,7 +78,8 @@ impl Coordinator {
     }
 
     pub(super) fn reconcile(&mut self, owner: NodeRun, below: u64, open: Vec<u64>) -> Reply {
-        let (mut unknown, mut closed) = (SortedSet::from_iter(open), Vec::new());
+        let mut unknown = SortedSet::from_iter(open);
+        let mut closed = Vec::new();
         for (number, client) in self.table.connections_of(owner) {
             if !unknown.remove(number) && *number < below {
                 closed.push(client.clone());

@@ -271,7 +271,8 @@ impl SessionTable {
             replaced.iter().for_each(|it| self.unindex_subscription(it));
         }
         self.bytes = self.bytes - session.progress.size() + update.progress.size();
-        (session.header.revision, session.progress) = (update.revision, update.progress);
+        session.header.revision = update.revision;
+        session.progress = update.progress;
         self.sessions.insert(client, session);
     }
 

@@ -114,7 +114,8 @@ impl Coordinator {
 
 /// Returns true if ending the session loses no message.
 fn is_empty(session: &StoredSession) -> bool {
-    let (header, progress) = (&session.header, &session.progress);
+    let header = &session.header;
+    let progress = &session.progress;
     !header.is_online()
         && header.will.is_none()
         && session.subscriptions.is_empty()

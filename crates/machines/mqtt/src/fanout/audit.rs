@@ -169,7 +169,8 @@ impl Fanout {
     /// Sends the winner of a conflict, unless the subscriber has got another message of its name since the audit.
     pub fn correct(&mut self, id: SubscriberId, winner: &Arc<SharedMessage>) -> Option<Waker> {
         let subscriber = self.subscribers.get_mut(id.0)?.as_mut()?;
-        let (message, name) = (&winner.message, &winner.message.name);
+        let message = &winner.message;
+        let name = &winner.message.name;
         let is_settled = subscriber.values.0.get(name)?.is_settled;
         if !(is_settled && subscriber.is_current() && subscriber.has_room_for(winner, &self.meter))
         {

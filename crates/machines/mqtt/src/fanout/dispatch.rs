@@ -25,7 +25,8 @@ impl Fanout {
         members: Option<&[SubscriberId]>,
     ) -> DispatchOutcome {
         self.choose_audit(chunk);
-        let (is_live, own_tree) = (members.is_none(), OnceCell::new());
+        let is_live = members.is_none();
+        let own_tree = OnceCell::new();
         // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
         let mut waste_left = members.map_or(usize::MAX, |it| {
             MATCHES_PER_INSERTION * self.filter_count(it)
@@ -33,7 +34,8 @@ impl Fanout {
         let link = chunk.end.topic();
         let positions = chunk.records.iter().map(|it| (it.partition, it.offset));
         let mut next = chunk.end.clone().before(positions);
-        let (mut dispatched, mut matches) = (DispatchOutcome::default(), Vec::new());
+        let mut dispatched = DispatchOutcome::default();
+        let mut matches = Vec::new();
         for record in chunk.records {
             let position = Position::of(link, record);
             matches.clear();
@@ -63,7 +65,10 @@ impl Fanout {
                 .and_then(|_| SharedMessage::of(link, record, &self.meter));
             matches.order_by_key(|(id, _)| *id);
             for own in matches.chunk_by(|a, b| a.0 == b.0) {
-                let (Some(entry), Some((id, _))) = (&entry, own.first()) else {
+                let Some(entry) = &entry else {
+                    break;
+                };
+                let Some((id, _)) = own.first() else {
                     break;
                 };
                 let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
@@ -73,11 +78,14 @@ impl Fanout {
                     continue;
                 };
                 subscriber.skip_to(&next);
-                let entry = match subscriber.has_room_for(entry, &self.meter) {
-                    true => Some(Arc::clone(entry)),
-                    false if subscriber.is_waiting() => (self.meter.overdraw(&subscriber.tenant))
-                        .and_then(|meter| SharedMessage::of(link, record, &meter)),
-                    false => None,
+                let entry = if subscriber.has_room_for(entry, &self.meter) {
+                    Some(Arc::clone(entry))
+                } else if subscriber.is_waiting() {
+                    self.meter
+                        .overdraw(&subscriber.tenant)
+                        .and_then(|meter| SharedMessage::of(link, record, &meter))
+                } else {
+                    None
                 };
                 if let Some(entry) = entry {
                     dispatched

@@ -121,7 +121,8 @@ impl Subscriber {
     }
 
     pub(super) fn take(&mut self, max: usize, waker: &Waker, meter: &MemoryMeter) -> Vec<Delivery> {
-        let (mut deliveries, mut bytes) = (Vec::new(), 0);
+        let mut deliveries = Vec::new();
+        let mut bytes = 0;
         while deliveries.len() < max
             && bytes < TAKE_BYTES_MAX
             && let Some(delivery) = self.inbox.pop_front()
@@ -156,7 +157,8 @@ impl Subscriber {
     /// Empties the inbox, and lags from its first message on.
     pub(super) fn clear(&mut self, meter: &MemoryMeter) {
         meter.remove(self.inbox.iter().map(cost).sum());
-        (self.inbox, self.inbox_bytes) = (VecDeque::new(), 0);
+        self.inbox = VecDeque::new();
+        self.inbox_bytes = 0;
         self.corrections = 0;
         self.lag = Some(self.taken.clone());
     }

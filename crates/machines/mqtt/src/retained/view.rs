@@ -127,7 +127,8 @@ impl RetainedView<'_> {
         item: impl Fn(&str, &Retained) -> (T, usize),
     ) -> RetainedPage<T> {
         let mut names = self.candidates(filter, after).zip(1..);
-        let (mut items, mut bytes) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut bytes = 0;
         while let Some(((name, it), examined)) = names.next() {
             let is_live = it.size > 0 && it.expires > self.time;
             if is_live && filter.matches(name) && (self.is_wanted)(name) {
@@ -165,9 +166,12 @@ impl RetainedView<'_> {
         let [mut own, mut inherited] = [self.own, self.inherited].map(|index| {
             let names = index.map(|it| it.names.range::<str, _>(range));
             let names = names.into_iter().flatten().map(|(name, it)| (&**name, it));
-            let is_candidate = move |(name, _): &(&str, _)| match has_wildcard {
-                true => name.starts_with(prefix),
-                false => *name == prefix,
+            let is_candidate = move |(name, _): &(&str, _)| {
+                if has_wildcard {
+                    name.starts_with(prefix)
+                } else {
+                    *name == prefix
+                }
             };
             names.take_while(is_candidate).peekable()
         });

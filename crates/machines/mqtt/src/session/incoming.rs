@@ -165,9 +165,10 @@ impl Receiver {
 
     /// Queues a publish with QoS 0, which delays no request that is already queued.
     pub(super) fn linger(&mut self, message: Message, until: Instant, saver: &mut Saver) {
-        let until = match self.queue.is_empty() {
-            true => Some(until),
-            false => self.lingers_until,
+        let until = if self.queue.is_empty() {
+            Some(until)
+        } else {
+            self.lingers_until
         };
         self.push(InboundPacket::Publish(None, message), false, saver);
         self.lingers_until = until;
@@ -279,7 +280,8 @@ impl Receiver {
     }
 
     fn begin_round(&mut self, id: Option<PacketId>, message: Message, saver: &Saver) -> Next {
-        let (mut round, mut ids) = (Round::new(), SortedSet::new());
+        let mut round = Round::new();
+        let mut ids = SortedSet::new();
         let mut next = Some(InboundPacket::Publish(id, message));
         while let Some(InboundPacket::Publish(id, message)) = next {
             ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));

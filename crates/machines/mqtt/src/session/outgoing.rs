@@ -204,7 +204,8 @@ impl Window {
             Some(slot) => {
                 self.unsent -= usize::from(!slot.is_sent);
                 self.has_extra_releases |= !slot.is_sent || slot.stage == PublishStage::Released;
-                (slot.stage, slot.is_sent) = (PublishStage::Released, true);
+                slot.stage = PublishStage::Released;
+                slot.is_sent = true;
                 saver.send_after_save(release(id));
                 self.held.on_receipt(id);
             }
@@ -279,7 +280,8 @@ impl Window {
         }
         let id = self.ids.next_exact(|it| is_free(&self.slots, it));
         if let Some(slot) = self.slots.iter_mut().rfind(|it| Some(it.id) == publish.id) {
-            (slot.id, slot.is_provisional) = (id, false);
+            slot.id = id;
+            slot.is_provisional = false;
         }
         publish.id = Some(id);
         saver.send_after_save(OutboundPacket::Publish(publish));
@@ -304,7 +306,8 @@ impl Window {
             saver.send(release(old));
             let new = self.next_common();
             if let Some(slot) = self.slots.iter_mut().find(|it| it.id == old) {
-                (slot.id, slot.is_provisional) = (new, true);
+                slot.id = new;
+                slot.is_provisional = true;
             }
         }
     }

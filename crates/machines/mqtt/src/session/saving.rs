@@ -85,9 +85,10 @@ impl Saver {
 
     /// Notes a change, and returns the save that will cover it. A session that ends with its connection needs none.
     pub(super) fn note(&mut self, urgency: Urgency) -> Revision {
-        match self.is_persistent {
-            true => self.schedule(urgency),
-            false => Revision::default(),
+        if self.is_persistent {
+            self.schedule(urgency)
+        } else {
+            Revision::default()
         }
     }
 
@@ -196,13 +197,15 @@ impl Saver {
     }
 
     pub(super) fn begin_save(&mut self) -> (u64, Vec<SubscriptionChange>) {
-        (self.due, self.begun.0) = (None, self.begun.0 + 1);
+        self.due = None;
+        self.begun.0 += 1;
         let edits = self.saving.insert(core::mem::take(&mut self.edits));
         (self.begun.0, edits.clone())
     }
 
     pub(super) fn on_saved(&mut self) {
-        (self.saving, self.saved) = (None, self.begun);
+        self.saving = None;
+        self.saved = self.begun;
         self.unconfirmed
             .retain(|(revision, _)| *revision > self.saved);
     }

@@ -166,16 +166,19 @@ impl SentValues {
             return false;
         };
         // The copy of a will may be dated long before it.
-        let time = match entry.is_will {
-            true => entry.timestamp,
-            false => copy.timestamp,
+        let time = if entry.is_will {
+            entry.timestamp
+        } else {
+            copy.timestamp
         };
         // Offsets do not suffice, because the two may be in different companions.
-        let is_replaced = match copy.partition == value.partition {
+        let is_replaced = if copy == value {
             // Clients that ignore retained values must still get what is published after their subscription.
-            _ if copy == value => time < self.time_at(subscribed_at),
-            true => copy.offset < value.offset && time <= value.timestamp,
-            false => time < value.timestamp,
+            time < self.time_at(subscribed_at)
+        } else if copy.partition == value.partition {
+            copy.offset < value.offset && time <= value.timestamp
+        } else {
+            time < value.timestamp
         };
         let mut matching = subscriptions.keys().filter(|it| it.matches(name));
         is_replaced && matching.all(|it| self.subscribed_at.get(it) >= Some(&subscribed_at))

@@ -34,7 +34,8 @@ impl Session {
             return;
         };
         let filters = Vec::from_iter(requests.iter().map(|it| it.filter.clone()));
-        let (mut granted, mut needed) = (Vec::new(), Revision::default());
+        let mut granted = Vec::new();
+        let mut needed = Revision::default();
         for (request, starts) in requests.into_iter().zip(starts) {
             granted.push(starts.and_then(|it| self.subscribe(now, request, it)).map(
                 |(qos, revision)| {
@@ -101,10 +102,8 @@ impl Session {
             mut options,
             retained,
         } = request;
-        let (old, is_shared) = (
-            self.subscriptions.get(&filter),
-            SharedSubscription::is_prefix_of(&filter),
-        );
+        let old = self.subscriptions.get(&filter);
+        let is_shared = SharedSubscription::is_prefix_of(&filter);
         if is_shared {
             // A queue gives a message to another member after a failure, which QoS 2 forbids.
             options.qos = options.qos.min(Qos::AtLeastOnce);
@@ -164,7 +163,8 @@ impl Session {
     }
 
     fn unsubscribe(&mut self, id: PacketId, filters: Vec<Filter>) {
-        let (mut existed, mut needed) = (Vec::new(), Revision::default());
+        let mut existed = Vec::new();
+        let mut needed = Revision::default();
         for filter in filters {
             existed.push(self.subscriptions.contains_key(&filter));
             if self.remove_subscription(&filter) {

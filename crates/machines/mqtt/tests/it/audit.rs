@@ -123,10 +123,13 @@ fn only_a_message_that_has_lost_is_followed_by_the_winner() {
 #[test]
 fn the_last_delivery_of_each_name_is_its_newest_value() {
     for seed in 0..50 {
-        let (mut rng, mut node) = (Rng::new(seed), Node::new());
-        let (mut rounds, mut newest) = ([0; ORIGINS], SortedMap::new());
+        let mut rng = Rng::new(seed);
+        let mut node = Node::new();
+        let mut rounds = [0; ORIGINS];
+        let mut newest = SortedMap::new();
         for _ in 0..60 {
-            let (origin, name) = (rng.index(ORIGINS), rng.index(5).to_string());
+            let origin = rng.index(ORIGINS);
+            let name = rng.index(5).to_string();
             rounds[origin] += 1 + rng.index(4);
             let second = (rounds[origin] * ORIGINS + origin) as i64;
             node.arrive(&name, origin, second, true);

@@ -14,7 +14,8 @@ const RECORDS_PER_READ: usize = 20;
 
 /// Resumes subscribers at random cursors, each with a name of its own. Returns the number of reads until all are live.
 fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUpStrategy]) -> usize {
-    let (mut rng, mut log) = (Rng::new(1), Log::new(partitions));
+    let mut rng = Rng::new(1);
+    let mut log = Log::new(partitions);
     let mut ends = Vec::new();
     for index in 0..RECORDS {
         ends.push(log.end());
@@ -54,10 +55,8 @@ fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUpStrategy])
 
 #[test]
 fn a_fleet_catches_up_in_few_passes_over_the_log() {
-    let (sweep, both) = (
-        [CatchUpStrategy::Sweep],
-        [CatchUpStrategy::Sweep, CatchUpStrategy::Turn],
-    );
+    let sweep = [CatchUpStrategy::Sweep];
+    let both = [CatchUpStrategy::Sweep, CatchUpStrategy::Turn];
     // The subscribers, the partitions, the kinds of reads, and the most passes.
     let rows: [(_, _, &[_], _); 4] = [
         (200, 1, &sweep, 1),
@@ -78,7 +77,8 @@ fn a_fleet_catches_up_in_few_passes_over_the_log() {
 fn only_a_subscriber_far_behind_waits_for_admission() {
     let mut fanout = Fanout::new(topic(), None, MemoryMeter::new(1 << 20));
     fanout.start(cursor(0, [50_000, 50_000]));
-    let (far, near) = (cursor(0, [0, 50_000]), cursor(0, [49_000, 49_000]));
+    let far = cursor(0, [0, 50_000]);
+    let near = cursor(0, [49_000, 49_000]);
     for start in [&far, &near] {
         let id = fanout.join("reader".into(), start.clone(), None);
         fanout.take(id, 1, Waker::noop());
@@ -101,7 +101,8 @@ fn only_a_subscriber_far_behind_waits_for_admission() {
 
 #[test]
 fn a_message_that_fills_the_meter_alone_is_delivered() {
-    let (mut log, meter) = (Log::new(1), MemoryMeter::new(4 << 10));
+    let mut log = Log::new(1);
+    let meter = MemoryMeter::new(4 << 10);
     let large = Message {
         payload: vec![0; 8 << 10].into(),
         ..message("a")

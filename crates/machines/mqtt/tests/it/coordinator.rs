@@ -63,7 +63,8 @@ fn a_reconciliation_closes_only_the_connections_that_it_covers() {
         (5, vec![], vec![], true),
     ];
     for (below, open, unknown, stays) in rows {
-        let (mut host, owner) = (Host::new(1), owner(2));
+        let mut host = Host::new(1);
+        let owner = owner(2);
         host.connect(connect(connection(2, 5), 0, None));
         assert_eq!(heartbeat(&mut host, owner, &open), Reply::Verdict(false));
         assert_eq!(
@@ -88,10 +89,12 @@ fn wills_and_expiry_keep_their_times_across_restarts() {
         (never, Some(3), Some(3), None),
     ];
     for row @ (expiry, delay, will_at, end_at) in rows {
-        let (mut host, id) = (Host::new(1), connection(2, 1));
+        let mut host = Host::new(1);
+        let id = connection(2, 1);
         host.connect(connect(id, expiry, delay));
         host.disconnect(id, None, false);
-        let (mut wills, mut ended) = (Vec::new(), None);
+        let mut wills = Vec::new();
+        let mut ended = None;
         for second in 0..12 {
             let is_due = host.machine.deadline() == Some(time(second));
             assert_eq!(
@@ -121,7 +124,8 @@ fn only_a_resumption_within_the_delay_cancels_a_will() {
         (10, false, true, false),
     ];
     for row @ (second, is_clean, waits, is_resumed) in rows {
-        let (mut host, first) = (Host::new(1), connection(1, 1));
+        let mut host = Host::new(1);
+        let first = connection(1, 1);
         host.connect(connect(first, 10, Some(3)));
         host.disconnect(first, None, false);
         host.seconds = second;
@@ -150,7 +154,9 @@ fn only_a_resumption_within_the_delay_cancels_a_will() {
 
 #[test]
 fn a_late_repeat_of_a_connect_does_not_revive_its_connection() {
-    let (mut host, first, second) = (Host::new(1), connection(2, 1), connection(3, 1));
+    let mut host = Host::new(1);
+    let first = connection(2, 1);
+    let second = connection(3, 1);
     let late = ConnectRequest {
         is_clean: true,
         ..connect(first, 0, Some(0))
@@ -176,7 +182,8 @@ fn without_room_only_a_session_that_ends_with_its_connection_begins() {
 
 #[test]
 fn without_room_a_session_opens_no_publishes_beyond_the_receive_maximum() {
-    let (mut host, request) = (Host::new(1), connect(connection(1, 1), 100, None));
+    let mut host = Host::new(1);
+    let request = connect(connection(1, 1), 100, None);
     host.connect(request.clone());
     // The free memory, the open publishes, and whether they are saved.
     let rows = [
@@ -208,7 +215,8 @@ fn without_room_a_session_opens_no_publishes_beyond_the_receive_maximum() {
 
 #[test]
 fn a_late_connect_does_not_revive_a_connection_whose_will_a_new_coordinator_has_published() {
-    let (mut host, id) = (Host::new(0), connection(1, 1));
+    let mut host = Host::new(0);
+    let id = connection(1, 1);
     host.connect(connect(id, 0, Some(0)));
     host.disconnect(id, None, false);
     host.restart(owner(2));

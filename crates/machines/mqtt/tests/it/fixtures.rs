@@ -62,7 +62,8 @@ impl Host {
     }
 
     pub(crate) fn feed(&mut self, input: Input) -> Option<Reply> {
-        let (now, mut reply) = (time(self.seconds), None);
+        let now = time(self.seconds);
+        let mut reply = None;
         self.machine.handle(now, input);
         while let Some(output) = self.machine.poll() {
             match output {

@@ -227,9 +227,12 @@ impl Generator {
     }
 
     fn update(&mut self) -> SessionUpdate {
-        let edits = self.list(|it| match it.flag() {
-            true => SubscriptionChange::Subscribe(it.subscription()),
-            false => SubscriptionChange::Unsubscribe(it.filter()),
+        let edits = self.list(|it| {
+            if it.flag() {
+                SubscriptionChange::Subscribe(it.subscription())
+            } else {
+                SubscriptionChange::Unsubscribe(it.filter())
+            }
         });
         SessionUpdate {
             revision: self.number(),

@@ -54,7 +54,8 @@ const HOMES: [Home; 4] = [
 impl Site {
     /// Returns a site where the client has subscribed.
     fn new(home: Home) -> Self {
-        let (mut host, id) = (Host::new(1), connection(1, 0));
+        let mut host = Host::new(1);
+        let id = connection(1, 0);
         host.connect(connect(id, 100, None));
         let mut subscription = subscription("#", cursor(0, [0]));
         Arc::make_mut(&mut subscription).options.qos = Qos::ExactlyOnce;
@@ -222,7 +223,8 @@ fn pairs() -> impl Iterator<Item = (Home, Home)> {
 #[test]
 fn a_client_that_stays_gets_each_message_once_and_no_other_release() {
     for home in &HOMES[..3] {
-        let (mut client, mut site) = (Client::new(), Site::new(*home));
+        let mut client = Client::new();
+        let mut site = Site::new(*home);
         client.visit(&mut site, 3, Loss::FromClient);
         client.visit(&mut site, 3, Loss::ToClient);
         client.visit(&mut site, 3, Loss::None);
@@ -234,8 +236,9 @@ fn a_client_that_stays_gets_each_message_once_and_no_other_release() {
 #[test]
 fn a_resend_is_not_mistaken_for_the_message_of_another_coordinator() {
     for case in pairs() {
-        let (mut client, mut first, mut second) =
-            (Client::new(), Site::new(case.0), Site::new(case.1));
+        let mut client = Client::new();
+        let mut first = Site::new(case.0);
+        let mut second = Site::new(case.1);
         client.visit(&mut first, 256, Loss::ToClient);
         client.visit(&mut second, 256, Loss::FromClient);
         client.visit(&mut first, 256, Loss::None);
@@ -246,8 +249,9 @@ fn a_resend_is_not_mistaken_for_the_message_of_another_coordinator() {
 #[test]
 fn an_imported_session_releases_the_ids_that_its_predecessor_has_left() {
     for (case, loss) in pairs().flat_map(|it| [(it, Loss::None), (it, Loss::ToClient)]) {
-        let (mut client, mut first, mut second) =
-            (Client::new(), Site::new(case.0), Site::new(case.1));
+        let mut client = Client::new();
+        let mut first = Site::new(case.0);
+        let mut second = Site::new(case.1);
         client.visit(&mut first, 256, Loss::FromClient);
         client.visit(&mut second, 256, Loss::ToClient);
         first.import(&second);
@@ -259,7 +263,8 @@ fn an_imported_session_releases_the_ids_that_its_predecessor_has_left() {
 
 #[test]
 fn an_imported_session_delivers_exactly_once_after_its_first_receipt() {
-    let (mut client, mut site) = (Client::new(), Site::new(HOMES[1]));
+    let mut client = Client::new();
+    let mut site = Site::new(HOMES[1]);
     site.import(&Site::new(Home::Cluster));
     client.visit(&mut site, 1, Loss::None);
     client.visit(&mut site, 2, Loss::FromClient);
@@ -270,7 +275,8 @@ fn an_imported_session_delivers_exactly_once_after_its_first_receipt() {
 #[test]
 fn a_session_that_is_handed_over_delivers_exactly_once() {
     for (first, second) in LOSSES.into_iter().flat_map(|a| LOSSES.map(|b| (a, b))) {
-        let (mut client, mut site) = (Client::new(), Site::new(HOMES[1]));
+        let mut client = Client::new();
+        let mut site = Site::new(HOMES[1]);
         client.is_terse = false;
         for (slot, loss) in [(1, first), (0, second), (2, first), (1, Loss::None)] {
             client.visit(&mut site, 3, loss);
@@ -287,7 +293,8 @@ fn a_session_that_is_handed_over_delivers_exactly_once() {
 fn an_id_that_a_discarded_copy_has_left_hides_no_message_after_a_hand_over() {
     let rows = LOSSES.into_iter().flat_map(|it| [(it, false), (it, true)]);
     for ((loss, is_terse), last) in rows.flat_map(|it| [(it, None), (it, Some(HOMES[2]))]) {
-        let (mut client, mut other) = (Client::new(), Site::new(HOMES[2]));
+        let mut client = Client::new();
+        let mut other = Site::new(HOMES[2]);
         client.is_terse = is_terse;
         client.visit(&mut Site::new(HOMES[1]), 15, Loss::Receipts);
         client.visit(&mut other, 0, Loss::None);

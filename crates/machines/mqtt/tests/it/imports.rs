@@ -14,7 +14,8 @@ const HUB: u16 = 1;
 const EDGE: u16 = 2;
 
 pub(crate) fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
-    let (client, session) = (CLIENT.into(), Box::new(session.clone()));
+    let client = CLIENT.into();
+    let session = Box::new(session.clone());
     host.call(Request::Import {
         client,
         session,
@@ -155,7 +156,9 @@ fn a_part_that_is_resumed_alone_does_not_replace_the_merged_session() {
 fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
     let earlier = visited(connection(3, 1), 10, false, "earlier", 5);
     for (node, unsent_saves) in [(HUB, 0), (EDGE, 0), (EDGE, 1), (EDGE, 3)] {
-        let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(node, 1));
+        let mut hub = Host::new(HUB);
+        let mut edge = Host::new(EDGE);
+        let id = connection(node, 1);
         let home = if node == HUB { &mut hub } else { &mut edge };
         home.advance_to(20);
         home.connect(ConnectRequest {
@@ -312,9 +315,10 @@ fn a_restored_session_continues_in_the_new_links_within_their_ends() {
     let Reply::Backup { sessions, has_more } = old.call(Request::Backup { after: None }) else {
         panic!("no page");
     };
-    let ([(client, saved)], false) = (sessions.as_slice(), has_more) else {
+    let [(client, saved)] = sessions.as_slice() else {
         panic!("{sessions:?}");
     };
+    assert!(!has_more);
     // The end of the backup, and the offsets of a new and of a surviving session. The latter sends its open message again.
     for (end, expected) in [(9, [5, 4]), (3, [3, 3])] {
         let ends = vec![cursor(1, [end]).positions()[0].1];
@@ -375,7 +379,9 @@ fn a_restore_gives_a_surviving_session_its_open_message_from_before_a_change_of_
 fn a_copy_is_lost_once_the_cluster_has_published_its_will() {
     // The expiry, and whether the will is stored yet.
     for row @ (expiry, is_confirmed) in [(0, false), (0, true), (100, false), (100, true)] {
-        let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(EDGE, 1));
+        let mut hub = Host::new(HUB);
+        let mut edge = Host::new(EDGE);
+        let id = connection(EDGE, 1);
         edge.connect(connect(id, expiry, Some(0)));
         let copy = edge.session().unwrap();
         assert_eq!(import(&mut hub, copy, false), Reply::Done);
@@ -394,7 +400,9 @@ fn a_copy_is_lost_once_the_cluster_has_published_its_will() {
 
 #[test]
 fn a_delayed_will_that_the_cluster_publishes_neither_returns_nor_is_withdrawn() {
-    let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(EDGE, 1));
+    let mut hub = Host::new(HUB);
+    let mut edge = Host::new(EDGE);
+    let id = connection(EDGE, 1);
     edge.connect(connect(id, 100, Some(5)));
     edge.disconnect(id, None, false);
     let mut copy = edge.session().unwrap().clone();
@@ -412,7 +420,9 @@ fn a_delayed_will_that_the_cluster_publishes_neither_returns_nor_is_withdrawn() 
 
 #[test]
 fn a_later_copy_names_the_connection_that_it_replaces() {
-    let (mut hub, mut edge, old) = (Host::new(HUB), Host::new(EDGE), connection(HUB, 1));
+    let mut hub = Host::new(HUB);
+    let mut edge = Host::new(EDGE);
+    let old = connection(HUB, 1);
     hub.connect(connect(old, 0, None));
     edge.advance_to(1);
     edge.connect(connect(connection(EDGE, 1), 0, None));
@@ -434,16 +444,15 @@ fn a_later_copy_names_the_connection_that_it_replaces() {
 
 #[test]
 fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
-    let (mut hub, edge) = (
-        Host::new(HUB),
-        visited(connection(EDGE, 1), 0, false, "edge", 9),
-    );
+    let mut hub = Host::new(HUB);
+    let edge = visited(connection(EDGE, 1), 0, false, "edge", 9);
     let mut copy = edge.session().unwrap().clone();
     hub.machine.set_memory(quota::Budget::new(100, 0));
     assert_eq!(import(&mut hub, &copy, false), Reply::Full);
     hub.machine.set_memory(quota::Budget::new(10_000, 0));
     assert_eq!(import(&mut hub, &copy, false), Reply::Done);
-    (copy.header.revision, copy.progress) = (0, SessionProgress::default());
+    copy.header.revision = 0;
+    copy.progress = SessionProgress::default();
     assert_eq!(import(&mut hub, &copy, true), Reply::Done);
     let mut expected = edge.session().unwrap().clone();
     expected.progress.packet_ids = PacketIdState::Unknown;

@@ -64,11 +64,9 @@ fn view(index: &RetainedIndex, second: i64) -> RetainedView<'_> {
 }
 
 fn pages_of(view: &RetainedView<'_>, filter: &str, max: usize) -> Vec<Vec<u64>> {
-    let (filter, mut pages, mut after) = (
-        filter.parse().unwrap(),
-        Vec::new(),
-        None::<mqtt::ByteString>,
-    );
+    let filter = filter.parse().unwrap();
+    let mut pages = Vec::new();
+    let mut after = None::<mqtt::ByteString>;
     loop {
         let page = view.positions(&filter, after.as_deref(), max);
         pages.push(page.items.iter().map(|it| it.0.offset.get()).collect());
@@ -227,7 +225,8 @@ fn an_expired_message_is_left_out() {
 
 #[test]
 fn only_a_new_name_needs_room() {
-    let (mut index, cost) = (RetainedIndex::default(), RetainedIndex::cost_of("a"));
+    let mut index = RetainedIndex::default();
+    let cost = RetainedIndex::cost_of("a");
     // The name, the payload and the room, whether the record is accepted, and the bytes after it.
     let steps = [
         ("a", "1", cost - 1, false, 0),

@@ -92,7 +92,8 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
 
 #[test]
 fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message() {
-    let (node, imported) = (Home::Node(Slot(1)), PacketIdState::Unknown);
+    let node = Home::Node(Slot(1));
+    let imported = PacketIdState::Unknown;
     let known = PacketIdState::Known(id(1));
     // The home, the state of the ids, the DUP flag, and whether the message is new.
     let rows = [
@@ -112,9 +113,10 @@ fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message()
             qos: Qos::ExactlyOnce,
             ..message("a")
         };
-        let packet = match is_resend {
-            true => InboundPacket::Resend(id(1), message),
-            false => InboundPacket::Publish(Some(id(1)), message),
+        let packet = if is_resend {
+            InboundPacket::Resend(id(1), message)
+        } else {
+            InboundPacket::Publish(Some(id(1)), message)
         };
         session.handle(Instant::ZERO, Input::Packet(packet));
         let begins_to_store = matches!(session.poll(), Some(Output::FindEnds(_)));
@@ -207,7 +209,8 @@ fn a_deleted_message_frees_its_slot_and_with_qos_2_also_its_id() {
 
 #[test]
 fn a_subscription_without_room_is_refused_in_its_suback() {
-    let (mut host, link) = (Host::new(1), connection(1, 1));
+    let mut host = Host::new(1);
+    let link = connection(1, 1);
     host.connect(connect(link, 100, None));
     let mut session = resume(SessionProgress::default());
     let mut subscribe = |filters: &[&str], room| {

@@ -47,10 +47,14 @@ impl Layout {
     /// Tries to keep a replica on node `left` instead of moving it to node `new`. Returns true on success.
     fn keep(&mut self, partition: usize, new: usize, left: usize) -> bool {
         self.replace(partition, new, left);
-        let (Some(from), Some(to)) = (self.nodes.get(new), self.nodes.get(left)) else {
+        let Some(from) = self.nodes.get(new) else {
             return false;
         };
-        let (id, lacks) = (from.id, from.is_far_below_share());
+        let Some(to) = self.nodes.get(left) else {
+            return false;
+        };
+        let id = from.id;
+        let lacks = from.is_far_below_share();
         if !lacks && to.load <= to.most + to.slack {
             return true;
         }

@@ -70,7 +70,8 @@ impl Layout {
         let sizes = racks.iter().map(|rack| rack.nodes);
         let shares = spans(&sizes.clone().collect::<Vec<_>>(), partitions, copies);
         for node in &mut nodes {
-            (node.least, node.most) = (shares[node.rack].least, shares[node.rack].most);
+            node.least = shares[node.rack].least;
+            node.most = shares[node.rack].most;
         }
         Self {
             replicas: vec![Vec::with_capacity(copies); partitions],
@@ -125,7 +126,8 @@ impl Layout {
 
     /// Finds a move of this partition that could be cancelled. Returns its target node and its source node.
     pub(super) fn avoidable(&self, partition: usize) -> Option<(usize, usize)> {
-        let (replicas, present) = (&self.replicas[partition], &self.present[partition]);
+        let replicas = &self.replicas[partition];
+        let present = &self.present[partition];
         let new = replicas.iter().filter(|node| !present.contains(node));
         let left = || present.iter().filter(|node| !replicas.contains(node));
         let mut pairs = new.flat_map(|new| left().map(|left| (*new, *left)));
@@ -155,7 +157,8 @@ impl Layout {
     /// Returns true if `to` has no replica of the partition, and moving one there from `from` does not reduce the rack
     /// spread.
     pub(super) fn may_replace(&self, partition: usize, from: usize, to: usize) -> bool {
-        let (mut left_alone, mut new) = (true, true);
+        let mut left_alone = true;
+        let mut new = true;
         for other in &self.replicas[partition] {
             if *other == to {
                 return false;

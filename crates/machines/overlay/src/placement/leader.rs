@@ -39,7 +39,8 @@ impl LeaderPicker {
 
     /// Returns the candidate index of the next partition's leader, or `None` if no node has room.
     pub(super) fn next(&mut self, key: u64) -> Option<usize> {
-        let (leads, given) = (self.leads, self.given);
+        let leads = self.leads;
+        let given = self.given;
         let nodes = self.nodes.iter_mut().enumerate();
         let with_room = nodes.filter(|(_, node)| node.room > 0);
         let (at, leader) = with_room.min_by_key(|(_, node)| {

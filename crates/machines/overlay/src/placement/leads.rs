@@ -165,7 +165,8 @@ fn search(
 }
 
 fn steps(from: &SortedMap<usize, (usize, usize)>, start: usize, end: usize) -> Vec<(usize, usize)> {
-    let (mut steps, mut at) = (Vec::new(), end);
+    let mut steps = Vec::new();
+    let mut at = end;
     while at != start
         && let Some((giver, partition)) = from.get(&at)
     {

@@ -53,7 +53,8 @@ impl Limits {
 
 /// Returns the highest level that needs at most `copies` replicas in total.
 fn level(racks: &[Limits], partitions: usize, copies: usize) -> usize {
-    let (mut low, mut high) = (0, partitions);
+    let mut low = 0;
+    let mut high = partitions;
     while low < high {
         let middle = high - (high - low) / 2;
         if taken(racks, middle) <= copies {

@@ -93,9 +93,10 @@ impl Announcer {
             self.announced.clear();
         }
         self.last = self.changes;
-        self.interval = match is_quiet {
-            true => (self.interval * 2).clamp(min, max),
-            false => min,
+        self.interval = if is_quiet {
+            (self.interval * 2).clamp(min, max)
+        } else {
+            min
         };
         self.next = now.after(self.interval);
         is_refresh
@@ -126,7 +127,8 @@ impl Topic {
 
 impl Disseminator {
     pub(super) fn announce_to_neighbours(&mut self, now: Instant) {
-        let (links, me) = (&self.links, self.me);
+        let links = &self.links;
+        let me = self.me;
         let is_up = |peer: Peer| links.get(&peer).is_none_or(|link| !link.is_suspect(now));
         let intervals = (
             self.timings.announce_interval,

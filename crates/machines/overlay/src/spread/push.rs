@@ -86,7 +86,9 @@ impl SubcubeProgress {
     }
 
     fn has(&mut self, end: Offset) {
-        (self.covered, self.is_covered_exact, self.must_probe) = (end, true, false);
+        self.covered = end;
+        self.is_covered_exact = true;
+        self.must_probe = false;
         self.skip_unowed();
     }
 
@@ -149,7 +151,8 @@ impl Disseminator {
             // The push has already timed out.
             return;
         };
-        let (mut is_stuck, mut is_behind) = (false, false);
+        let mut is_stuck = false;
+        let mut is_behind = false;
         let answers = answers
             .iter()
             .copied()
@@ -282,7 +285,8 @@ impl Disseminator {
                 },
                 Some(level),
             ) => {
-                (level.target, level.suspect_level) = (Some(peer), suspect_level);
+                level.target = Some(peer);
+                level.suspect_level = suspect_level;
                 self.links.entry(peer).or_default().queue.push(task);
                 self.send_next(now, peer);
             }

@@ -56,7 +56,8 @@ impl<T> Queue<T> {
                 return None;
             }
             let (slice, events) = first.remove_entry();
-            (self.slice, self.current) = (slice, BinaryHeap::from(events));
+            self.slice = slice;
+            self.current = BinaryHeap::from(events);
         }
         let Reverse(next) = self.current.peek()?;
         if next.at > until {

@@ -41,8 +41,10 @@ fn failed_pushes_back_off_until_one_is_stored() {
     let failures: [fn(u64) -> Input; 2] = [|_| Input::Silent(PEER), acknowledge];
     for failure in failures {
         let timings = crate::spread::options(2, 0).timings;
-        let (mut spread, mut now) = (Disseminator::new(Peer(0), timings), Instant::ZERO);
-        let (topic, members) = (LOG.topic, Arc::new([Peer(0), PEER].into_iter().collect()));
+        let mut spread = Disseminator::new(Peer(0), timings);
+        let mut now = Instant::ZERO;
+        let topic = LOG.topic;
+        let members = Arc::new([Peer(0), PEER].into_iter().collect());
         spread.handle(now, Input::Members { topic, members });
         for stored in 0..2 {
             let written = Input::Stored {
@@ -65,8 +67,10 @@ fn failed_pushes_back_off_until_one_is_stored() {
 #[test]
 fn two_logs_do_not_bypass_the_backoff_by_taking_turns() {
     let timings = crate::spread::options(2, 0).timings;
-    let (mut spread, mut now) = (Disseminator::new(Peer(0), timings), Instant::ZERO);
-    let (topic, members) = (LOG.topic, Arc::new([Peer(0), PEER].into_iter().collect()));
+    let mut spread = Disseminator::new(Peer(0), timings);
+    let mut now = Instant::ZERO;
+    let topic = LOG.topic;
+    let members = Arc::new([Peer(0), PEER].into_iter().collect());
     spread.handle(now, Input::Members { topic, members });
     // The second log waits behind the push of the first.
     for index in [0, 1].map(PartitionIndex) {
@@ -89,8 +93,10 @@ fn two_logs_do_not_bypass_the_backoff_by_taking_turns() {
 #[test]
 fn stuck_peers_with_different_ends_do_not_bypass_the_backoff() {
     let timings = crate::spread::options(2, 0).timings;
-    let (mut spread, mut now) = (Disseminator::new(Peer(2), timings), Instant::ZERO);
-    let (topic, members) = (LOG.topic, Arc::new((0..3).map(Peer).collect()));
+    let mut spread = Disseminator::new(Peer(2), timings);
+    let mut now = Instant::ZERO;
+    let topic = LOG.topic;
+    let members = Arc::new((0..3).map(Peer).collect());
     spread.handle(now, Input::Members { topic, members });
     let written = Input::Stored {
         log: LOG,

@@ -180,7 +180,8 @@ pub(crate) fn shares(
     copies: usize,
 ) -> SortedMap<NodeId, f64> {
     let racks = racks(members);
-    let (partitions, copies) = (partitions as f64, copies.min(members.len()) as f64);
+    let partitions = partitions as f64;
+    let copies = copies.min(members.len()) as f64;
     let spare = (copies - racks.len() as f64).max(0.0);
     let lowest = if racks.len() as f64 <= copies {
         1.0
@@ -193,7 +194,8 @@ pub(crate) fn shares(
             .max(lowest * partitions)
             .min(highest * partitions)
     };
-    let (mut low, mut high) = (0.0, partitions);
+    let mut low = 0.0;
+    let mut high = partitions;
     for _ in 0..60 {
         let level = (low + high) / 2.0;
         let total: f64 = racks

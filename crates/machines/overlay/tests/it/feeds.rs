@@ -21,7 +21,8 @@ fn offset(number: u64) -> Offset {
 }
 
 fn log(index: u32) -> PartitionId {
-    let (topic, index) = (TOPIC, PartitionIndex(index));
+    let topic = TOPIC;
+    let index = PartitionIndex(index);
     PartitionId { topic, index }
 }
 
@@ -39,12 +40,14 @@ fn start(only: Option<u32>, ours: &[(u32, u64)], theirs: &[(u32, u64)]) -> Input
 }
 
 fn stored(index: u32, end: u64) -> Input {
-    let (log, end) = (log(index), offset(end));
+    let log = log(index);
+    let end = offset(end);
     Input::Stored { log, end }
 }
 
 fn replies(replies: &[PushReply]) -> Input {
-    let (to, replies) = (PEER, Some(replies.to_vec()));
+    let to = PEER;
+    let replies = Some(replies.to_vec());
     Input::Pushed { to, replies }
 }
 
@@ -91,7 +94,9 @@ fn a_feed_sends_what_the_peer_lacks_and_then_falls_silent() {
 fn records_do_not_return_to_their_sender() {
     let mut host = Host::default();
     host.check(start(None, &[], &[]), "");
-    let (from, log, end) = (PEER, log(3), offset(8));
+    let from = PEER;
+    let log = log(3);
+    let end = offset(8);
     host.check(Input::Received { from, log, end }, "");
     host.check(stored(3, 8), "");
     host.check(start(Some(1), &[(0, 5), (1, 2)], &[]), "1@0");
@@ -100,10 +105,12 @@ fn records_do_not_return_to_their_sender() {
 #[test]
 fn a_log_without_progress_backs_off_and_lets_others_pass() {
     for failure in [Some(vec![has(0)]), None] {
-        let (mut host, mut delays) = (Host::default(), Vec::new());
+        let mut host = Host::default();
+        let mut delays = Vec::new();
         host.check(start(None, &[(0, 9)], &[]), "0@0");
         for round in 0..9 {
-            let (to, failure) = (PEER, failure.clone());
+            let to = PEER;
+            let failure = failure.clone();
             host.check(
                 Input::Pushed {
                     to,

@@ -57,11 +57,13 @@ impl Flow {
 fn fewest(before: &Placed, copies: usize, now: &[PlacementNode<'_>]) -> usize {
     const MUST: i64 = 1_000;
     let partitions = before.partitions.len();
-    let (racks, shares) = (racks(now), shares(now, partitions, copies));
+    let racks = racks(now);
+    let shares = shares(now, partitions, copies);
     let most_in_rack = (copies + 1).saturating_sub(racks.len()).max(1);
     let mut flow = Flow::default();
     let node = |id: &NodeId| 2 + usize::from(id.0);
-    let (mut next, mut musts) = (2 + (1 << 16), 0);
+    let mut next = 2 + (1 << 16);
+    let mut musts = 0;
     for (_, replicas) in &before.partitions {
         let partition = next;
         flow.edge(0, partition, copies, 0);
@@ -74,7 +76,8 @@ fn fewest(before: &Placed, copies: usize, now: &[PlacementNode<'_>]) -> usize {
         next += 1 + racks.len();
     }
     for (id, share) in &shares {
-        let (least, most) = ((share + 1e-6) as usize, (share - 1e-6).ceil() as usize);
+        let least = (share + 1e-6) as usize;
+        let most = (share - 1e-6).ceil() as usize;
         let slack = least / 8;
         let lowest = least
             - if before.holds.contains_key(id) {

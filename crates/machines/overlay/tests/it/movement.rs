@@ -202,7 +202,8 @@ fn few_replicas_move_in_every_small_cluster() {
                 let placed = Placed::of(Random::new(taken.into()).topic(), 24, copies, then);
                 let cost = change(&placed, copies, then, now);
                 assert_spread(&cost.after, now, copies, "small");
-                let (copied, fair) = (cost.copied, cost.fair);
+                let copied = cost.copied;
+                let fair = cost.fair;
                 assert!(
                     copied * 10 <= fair * 11 + 10,
                     "{copied}, {fair}: {then:?}, {now:?}"

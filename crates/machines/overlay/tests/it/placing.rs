@@ -44,7 +44,8 @@ fn many_small_topics_are_balanced_on_every_cube() {
 
 /// Returns the worst imbalance of leaders and of replicas, over every third cluster size.
 fn worst_imbalance(partitions: u32, racks: Racks, what: &str) -> (usize, usize) {
-    let (mut leads, mut holds) = (0, 0);
+    let mut leads = 0;
+    let mut holds = 0;
     for nodes in (3..=64).step_by(3) {
         let mut numbers = Random::new(nodes as u64 + 200);
         let members = members(&numbers.ids(nodes), racks);

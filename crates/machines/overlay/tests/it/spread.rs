@@ -33,7 +33,8 @@ fn without_faults_nothing_is_sent_twice() {
         let levels = u32::BITS - (nodes - 1).leading_zeros();
         for origin in (0..nodes).map(Peer) {
             let outcome = swarm.publish(origin, TIMEOUT);
-            let (counts, others) = ([outcome.deliveries(), outcome.sends], u64::from(nodes) - 1);
+            let counts = [outcome.deliveries(), outcome.sends];
+            let others = u64::from(nodes) - 1;
             assert_eq!(counts, [others; 2], "{nodes} from {origin:?}");
             assert!(outcome.hops_max() <= levels, "{nodes} from {origin:?}");
         }
@@ -125,7 +126,9 @@ fn the_same_seed_gives_the_same_result() {
 
 #[test]
 fn a_non_member_pushes_but_never_pulls() {
-    let (now, me, member) = (Instant::ZERO, Peer(1), Peer(2));
+    let now = Instant::ZERO;
+    let me = Peer(1);
+    let member = Peer(2);
     let topic = TopicId::from_bytes([1; 16]);
     let log = |index| PartitionId {
         topic,
@@ -136,7 +139,9 @@ fn a_non_member_pushes_but_never_pulls() {
         let members = Arc::new(members.into_iter().collect());
         spread.handle(now, Input::Members { topic, members });
         // The node writes its own log, and learns of another log from the response to its announcement.
-        let (own, end, arrival) = (log(1), Offset::new(3).unwrap(), RecordSource::Written);
+        let own = log(1);
+        let end = Offset::new(3).unwrap();
+        let arrival = RecordSource::Written;
         spread.handle(
             now,
             Input::Stored {

@@ -77,7 +77,8 @@ impl OpenMessages {
         let Some(blocked) = self.index.blocked.get(&key) else {
             return false;
         };
-        let (from, to) = (message.offset, message.offset.saturating_add(1));
+        let from = message.offset;
+        let to = message.offset.saturating_add(1);
         if let Some((number, range)) = self.last_range(key, message.partition, parking)
             && range.to <= from
             && range.next.0 + range.count < number.0
@@ -85,7 +86,9 @@ impl OpenMessages {
             let count = range.count + 1;
             self.set_parked(number, Some(ParkedRange { to, count, ..range }));
         } else if *blocked >= parking.blocked_min {
-            let (partition, count, is_count_exact) = (message.partition, 1, true);
+            let partition = message.partition;
+            let count = 1;
+            let is_count_exact = true;
             let mut range = ParkedRange {
                 key,
                 partition,
@@ -161,7 +164,8 @@ impl OpenMessages {
             .filter(|(_, it)| it.partition == partition && it.from < end);
         let mut removed = 0;
         for (number, mut range) in Vec::from_iter(ranges.map(|(number, it)| (*number, *it))) {
-            (range.from, range.is_count_exact) = (end, range.is_count_exact && is_loss);
+            range.from = end;
+            range.is_count_exact = range.is_count_exact && is_loss;
             self.set_parked(number, (end < range.to).then_some(range));
             removed += if end < range.to { 0 } else { range.count };
         }

@@ -75,9 +75,11 @@ mod tests {
     proptest! {
         #[test]
         fn messages_may_share_an_offset(steps in vec((0..3_u64, 0..4_u64), 0..40)) {
-            let (mut positions, mut expected) = (Positions::default(), SortedSet::new());
+            let mut positions = Positions::default();
+            let mut expected = SortedSet::new();
             for (offset, number) in steps {
-                let (offset, number) = (Offset::new(offset).unwrap(), MessageNumber(number));
+                let offset = Offset::new(offset).unwrap();
+                let number = MessageNumber(number);
                 if expected.remove(&(offset, number)) {
                     positions.remove(offset, number);
                 } else {

@@ -98,12 +98,11 @@ impl Run {
     /// Keeps the first `count` messages, which are at least one and not all, and returns the others. Copies the smaller part.
     pub(super) fn split_off(&mut self, count: usize) -> Option<Self> {
         let mut kept = self.rest.take()?.messages;
-        let mut later = match 2 * count <= kept.len() {
-            true => {
-                let front = kept.drain(..count - 1).collect();
-                mem::replace(&mut kept, front)
-            }
-            false => kept.split_off(count - 1),
+        let mut later = if 2 * count <= kept.len() {
+            let front = kept.drain(..count - 1).collect();
+            mem::replace(&mut kept, front)
+        } else {
+            kept.split_off(count - 1)
         };
         self.rest = Rest::of(kept);
         Some(Self {

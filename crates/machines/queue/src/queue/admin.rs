@@ -70,9 +70,10 @@ impl Queue {
         messages.into_iter().for_each(|it| self.open_one(it));
         self.move_failed_cursor(cursor, is_at_end);
         // Retention may have deleted copies, so the gauge restarts at the end of the topic.
-        self.totals.in_failed_topic = match is_at_end {
-            true => 0,
-            false => self.totals.in_failed_topic.saturating_sub(count),
+        self.totals.in_failed_topic = if is_at_end {
+            0
+        } else {
+            self.totals.in_failed_topic.saturating_sub(count)
         };
         self.storage.require_write();
         QueueReply::Count(count)
@@ -128,17 +129,20 @@ impl Queue {
             if entry.status.state == MessageState::Failed {
                 entry.status.attempts = 0;
             }
-            (entry.status.state, entry.deadline) = (MessageState::Ready, None);
+            entry.status.state = MessageState::Ready;
+            entry.deadline = None;
         });
     }
 
     /// A stored chosen copy before the cursor is harmless, so forgetting one needs no write.
     fn move_failed_cursor(&mut self, cursor: Cursor, is_at_end: bool) {
-        self.chosen
-            .retain(|(id, offset)| match id.topic == cursor.topic() {
-                true => cursor.position(id.index).is_none_or(|at| at <= *offset),
-                false => !is_at_end,
-            });
+        self.chosen.retain(|(id, offset)| {
+            if id.topic == cursor.topic() {
+                cursor.position(id.index).is_none_or(|at| at <= *offset)
+            } else {
+                !is_at_end
+            }
+        });
         self.cursors.failed_topic = cursor;
     }
 
@@ -156,9 +160,10 @@ impl Queue {
         let is_pending =
             |status: &Status| !matches!(status.state, MessageState::Leased | MessageState::Failed);
         for id in self.open.partitions() {
-            let before = match id.topic == end.topic() {
-                true => end.position(id.index).unwrap_or_default(),
-                false => Offset::MAX,
+            let before = if id.topic == end.topic() {
+                end.position(id.index).unwrap_or_default()
+            } else {
+                Offset::MAX
             };
             self.open.cut_parked(id, before, false);
             self.close_before_if(id, before, is_pending);

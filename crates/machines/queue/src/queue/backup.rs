@@ -72,8 +72,11 @@ impl Queue {
             self.open.set_parked(number, None);
         }
         self.open.set_key_order(saved.settings.key_order);
-        (self.definition.topic, self.definition.settings) = (saved.topic, saved.settings);
-        (self.totals, self.cursors, self.chosen) = (saved.totals, saved.cursors, saved.chosen);
+        self.definition.topic = saved.topic;
+        self.definition.settings = saved.settings;
+        self.totals = saved.totals;
+        self.cursors = saved.cursors;
+        self.chosen = saved.chosen;
         self.floors = saved.floors;
         self.set_sharing(saved.sharing);
         for saved in saved.messages {
@@ -163,7 +166,9 @@ impl SavedQueue {
             topic: self.topic.clone(),
             settings: self.settings.clone(),
         };
-        let (mut next, totals, mut messages) = (MessageNumber::default(), self.totals, Vec::new());
+        let mut next = MessageNumber::default();
+        let totals = self.totals;
+        let mut messages = Vec::new();
         for saved in self.messages.iter().cloned() {
             match saved {
                 Saved::Open(message, status) => {

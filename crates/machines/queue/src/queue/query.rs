@@ -132,12 +132,12 @@ impl Queue {
             (expects_take || !self.takes.is_empty()) && !self.definition.settings.paused;
         let has_enough =
             self.has_read_enough() || !has_demand && counts.blocked >= READ_AHEAD as u64;
-        match has_enough || self.definition.topic.is_none() {
-            true => 0,
-            false => self
-                .room()
+        if has_enough || self.definition.topic.is_none() {
+            0
+        } else {
+            self.room()
                 .saturating_sub(self.room_for_redrive())
-                .min(READ_AHEAD),
+                .min(READ_AHEAD)
         }
     }
 
@@ -182,7 +182,8 @@ impl Queue {
 
     /// Returns the ranges of finished messages that lie beyond [`Self::done_before`].
     pub fn done_ranges(&self) -> Vec<(PartitionId, Range<Offset>)> {
-        let (cursor, mut done) = (&self.cursors.topic, Vec::new());
+        let cursor = &self.cursors.topic;
+        let mut done = Vec::new();
         for id in self.open.partitions() {
             let open = self
                 .open

@@ -40,7 +40,8 @@ impl Queue {
         let mut all = SortedMap::new();
         for (id, offset, count) in open.chain(parked.map(|it| (it.partition, it.from, it.count))) {
             let (first, sum) = all.entry(id).or_insert((offset, 0));
-            (*first, *sum) = (offset.min(*first), *sum + count);
+            *first = offset.min(*first);
+            *sum += count;
         }
         all
     }
@@ -90,7 +91,8 @@ impl Queue {
 
     pub(super) fn unbind(&mut self) -> Result<QueueReply, Error> {
         self.reset(Cursor::awaiting())?;
-        (self.definition.topic, self.totals.in_failed_topic) = (None, 0);
+        self.definition.topic = None;
+        self.totals.in_failed_topic = 0;
         Ok(QueueReply::Done)
     }
 

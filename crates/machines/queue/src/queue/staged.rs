@@ -29,7 +29,8 @@ impl Queue {
             for lease in leases {
                 self.staged.insert(lease.number, transaction);
                 self.open.update(lease.number, |entry| {
-                    (entry.status.state, entry.deadline) = (MessageState::Leased, None);
+                    entry.status.state = MessageState::Leased;
+                    entry.deadline = None;
                 });
             }
         }

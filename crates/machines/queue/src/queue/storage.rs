@@ -113,9 +113,10 @@ impl Queue {
         storage.in_flight = Some(held);
         let due = core::mem::replace(&mut storage.due, Due::Nothing);
         let changed = self.open.take_changed();
-        let output = match self.storage.is_deleted {
-            true => Output::Erase,
-            false => Output::Persist(self.next_write(due, changed)),
+        let output = if self.storage.is_deleted {
+            Output::Erase
+        } else {
+            Output::Persist(self.next_write(due, changed))
         };
         self.outputs.push_back(output);
     }
@@ -144,7 +145,8 @@ impl Queue {
         for (token, mut answer) in replies {
             if let QueueReply::Leased(grants) = &mut answer {
                 // The grants have all messages of each run that they name, in order.
-                let (mut rest_of_run, mut is_live) = (0, false);
+                let mut rest_of_run = 0;
+                let mut is_live = false;
                 grants.retain(|GrantedLease { lease, .. }| {
                     if rest_of_run == 0 {
                         rest_of_run = self.open.rest_of_run(lease.number);

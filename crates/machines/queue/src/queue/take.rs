@@ -23,7 +23,8 @@ impl Queue {
             let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
             let own: Vec<MessageNumber> = self.open.leased_to(earlier).collect();
             if !own.is_empty() {
-                let (holder, mut grants) = (take.holder(), Vec::new());
+                let holder = take.holder();
+                let mut grants = Vec::new();
                 for number in own {
                     self.reissue(number, &holder);
                     self.grant(number, &mut grants);
@@ -120,7 +121,8 @@ impl Queue {
         let selection = take.selection.as_ref();
         let mut bytes_left =
             selection.map_or(TAKE_BYTES_MAX, |it| it.max_bytes.min(TAKE_BYTES_MAX));
-        let (mut grants, mut lane) = (Vec::new(), None);
+        let mut grants = Vec::new();
+        let mut lane = None;
         while grants.len() < take.max
             && let Some((first, run)) = self.next_ready(take, &mut lane)
         {
@@ -175,7 +177,8 @@ impl Queue {
         let Some((_, run)) = self.open.run_of(first) else {
             return;
         };
-        let (lease, duration) = (self.lease(first, run.status.serial), run.status.period());
+        let lease = self.lease(first, run.status.serial);
+        let duration = run.status.period();
         grants.reserve(run.len());
         grants.extend(run.messages().enumerate().map(|(place, it)| GrantedLease {
             lease: lease.after(place),
@@ -194,10 +197,12 @@ impl TakeRequest {
         let is_whole = granted + run.len() <= max_with_batch
             && run.len() <= locks
             && run.bytes() <= *bytes_left;
-        let most = match is_whole {
-            true => run.len(),
-            false if max_with_batch > 0 && granted > 0 => 0,
-            false => (self.max - granted).min(locks),
+        let most = if is_whole {
+            run.len()
+        } else if max_with_batch > 0 && granted > 0 {
+            0
+        } else {
+            (self.max - granted).min(locks)
         };
         let fits = |it: &&Message| {
             let left = bytes_left.checked_sub(it.bytes as usize);

@@ -85,9 +85,10 @@ impl Changes {
 
     pub(crate) fn add_closed(&mut self, numbers: Range<MessageNumber>) {
         let added = NumberRun::of(numbers);
-        match self.has_runs {
-            true => self.list.push(Change::ClosedRun(added)),
-            false => self.list.extend(added.each().map(Change::Closed)),
+        if self.has_runs {
+            self.list.push(Change::ClosedRun(added));
+        } else {
+            self.list.extend(added.each().map(Change::Closed));
         }
     }
 }

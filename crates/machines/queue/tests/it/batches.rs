@@ -60,7 +60,8 @@ fn a_take_ends_with_a_whole_batch_within_its_limits() {
         ((100, 100, ANY), Some(20), &[15, 20]),
         ((100, 100, ANY), Some(7), &[5, 7, 3, 7, 3, 7, 3]),
     ] {
-        let (mut host, mut counts) = (with_batches(max_locks), Vec::new());
+        let mut host = with_batches(max_locks);
+        let mut counts = Vec::new();
         while host.queue.deliverable() > 0 {
             let grants = fetch(&mut host, limits);
             let first = counts.iter().sum::<usize>() as u64;

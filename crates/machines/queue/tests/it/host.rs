@@ -51,7 +51,8 @@ impl Host {
             replies: Vec::new(),
             tokens: 0,
         };
-        let (topic, start) = ("jobs".parse().unwrap(), cursor(start.get()));
+        let topic = "jobs".parse().unwrap();
+        let start = cursor(start.get());
         assert_eq!(host.call(Request::Bind { topic, start }), QueueReply::Done);
         host
     }

@@ -40,7 +40,8 @@ fn assign(members: &mut Members, id: &str, partitions: u32) -> u32 {
 
 #[test]
 fn an_epoch_changes_only_with_the_assignment_and_an_earlier_one_is_accepted() {
-    let (mut members, now) = (Members::default(), Instant::ZERO);
+    let mut members = Members::default();
+    let now = Instant::ZERO;
     assert_eq!(
         members.heartbeat(now, beat("a", 1), usize::MAX),
         Err(MemberError::Unknown)
@@ -65,7 +66,8 @@ fn an_epoch_changes_only_with_the_assignment_and_an_earlier_one_is_accepted() {
 
 #[test]
 fn a_topic_that_was_missing_is_reported_until_it_is_assigned() {
-    let (mut members, now) = (Members::default(), Instant::ZERO);
+    let mut members = Members::default();
+    let now = Instant::ZERO;
     members.heartbeat(now, beat("a", 0), usize::MAX).unwrap();
     assert_eq!(members.assign("a", Vec::new(), [jobs()].into()), Ok(1));
     for epoch in [1, 0] {
@@ -83,7 +85,8 @@ fn a_topic_that_was_missing_is_reported_until_it_is_assigned() {
 
 #[test]
 fn members_need_memory_and_free_it_when_they_leave_or_fall_silent() {
-    let (mut members, start) = (Members::default(), Instant::ZERO);
+    let mut members = Members::default();
+    let start = Instant::ZERO;
     assert_eq!(
         members.heartbeat(start, beat("a", 0), 100),
         Err(MemberError::GroupFull)

@@ -69,7 +69,8 @@ impl Finished {
 
     fn drain(&mut self, host: &mut Host) {
         loop {
-            let (has_read, grants) = (unpark(host, 20), take_ready(host, 100));
+            let has_read = unpark(host, 20);
+            let grants = take_ready(host, 100);
             if !has_read && grants.is_empty() {
                 return;
             }
@@ -90,8 +91,10 @@ proptest! {
 
     #[test]
     fn every_message_is_delivered_once_and_in_the_order_of_its_key(seed: u64) {
-        let (mut host, mut rng) = (parking_host(), Rng::new(seed));
-        let (mut finished, mut leased) = (Finished::default(), Vec::new());
+        let mut host = parking_host();
+        let mut rng = Rng::new(seed);
+        let mut finished = Finished::default();
+        let mut leased = Vec::new();
         for _ in 0..150 {
             match rng.below(12) {
                 0..=2 => {

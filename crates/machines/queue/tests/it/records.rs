@@ -110,7 +110,8 @@ proptest! {
         let fields = format!("{:x}-{:x}-{:x}-", lease.queue, lease.number.0, lease.serial);
         prop_assert!(text.starts_with(&fields) && text.len() <= 64);
         prop_assert_eq!(text.parse(), Ok(lease));
-        let (mut changed, at) = (text.clone(), at.index(text.len()));
+        let mut changed = text.clone();
+        let at = at.index(text.len());
         changed.replace_range(at..=at, &digit);
         prop_assert!(changed == text || changed.parse::<Lease>() == Err(LeaseError::Invalid));
     }
@@ -120,7 +121,8 @@ proptest! {
 fn malformed_leases_are_refused() {
     let valid = crate::host::lease(3, 1).to_string();
     let undelivered = crate::host::lease(3, 0).to_string();
-    let (longer, padded) = (format!("{valid}-0"), format!(" {valid}"));
+    let longer = format!("{valid}-0");
+    let padded = format!(" {valid}");
     let others = ["", "---", "51-3-1", "51-3-100000001-0", "é-3-1-0"];
     for text in others
         .into_iter()

@@ -37,7 +37,8 @@ fn offset(value: u64) -> Offset {
 }
 
 fn open(host: &mut Host, messages: impl IntoIterator<Item = Message>) {
-    let (from, messages) = (host.queue.cursor().clone(), messages.into_iter().collect());
+    let from = host.queue.cursor().clone();
+    let messages = messages.into_iter().collect();
     host.feed(Input::Found {
         to: from.clone(),
         from,
@@ -91,7 +92,8 @@ fn a_take_waits_for_its_partitions_and_holds_up_no_later_take() {
         &mut host,
         (0..6).map(|it| at(partition(it % 2), (it / 2).into())),
     );
-    let (waiting, served) = (select(&mut host, [2], 9), select(&mut host, [0, 1], 9));
+    let waiting = select(&mut host, [2], 9);
+    let served = select(&mut host, [0, 1], 9);
     // It gets runs of offsets, up to its size.
     assert_eq!(
         positions(leased(&mut host, served)),
@@ -154,7 +156,8 @@ fn a_misrouted_copy_goes_to_the_take_of_its_original_partition() {
     );
     let first = select(&mut host, [0], 1);
     let lease = leased(&mut host, first).unwrap()[0].lease;
-    let (wrong, right) = (select(&mut host, [0], 1), select(&mut host, [3], 1));
+    let wrong = select(&mut host, [0], 1);
+    let right = select(&mut host, [3], 1);
     host.feed(Input::Misrouted(vec![(lease, partition(3))]));
     host.settle();
     assert_eq!(leased(&mut host, wrong), None);
@@ -214,7 +217,8 @@ fn a_seek_keeps_other_partitions_and_its_floors_survive_a_restart_and_a_backup()
     host.call(Request::Restore(Box::new(saved)));
     assert_eq!(host.queue.sharing(), Some(&sharing()));
 
-    let (to, messages) = (Cursor::new(SUCCESSOR, []), vec![at(next, 19)]);
+    let to = Cursor::new(SUCCESSOR, []);
+    let messages = vec![at(next, 19)];
     host.feed(Input::Found {
         from: cursor(2),
         to,
@@ -232,7 +236,8 @@ fn an_unbound_queue_keeps_its_settings_and_takes_another_topic() {
     host.call(Request::Unbind);
     assert!(host.restart());
     assert_eq!((host.queue.topic(), host.queue.open_count()), (None, 0));
-    let (topic, start) = ("other".parse().unwrap(), cursor(3));
+    let topic = "other".parse().unwrap();
+    let start = cursor(3);
     assert_eq!(host.call(Request::Bind { topic, start }), QueueReply::Done);
     assert_eq!(host.queue.settings(), &Settings::of_share_group());
 }
@@ -285,7 +290,8 @@ proptest! {
     #[test]
     fn takes_get_only_their_partitions_and_never_wait_beside_a_ready_message(steps in vec(step(), 1..80)) {
         let mut host = Host::new(Settings { max_attempts: u32::MAX, ..Settings::default() });
-        let (mut waiting, mut held) = (SortedMap::new(), Vec::<GrantedLease>::new());
+        let mut waiting = SortedMap::new();
+        let mut held = Vec::<GrantedLease>::new();
         for (step, number) in steps.into_iter().zip(0..) {
             let release = Verdict::Nack { delay: Some(Duration::ZERO), counts: true, reason: None };
             match step {
@@ -301,7 +307,8 @@ proptest! {
                 }
             }
             for (token, reply) in std::mem::take(&mut host.replies) {
-                let (set, grants) = (waiting.remove(&token).unwrap(), grants(reply.unwrap()));
+                let set = waiting.remove(&token).unwrap();
+                let grants = grants(reply.unwrap());
                 prop_assert!(!grants.is_empty());
                 prop_assert!(grants.iter().all(|it| set.contains(&it.message.partition.index.0)));
                 held.extend(grants);

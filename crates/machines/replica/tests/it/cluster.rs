@@ -144,12 +144,13 @@ impl Cluster {
     fn follow(&mut self, id: NodeId) {
         let follower = self.nodes.get_mut(&id).unwrap();
         let leader = follower.view.leader.filter(|leader| *leader != id);
-        let (Some(leader), true) = (leader, follower.is_up) else {
+        let Some(leader) = leader.filter(|_| follower.is_up) else {
             return;
         };
         follower.log.synced = follower.log.records.len();
         follower.replica.synced(follower.log.synced_end());
-        let (tip, epoch) = (follower.log.tip(), follower.view.leader_epoch);
+        let tip = follower.log.tip();
+        let epoch = follower.view.leader_epoch;
         let now = self.now;
         let leading = self.nodes.get_mut(&leader).unwrap();
         let leads = leading.view.leader == Some(leader);

@@ -99,7 +99,8 @@ fn a_rejected_isr_stops_counting_unless_it_may_still_take_effect() {
 
 #[test]
 fn the_grace_keeps_a_lagging_member_but_admits_no_lagging_follower() {
-    let (mut leader, grace) = (leader(), Duration::from_secs(7));
+    let mut leader = leader();
+    let grace = Duration::from_secs(7);
     assert_eq!(
         leader.next_isr(at(9_999), grace, |_| false, |_| false),
         None

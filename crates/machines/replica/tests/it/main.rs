@@ -20,7 +20,10 @@ const STEPS: usize = 400;
 
 #[test]
 fn every_later_leader_has_all_acknowledged_records() {
-    let (mut acknowledged, mut terms, mut truncations, mut deletions) = (0, 0, 0, 0);
+    let mut acknowledged = 0;
+    let mut terms = 0;
+    let mut truncations = 0;
+    let mut deletions = 0;
     for seed in 0..SEEDS {
         let mut cluster = Cluster::new(seed);
         for step in 0..STEPS {

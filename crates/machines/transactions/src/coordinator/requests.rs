@@ -73,9 +73,10 @@ impl Coordinator {
         if state.phase.is_unfinished() {
             return Ok(Handled::Later);
         }
-        let producer = match is_behind {
-            true => state.producer,
-            false => self.next_incarnation(state.producer),
+        let producer = if is_behind {
+            state.producer
+        } else {
+            self.next_incarnation(state.producer)
         };
         let state = TransactionalIdState {
             producer,
@@ -146,11 +147,10 @@ impl Coordinator {
         if known.len() + added.len() > PARTICIPANTS_MAX {
             return Err(Error::TooManyParticipants);
         }
-        match added.iter().map(Participant::bytes).sum::<usize>()
-            <= self.participant_room(&enrol.id)
-        {
-            true => Ok(added),
-            false => Err(Error::OutOfMemory),
+        if added.iter().map(Participant::bytes).sum::<usize>() <= self.participant_room(&enrol.id) {
+            Ok(added)
+        } else {
+            Err(Error::OutOfMemory)
         }
     }
 

@@ -162,10 +162,10 @@ fn nothing_is_sent_before_the_outcome_is_on_disk() {
             time: Timestamp::default(),
         },
     );
-    let (Some(Output::Persist { write, .. }), None) = (coordinator.poll(), coordinator.poll())
-    else {
-        panic!("only a write is due");
+    let Some(Output::Persist { write, .. }) = coordinator.poll() else {
+        panic!("a write is due");
     };
+    assert!(coordinator.poll().is_none(), "only a write is due");
     coordinator.handle(now, Input::Persisted(write));
     assert_eq!(core::iter::from_fn(|| coordinator.poll()).count(), 2);
 }
@@ -306,10 +306,8 @@ fn a_full_coordinator_refuses_only_new_ids_and_forgets_idle_ones() {
 
 #[test]
 fn a_single_request_is_committed_once() {
-    let (mut host, id) = (
-        Host::replaying(Vec::new()),
-        TransactionalId::of_request(None, "r").unwrap(),
-    );
+    let mut host = Host::replaying(Vec::new());
+    let id = TransactionalId::of_request(None, "r").unwrap();
     let begin = |attempt, digest| {
         let targets = [ParticipantTarget::Group("g".into())].into();
         Request::Begin(BeginRequest {

@@ -100,7 +100,10 @@ impl Services for Router {
 
 impl Router {
     async fn consensus(&self, from: NodeId, boot: BootId, mut body: Bytes) -> Bytes {
-        let (Ok(to), Ok(sender)) = (body.try_get_u64(), body.try_get_u64()) else {
+        let Ok(to) = body.try_get_u64() else {
+            return Bytes::new();
+        };
+        let Ok(sender) = body.try_get_u64() else {
             return Bytes::new();
         };
         let sender = RaftId(sender);

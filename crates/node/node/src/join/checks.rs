@@ -56,7 +56,9 @@ pub(super) fn check_accepted<'a>(
     is_edge: bool,
     responses: impl Iterator<Item = (&'a Result<ProbeResponse, ProbeError>, bool)>,
 ) -> Result {
-    let (mut other_cluster, mut own, mut missed) = (false, false, None);
+    let mut other_cluster = false;
+    let mut own = false;
+    let mut missed = None;
     for (response, is_configured) in responses {
         missed = missed.or_else(|| missed_recovery(response));
         let rejection = match response {

@@ -101,7 +101,8 @@ pub(crate) async fn ask_for_id(
 }
 
 pub(super) async fn ask_for_defaults(peers: &Peers, hub: &Node) -> Option<Bytes> {
-    let (address, request) = (hub.addresses.peer.parse().ok()?, defaults::REQUEST.into());
+    let address = hub.addresses.peer.parse().ok()?;
+    let request = defaults::REQUEST.into();
     let response = call(peers, &address, Service::Discover, request, PROBE_TIMEOUT);
     response.await.ok()
 }
@@ -112,7 +113,8 @@ impl JoinTransport for JoinClient {
         peer: PeerAddress,
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>> {
-        let (peers, ports) = (self.peers.clone(), self.ports.clone());
+        let peers = self.peers.clone();
+        let ports = self.ports.clone();
         Box::pin(async move {
             let peer = ports.translate(peer, PROBE_TIMEOUT).await;
             let peer = peer.map_err(ProbeFailure::Refusal)?;
@@ -206,7 +208,8 @@ fn call(
     body: Bytes,
     timeout: Duration,
 ) -> BoxFuture<'static, Result<Bytes, ProbeError>> {
-    let (peers, target) = (peers.clone(), Target::anybody(peer.to_string()));
+    let peers = peers.clone();
+    let target = Target::anybody(peer.to_string());
     Box::pin(async move {
         let response = peers.call(&target, service, body, timeout).await;
         response.map_err(ProbeError::from)

@@ -67,7 +67,8 @@ impl Join {
     /// Warns if the first other hub that reports its defaults has different ones. One is enough, because each hub asks at its start.
     pub(crate) async fn warn_of_other_defaults(&self) {
         loop {
-            let (catalog, me) = (self.control.view(), self.control.identity().node());
+            let catalog = self.control.view();
+            let me = self.control.identity().node();
             let mut is_any_silent = false;
             for hub in catalog.hubs().filter(|it| Some(it.id) != me) {
                 match ask_for_defaults(self.links.peers(), hub).await {

@@ -87,7 +87,9 @@ impl ProbeResponse {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         let mut from = Reader::new(bytes).version(VERSION)?;
-        let (who, stage, count) = (from.get()?, from.get()?, from.get::<u16>()?);
+        let who = from.get()?;
+        let stage = from.get()?;
+        let count = from.get::<u16>()?;
         let known = from.items(count.into())?;
         from.finish()?;
         Ok(Self { who, stage, known })
@@ -221,8 +223,10 @@ mod tests {
 
     #[test]
     fn join_messages_keep_their_released_encoding() {
-        let (who, address) = (candidate(Some(5)), "a:1".parse::<PeerAddress>().unwrap());
-        let (stage, known) = (Stage::Founding, vec![address.clone()]);
+        let who = candidate(Some(5));
+        let address = "a:1".parse::<PeerAddress>().unwrap();
+        let stage = Stage::Founding;
+        let known = vec![address.clone()];
         let with_head = |rest: &[u8]| [&[1][..], &[7; 16], &[1, 0, 5], rest].concat();
         assert_eq!(
             ProbeRequest { who, address }.encode(),

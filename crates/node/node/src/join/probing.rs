@@ -159,7 +159,8 @@ impl Join {
         mine: ClusterId,
         responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
     ) -> Result<Option<SortedSet<NodeId>>> {
-        let (identity, catalog) = (self.control.identity(), self.control.view());
+        let identity = self.control.identity();
+        let catalog = self.control.view();
         let known = identity.node().and_then(|id| catalog.node(id));
         let known = known.filter(|known| known.storage == identity.storage);
         let missed = responses

@@ -302,7 +302,8 @@ mod tests {
     async fn three_connected_nodes_have_one_founder() {
         let network = Arc::new(Network::default());
         let searches = [0, 1, 2].map(|n| {
-            let (search, network) = (search(&network, n), Arc::clone(&network));
+            let search = search(&network, n);
+            let network = Arc::clone(&network);
             tokio::spawn(async move {
                 let found = search.run(|_| {}).await.unwrap();
                 if found == SearchOutcome::Founder {

@@ -255,9 +255,10 @@ impl Log {
             Self::checkpoint_step,
             Self::make_journal_step,
         ];
-        match steps.map(|step| step(self)).contains(&StepOutcome::Worked) {
-            true => StepOutcome::Worked,
-            false => StepOutcome::Blocked,
+        if steps.map(|step| step(self)).contains(&StepOutcome::Worked) {
+            StepOutcome::Worked
+        } else {
+            StepOutcome::Blocked
         }
     }
 }

@@ -124,8 +124,10 @@ impl GroupHead {
         let mut input = bytes.get(..GROUP_HEADER_BYTES)?.strip_prefix(MAGIC)?;
         let own = input.get_u64() == journal;
         let sequence = input.get_u64();
-        let (file, position) = (input.get_u32(), input.get_u32());
-        let (length, entries) = (input.get_u32(), input.get_u32());
+        let file = input.get_u32();
+        let position = input.get_u32();
+        let length = input.get_u32();
+        let entries = input.get_u32();
         let head = Self {
             sequence,
             place: JournalPosition { file, position },

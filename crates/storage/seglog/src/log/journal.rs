@@ -141,7 +141,8 @@ impl Journal {
             let within = |group: &&GroupHead| group.place.file == file.number;
             file.last = found.iter().rfind(within).map_or(0, |group| group.sequence);
         }
-        (self.current, self.position) = (current, position);
+        self.current = current;
+        self.position = position;
         self.next_sequence = last.sequence + 1;
         self.torn = true;
         true

@@ -108,10 +108,8 @@ impl Partition {
 
     /// Rejects appends until [`Self::reopen_queue`]. Fails if appends are in flight.
     pub(super) fn close_queue(&self) -> Result<(), StoreError> {
-        let (queued, durable) = (
-            self.position.end.load(Ordering::Relaxed),
-            self.state.lock().end,
-        );
+        let queued = self.position.end.load(Ordering::Relaxed);
+        let durable = self.state.lock().end;
         let was_closed = self.position.closed.load(Ordering::Relaxed);
         if !was_closed && queued != durable.get() {
             let message = "cannot truncate a partition while appends are in flight";
@@ -168,7 +166,8 @@ impl State {
     }
 
     pub(super) fn extend(&mut self, extension: Extension) {
-        (self.end, self.flushed) = (extension.extent.end, extension.extent.end);
+        self.end = extension.extent.end;
+        self.flushed = extension.extent.end;
         extension.apply();
     }
 
@@ -197,13 +196,15 @@ impl State {
         if let Some(last) = last {
             self.segments.insert(last.base, last);
         }
-        (self.end, self.flushed) = (end, end);
+        self.end = end;
+        self.flushed = end;
         gone.into_values().collect()
     }
 
     /// Returns the total size of the segments and the unflushed batches.
     pub(super) fn size(&self) -> u64 {
-        let (mut flushed, mut end) = (0, Offset::ZERO);
+        let mut flushed = 0;
+        let mut end = Offset::ZERO;
         for extent in self.segments.values().map(|segment| segment.extent()) {
             flushed += extent.bytes;
             end = extent.end;
@@ -216,7 +217,8 @@ impl State {
 
     /// Returns the size without the records before the start offset. Assumes that those of a segment are equally large.
     pub(super) fn retained_size(&self) -> u64 {
-        let (mut deleted, mut end) = (0, Offset::ZERO);
+        let mut deleted = 0;
+        let mut end = Offset::ZERO;
         for segment in self.segments.values().take_while(|it| it.base < self.start) {
             let extent = segment.extent();
             let offsets = u128::from(extent.end.since(segment.base).max(1));

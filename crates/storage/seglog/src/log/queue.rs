@@ -60,9 +60,10 @@ impl Log {
         });
         let is_large = queue.items.back().is_some_and(|it| queue.is_in_run(it));
         drop(queue);
-        match is_large {
-            true => self.wakes.in_place.notify(),
-            false => self.wakes.commit.notify(),
+        if is_large {
+            self.wakes.in_place.notify();
+        } else {
+            self.wakes.commit.notify();
         }
         Ok(())
     }
@@ -146,14 +147,16 @@ impl Queue {
     /// Removes the items of the next group: as many as fit into `room` and `frames_max`. The first item may exceed
     /// `frames_max`.
     pub(super) fn take_group(&mut self, room: u64, frames_max: usize) -> Vec<Item> {
-        let (mut count, mut frames) = (0, 0);
+        let mut count = 0;
+        let mut frames = 0;
         for item in self.ready() {
             let with_it = frames + item.frame_bytes();
             let over = with_it + (count + 1) * GROUP_ENTRY_BYTES > frames_max;
             if (count > 0 && over) || group_bytes(count + 1, with_it) > room {
                 break;
             }
-            (count, frames) = (count + 1, with_it);
+            count += 1;
+            frames = with_it;
         }
         let taken = self.remove(count, |queue, item| !queue.is_in_run(item));
         for item in taken.iter().filter(|item| item.is_append()) {
@@ -179,9 +182,10 @@ impl Queue {
         while removed.len() < count
             && let Some(item) = self.items.pop_front()
         {
-            match selects(self, &item) {
-                true => removed.push(item),
-                false => passed.push(item),
+            if selects(self, &item) {
+                removed.push(item);
+            } else {
+                passed.push(item);
             }
         }
         self.put_back(passed);

@@ -247,7 +247,8 @@ fn collect(
     first: StoredHeader,
     max_bytes: u64,
 ) -> Result<(Vec<Batch>, Offset, u64), Fault> {
-    let (mut position, mut header) = (from, first);
+    let mut position = from;
+    let mut header = first;
     let mut batches = Vec::new();
     loop {
         scan.size_step(&header, (from + max_bytes).saturating_sub(position));

@@ -72,9 +72,10 @@ pub(super) fn open(
         .map_err(|error| io_error("cannot create the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
     // With copy-on-write this rewrite needs free space, so do it before truncating and flushing can use that space.
-    let written = match log.disk.moves_blocks() {
-        true => log.rewrite_last_group(&tail),
-        false => Ok(()),
+    let written = if log.disk.moves_blocks() {
+        log.rewrite_last_group(&tail)
+    } else {
+        Ok(())
     };
     if !table.clean {
         log.truncate_unsynced(&table)

@@ -170,7 +170,9 @@ impl Log {
         let header = self.segment_header(segment).encode();
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;
         self.files.keep(segment, &file);
-        let (mut next, mut waiting, mut bytes) = (offsets.start, Vec::new(), 0);
+        let mut next = offsets.start;
+        let mut waiting = Vec::new();
+        let mut bytes = 0;
         for batch in batches {
             let batch = batch.map_err(|error| StoreError::Damaged(error.to_string()))?;
             let frame = Frame::store(partition.id, batch, self.sealer.as_deref());

@@ -141,7 +141,8 @@ impl Log {
                     bytes: found_at..after,
                 });
             }
-            (position, next) = (after, header.next());
+            position = after;
+            next = header.next();
         }
     }
 }
@@ -149,7 +150,8 @@ impl Log {
 impl Hole {
     /// Returns true if the batches fill the hole exactly, or a prefix of it.
     fn fits(&self, batches: &[StoredBatch]) -> bool {
-        let (mut next, mut bytes) = (self.offsets.start, 0);
+        let mut next = self.offsets.start;
+        let mut bytes = 0;
         for stored in batches {
             if stored.header.base != next {
                 return false;

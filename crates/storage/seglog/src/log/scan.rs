@@ -83,7 +83,8 @@ impl Scan {
     }
 
     pub(super) fn with(mut self, position: u64, bytes: Bytes) -> Self {
-        (self.buffer, self.buffer_at) = (bytes, position);
+        self.buffer = bytes;
+        self.buffer_at = position;
         self
     }
 

@@ -86,7 +86,8 @@ fn aged_and_ending(too_old: u64, ending: u64) -> SortedMap<PartitionId, Retentio
 }
 
 fn damaged(at: u64, resume_at: u64) -> ReadError {
-    let (at, resume_at) = (offset(at), offset(resume_at));
+    let at = offset(at);
+    let resume_at = offset(resume_at);
     ReadError::Damaged { at, resume_at }
 }
 
@@ -214,7 +215,8 @@ impl Rig {
 
     /// Checks records of 500 bytes at offsets 0 to 4, and of 3,000 bytes after that.
     fn check_sizes(&self, records: std::ops::Range<u64>) {
-        let (mut at, mut found) = (records.start, Vec::new());
+        let mut at = records.start;
+        let mut found = Vec::new();
         while at < records.end {
             found.extend(self.log.read(partition(0), offset(at), 5000).unwrap());
             at = records.start + found.len() as u64;

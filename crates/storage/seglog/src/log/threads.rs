@@ -78,7 +78,8 @@ impl LogStore {
     }
 
     fn start(&self, name: &str, run: fn(&Log, &StopFlags)) -> Result<(), StoreError> {
-        let (log, stopping) = (Arc::clone(&self.log), Arc::clone(&self.stopping));
+        let log = Arc::clone(&self.log);
+        let stopping = Arc::clone(&self.stopping);
         let thread = thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || {
@@ -326,7 +327,8 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
             return;
         }
         let started = Instant::now();
-        let (progress, took) = (log.make_journal_step(), started.elapsed());
+        let progress = log.make_journal_step();
+        let took = started.elapsed();
         let pause = match progress {
             StepOutcome::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
             StepOutcome::Worked if log.is_making_first_file() => continue,
@@ -347,7 +349,8 @@ fn run_checkpoint(log: &Log, stopping: &StopFlags) {
         if stopping.checkpoint.load(Ordering::Acquire) {
             return;
         }
-        let (now, flushed) = (Instant::now(), log.flushing.lock().end);
+        let now = Instant::now();
+        let flushed = log.flushing.lock().end;
         let is_needed = is_requested || log.is_full() || !log.garbage.lock().is_empty();
         if (is_needed || timer.is_due(now, flushed)) && log.checkpoint_step() == StepOutcome::Worked
         {

@@ -74,7 +74,8 @@ mod tests {
             (&[0, 1000, 1005], 2000),
             (&[0, 100, 3000], 20),
         ] {
-            let (mut timer, begin) = (MarkTimer::new(Duration::from_millis(20)), Instant::now());
+            let mut timer = MarkTimer::new(Duration::from_millis(20));
+            let begin = Instant::now();
             for millis in commits {
                 let at = begin + Duration::from_millis(*millis);
                 timer.committed(at, at);
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_checkpoint_waits_for_enough_bytes_or_time() {
-        let (mut timer, begin) = (CheckpointTimer::default(), Instant::now());
+        let mut timer = CheckpointTimer::default();
+        let begin = Instant::now();
         let place = |file, position| JournalPosition { file, position };
         assert!(timer.is_due(begin, place(0, 4096)));
         timer.checkpointed(begin, place(0, 4096));

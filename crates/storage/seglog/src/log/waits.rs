@@ -42,7 +42,8 @@ impl WaitCounts {
     /// Cancels the wait timer, because the blocked changes were rejected.
     pub(super) fn found_idle(&self) {
         let counted = &mut *self.0.lock();
-        (counted.blocker, counted.since) = (None, None);
+        counted.blocker = None;
+        counted.since = None;
     }
 
     /// Records the write and sync time of a group, and the wait that preceded it.
@@ -76,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_committed_groups_count_their_waits() {
-        let (counts, begin) = (WaitCounts::default(), Instant::now());
+        let counts = WaitCounts::default();
+        let begin = Instant::now();
         let at = |millis| begin + Duration::from_millis(millis);
         // A group is rejected on a full disk, and space returns much later.
         counts.blocked_by(Blocker::Space);

@@ -21,7 +21,8 @@ impl Sealer {
         let (text, tag) = rest
             .split_last_chunk::<TAG_BYTES>()
             .ok_or(OpenError::Forged)?;
-        let (id, mut text) = (KeyId(u32::from_be_bytes(*id)), text.to_vec());
+        let id = KeyId(u32::from_be_bytes(*id));
+        let mut text = text.to_vec();
         let key = self.key(id).ok_or(OpenError::NoKey(id))?;
         let opened = key.open(nonce, associated, &mut text, *tag);
         opened.map(|()| text).ok_or(OpenError::Forged)

@@ -96,7 +96,8 @@ fn keys_of(
     sealer: Option<&Sealer>,
     show: impl FnOnce(Visit<'_>) -> Result<(), StoreError>,
 ) -> Result<SortedMap<KeyId, bool>, StoreError> {
-    let (mut keys, mut seen) = (SortedMap::new(), 0);
+    let mut keys = SortedMap::new();
+    let mut seen = 0;
     show(&mut |partition, frame| {
         seen += 1;
         if let Some(id) = frame.key_id() {

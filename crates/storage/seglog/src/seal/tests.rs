@@ -76,7 +76,8 @@ fn a_sealed_batch_round_trips_and_hides_its_records() {
 #[test]
 fn plain_and_sealed_frames_can_be_mixed() {
     let sealer = one(1, KEY_A);
-    let (first, second) = (batch_at(0, b"one"), batch_at(3, b"two"));
+    let first = batch_at(0, b"one");
+    let second = batch_at(3, b"two");
     let bytes = [sealed(&sealer, &first).bytes().as_ref(), second.bytes()].concat();
     let bytes = Bytes::from(bytes);
     let envelope = Frame::first(&bytes).unwrap();
@@ -250,7 +251,8 @@ fn refused(disk: &Arc<SimDisk>, sealer: Option<&Sealer>, has_records: bool) -> S
 #[test]
 fn a_directory_remembers_its_keys() {
     let disk = Arc::new(SimDisk::new(1));
-    let (a, b) = (one(1, KEY_A), one(1, KEY_B));
+    let a = one(1, KEY_A);
+    let b = one(1, KEY_B);
     check_or_create(&*disk, None, false, no_batch).unwrap();
     check_or_create(&*disk, None, true, no_batch).unwrap();
     assert!(refused(&disk, Some(&a), true).contains("start without the key"));

@@ -54,7 +54,8 @@ impl Xaes {
 ///
 /// It is the first 32 bits of a one-block AES-CMAC, like XAES's key derivation but with counter 3, which XAES never uses.
 fn fingerprint(key: &[u8; KEY_BYTES]) -> u32 {
-    let (aes, mut block) = (Aes256::new(key.into()), Block::default());
+    let aes = Aes256::new(key.into());
+    let mut block = Block::default();
     aes.encrypt_block(&mut block);
     // CMAC's subkey K1 is the encrypted zero block, doubled in GF(2¹²⁸).
     let mut zero = u128::from_be_bytes(block.0);

@@ -238,7 +238,8 @@ fn replace(
     let transaction = connection.unchecked_transaction()?;
     let mut delete = transaction
         .prepare_cached("DELETE FROM batches WHERE partition = ?1 AND base >= ?2 AND base < ?3")?;
-    let (start, end) = (offsets.start.to_wire(), offsets.end.to_wire());
+    let start = offsets.start.to_wire();
+    let end = offsets.end.to_wire();
     delete.execute((partition.key, start, end))?;
     drop(delete);
     for batch in batches {

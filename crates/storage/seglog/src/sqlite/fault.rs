@@ -65,9 +65,10 @@ impl From<rusqlite::Error> for Fault {
 
 impl From<io::Error> for Fault {
     fn from(error: io::Error) -> Self {
-        match files::durable::is_full(&error) {
-            true => Self::Full,
-            false => Self::Failed(error.to_string()),
+        if files::durable::is_full(&error) {
+            Self::Full
+        } else {
+            Self::Failed(error.to_string())
         }
     }
 }

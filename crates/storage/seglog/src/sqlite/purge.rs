@@ -67,13 +67,17 @@ fn piece(connection: &Connection, key: i64, start: Option<i64>) -> Result<Option
         "SELECT base, last, size FROM batches WHERE partition = ?1 ORDER BY base LIMIT ?2",
     )?;
     let mut rows = rows.query((key, PIECE_ROWS_MAX))?;
-    let (mut upto, mut bytes) = (None, 0_i64);
+    let mut upto = None;
+    let mut bytes = 0_i64;
     while let Some(row) = rows.next()? {
-        let (base, last, size): (i64, i64, i64) = (row.get(0)?, row.get(1)?, row.get(2)?);
+        let base: i64 = row.get(0)?;
+        let last: i64 = row.get(1)?;
+        let size: i64 = row.get(2)?;
         if last >= below || bytes >= PIECE_BYTES_MAX {
             break;
         }
-        (upto, bytes) = (Some(base), bytes.saturating_add(size));
+        upto = Some(base);
+        bytes = bytes.saturating_add(size);
     }
     Ok(upto)
 }

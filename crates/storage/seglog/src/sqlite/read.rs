@@ -84,7 +84,8 @@ impl Readers {
         place: &PartitionView,
         timestamp: Timestamp,
     ) -> Result<Option<Offset>, ReadError> {
-        let (start, end) = (place.bounds.start, place.bounds.end);
+        let start = place.bounds.start;
+        let end = place.bounds.end;
         let found: Option<i64> = self.query(|connection| {
             let mut find = connection.prepare_cached(
                 "SELECT base FROM batches WHERE partition = ?1 AND base >= ?2 AND base < ?3
@@ -124,10 +125,11 @@ impl Readers {
             )?;
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
-            let (mut parts, mut open): (Vec<FinishedPart>, Option<FinishedPart>) =
-                (Vec::new(), None);
+            let mut parts: Vec<FinishedPart> = Vec::new();
+            let mut open: Option<FinishedPart> = None;
             while let Some(row) = rows.next()? {
-                let (base, next) = (offset(row.get(0)?)?, offset(row.get(1)?)?.saturating_add(1));
+                let base = offset(row.get(0)?)?;
+                let next = offset(row.get(1)?)?.saturating_add(1);
                 let size = unsigned(row.get(2)?)?;
                 let is_rolled =
                     |it: &FinishedPart| it.offsets.start < rolled_before && rolled_before <= base;
@@ -230,7 +232,9 @@ impl Scan<'_> {
         )?;
         let end = self.place.bounds.end;
         let mut rows = rows.query(params![self.place.key, base.to_wire(), end.to_wire()])?;
-        let (mut batches, mut bytes, mut expected) = (Vec::new(), 0_usize, base);
+        let mut batches = Vec::new();
+        let mut bytes = 0_usize;
+        let mut expected = base;
         while expected < end && (batches.is_empty() || bytes < self.max_bytes) {
             let batch = match rows.next() {
                 Ok(Some(row)) => self.batch(row, expected),
@@ -281,7 +285,9 @@ impl Scan<'_> {
     /// Decodes a row, and verifies its checksum and that it follows offset `expected`.
     fn batch(&self, row: &Row<'_>, expected: Offset) -> Result<Batch, ScanError> {
         let wrong = ScanError::At(expected);
-        let (base, last, crc): (i64, i64, u32) = (row.get(0)?, row.get(1)?, row.get(2)?);
+        let base: i64 = row.get(0)?;
+        let last: i64 = row.get(1)?;
+        let crc: u32 = row.get(2)?;
         let Ok(frame) = row.get_ref(3)?.as_blob() else {
             return Err(wrong);
         };

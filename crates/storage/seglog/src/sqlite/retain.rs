@@ -49,7 +49,8 @@ impl Readers {
     /// Returns the highest start offset that retains at least `bytes_min`. The newest batch always stays.
     fn enough_from(&self, place: &PartitionView, bytes_min: u64) -> Result<Offset, ReadError> {
         self.query(|connection| {
-            let (mut bytes, mut from) = (stored_bytes(connection, place)?, place.bounds.start);
+            let mut bytes = stored_bytes(connection, place)?;
+            let mut from = place.bounds.start;
             let mut rows = connection.prepare_cached(
                 "SELECT last, size FROM batches
                  WHERE partition = ?1 AND base >= ?2 AND base < ?3 ORDER BY base",
@@ -81,7 +82,8 @@ impl Readers {
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
             let mut written: Vec<(Offset, Timestamp)> = Vec::new();
-            let (mut newest, mut entry_start) = (0, i64::MIN);
+            let mut newest = 0;
+            let mut entry_start = i64::MIN;
             while let Some(row) = rows.next()? {
                 let end = offset(row.get(0)?)?.saturating_add(1);
                 newest = row.get::<_, i64>(1)?.max(newest);

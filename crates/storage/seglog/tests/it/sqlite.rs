@@ -166,7 +166,8 @@ fn a_missing_row_is_reported_as_damage() {
     bench.shut();
     execute(bench.path(), "DELETE FROM batches WHERE base = 2");
     bench.open();
-    let (at, resume_at) = (offset(2), offset(3));
+    let at = offset(2);
+    let resume_at = offset(3);
     let damage = seglog::ReadError::Damaged { at, resume_at };
     assert_eq!(bench.read(partition(0), 2), Err(damage));
     let before = bench.read_once(0, usize::MAX);

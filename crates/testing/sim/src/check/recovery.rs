@@ -80,7 +80,8 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
     history: &History,
 ) -> Result<(), Violation> {
     for partition in &history.partitions {
-        let (id, found) = (partition.id, found.get(partition.id));
+        let id = partition.id;
+        let found = found.get(partition.id);
         let (is_possible, otherwise) = match found {
             Some(_) => (
                 partition.presence != Presence::Gone,
@@ -108,12 +109,14 @@ fn holds_a_prefix(
     found: &PartitionContents,
     partition: &PartitionHistory,
 ) -> Result<(), Violation> {
-    let (id, bounds) = (found.id, found.bounds);
+    let id = found.id;
+    let bounds = found.bounds;
     let acked_end = partition.acked_end();
     ensure(bounds.end >= acked_end, S2, || {
         format!("{id} ends at {}, acked was up to {acked_end}", bounds.end)
     })?;
-    let (start, start_max) = (partition.start, partition.start_max);
+    let start = partition.start;
+    let start_max = partition.start_max;
     ensure((start..=start_max).contains(&bounds.start), S2, || {
         format!(
             "{id} starts at {}, not within {start}..={start_max}",

@@ -107,7 +107,8 @@ impl Ledger {
 }
 
 fn m7_all_or_nothing(step: &Step<'_>) -> Result<(), Violation> {
-    let (before, after) = (step.before.revision(), step.after.revision());
+    let before = step.before.revision();
+    let after = step.after.revision();
     if step.answer.is_err() || before == after {
         return ensure(step.before == step.after, M7, || {
             format!("the catalog changed without a new revision, at {before}")

@@ -180,7 +180,8 @@ impl GossipNetwork {
         let rows = self.rows(of).into_iter();
         let seen = rows.filter(|row| row.liveness != Liveness::NeverSeen);
         seen.map(|row| {
-            let (alive, since) = (row.liveness.is_up(), row.since);
+            let alive = row.liveness.is_up();
+            let since = row.since;
             (row.id, MemberLiveness { alive, since })
         })
     }

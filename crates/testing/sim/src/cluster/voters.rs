@@ -29,13 +29,15 @@ pub(super) fn check_voters_and_leader(
         .collect();
     let voting = voters.iter().map(|voter| voter.node());
     let voting = voting.filter(|id| eligible.contains(id));
-    let (live, wanted) = (voting.clone().count(), voters_wanted(catalog, &eligible));
+    let live = voting.clone().count();
+    let wanted = voters_wanted(catalog, &eligible);
     let is_complete = live >= wanted && voters.len() <= limits::VOTERS_MAX;
     ensure(is_complete, B3, || {
         format!("{live} of {eligible:?} vote, and {wanted} should: {voters:?}")
     })?;
 
-    let (leader, highest) = (leader.map(RaftId::node), voting.max());
+    let leader = leader.map(RaftId::node);
+    let highest = voting.max();
     ensure(leader == highest || highest.is_none(), V2, || {
         format!("{leader:?} leads, and {highest:?} should")
     })
@@ -52,8 +54,9 @@ fn voters_wanted(catalog: &Catalog, eligible: &[NodeId]) -> usize {
     }
     let surplus: usize = sizes.values().map(|size| size.saturating_sub(2)).sum();
     let wanted = limits::voters_among(eligible.len());
-    match eligible.len() - surplus < limits::VOTERS_MAX {
-        true => wanted.min(3),
-        false => wanted,
+    if eligible.len() - surplus < limits::VOTERS_MAX {
+        wanted.min(3)
+    } else {
+        wanted
     }
 }

@@ -44,7 +44,8 @@ impl Driver {
     pub(crate) fn crash_to(&mut self, disk: SimDisk) -> Result<(), Violation> {
         self.kill_process()?;
         self.disk = disk;
-        (self.ops_seen, self.process_start_op) = (0, 0);
+        self.ops_seen = 0;
+        self.process_start_op = 0;
         self.history.lock().acks.clear();
         self.trace.note(format_args!("power cut"));
         self.open()
@@ -87,7 +88,8 @@ impl Driver {
             let Ok(bounds) = log.bounds(partition.id) else {
                 continue;
             };
-            let (end, acked) = (bounds.end, partition.acked_end());
+            let end = bounds.end;
+            let acked = partition.acked_end();
             ensure(end == acked || partition.new_end.is_some(), S2, || {
                 format!("{} is readable to {end}, acked to {acked}", partition.id)
             })?;

@@ -124,10 +124,8 @@ fn delayed_messages_survive_seeded_faults() {
 #[test]
 fn transactions_survive_seeded_faults() {
     let reports = run(Scenario::Transactions, seeds(1, 100..103), 1);
-    let (committed, aborted) = (
-        sum(&reports, |it| it.acknowledged),
-        sum(&reports, |it| it.aborted),
-    );
+    let committed = sum(&reports, |it| it.acknowledged);
+    let aborted = sum(&reports, |it| it.aborted);
     assert!(
         committed > scaled(0, 100) && aborted > scaled(0, 20),
         "{committed} {aborted}"

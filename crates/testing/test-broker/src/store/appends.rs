@@ -116,7 +116,8 @@ impl AppendQueue {
 
     fn start_draining(self: &Arc<Self>, state: &mut State) {
         if state.has_work() && !mem::replace(&mut state.is_draining, true) {
-            let (this, guard) = (Arc::clone(self), ClockGuard::new(&self.runtime));
+            let this = Arc::clone(self);
+            let guard = ClockGuard::new(&self.runtime);
             thread::spawn(move || {
                 this.drain();
                 drop(guard);

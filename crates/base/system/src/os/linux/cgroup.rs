@@ -13,16 +13,17 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
         let has_memory = controllers.split(',').any(|it| it == "memory");
         // cgroup v2 has one unified hierarchy, whose line names no controllers.
         let is_unified = controllers.is_empty();
-        let mount = mounts
-            .lines()
-            .filter_map(Mount::parse)
-            .find(|mount| match is_unified {
-                true => mount.kind == "cgroup2",
-                false => has_memory && mount.kind == "cgroup" && mount.has_memory,
-            })?;
-        match is_unified {
-            true => unified(root, &mount, group),
-            false => first_version(&mount.folder(root, group)),
+        let mount = mounts.lines().filter_map(Mount::parse).find(|mount| {
+            if is_unified {
+                mount.kind == "cgroup2"
+            } else {
+                has_memory && mount.kind == "cgroup" && mount.has_memory
+            }
+        })?;
+        if is_unified {
+            unified(root, &mount, group)
+        } else {
+            first_version(&mount.folder(root, group))
         }
     });
     limits.min()

@@ -52,7 +52,8 @@ impl QueueService {
         memory: &mut ResponseMemory,
     ) -> Result<ShareFetchOutcome, GroupError> {
         new_name::<InstanceId>(&fetch.member)?;
-        let (until, topics) = (deadline(fetch.wait), std::mem::take(&mut fetch.topics));
+        let until = deadline(fetch.wait);
+        let topics = std::mem::take(&mut fetch.topics);
         let main = coordinator.queue(&fetch.group)?;
         let hosts = coordinator
             .queues
@@ -82,9 +83,12 @@ impl QueueService {
         });
         let mut parts = Vec::from_iter(parts);
         let allows_renewal = (main.state.lock().queue.sharing()).is_none_or(|it| it.allows_renewal);
-        let mut refused = Vec::from_iter(parts.iter_mut().map(|it| match allows_renewal {
-            true => SortedSet::new(),
-            false => it.remove_renewals(),
+        let mut refused = Vec::from_iter(parts.iter_mut().map(|it| {
+            if allows_renewal {
+                SortedSet::new()
+            } else {
+                it.remove_renewals()
+            }
         }));
         join_all(parts.iter().map(Part::catch_up_if_idle)).await;
         submit(&mut parts, id);
@@ -200,7 +204,8 @@ fn submit(parts: &mut [Part<'_>], id: TakeId) {
     let ready = Vec::from_iter(ready.map(|it| it.place));
     let chosen = ready.get(id.random as usize % ready.len().max(1));
     for part in parts {
-        let (host, takes) = (part.host, chosen.is_none_or(|it| *it == part.place));
+        let host = part.host;
+        let takes = chosen.is_none_or(|it| *it == part.place);
         host.update(|state| part.submit(state, takes));
     }
 }
@@ -281,10 +286,14 @@ impl Part<'_> {
 
     /// Gives back the records of other partitions. Only the record of a redriven copy tells the partition of its original.
     fn selected(&self, mut records: Vec<LeasedRecord>) -> Vec<LeasedRecord> {
-        let (Some(selection), Some((_, chain))) = (self.selection(), &self.take) else {
+        let Some(selection) = self.selection() else {
             return records;
         };
-        let (topic, count) = (chain.current().id, chain.partitions().max(1));
+        let Some((_, chain)) = &self.take else {
+            return records;
+        };
+        let topic = chain.current().id;
+        let count = chain.partitions().max(1);
         let mut misrouted = Vec::new();
         records.retain_mut(|it| {
             let index = &mut it.delivered.partition;

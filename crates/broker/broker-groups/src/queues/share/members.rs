@@ -92,7 +92,8 @@ impl QueueService {
         let hosts = coordinator
             .queues
             .of_topics(main, subscribed.iter().map(|(name, _)| name));
-        let (mut assigned, mut awaited) = (Vec::new(), SortedSet::new());
+        let mut assigned = Vec::new();
+        let mut awaited = SortedSet::new();
         let until = Instant::now() + CREATION_TIME_MAX;
         for ((name, was_awaited), mut host) in subscribed.iter().zip(hosts) {
             let topic = self.topics.by_name(name);
@@ -152,8 +153,10 @@ impl QueueHost {
 
     /// Returns the members for the description of the queue, with their partitions of its own topic.
     pub(in crate::queues) fn listed_members(&self, state: &HostState) -> Vec<GroupMember> {
-        let (now, time) = (self.log.clock.now(), self.services.node.time());
-        let (mut listed, mut left) = (Vec::new(), LISTED_PARTITIONS_MAX);
+        let now = self.log.clock.now();
+        let time = self.services.node.time();
+        let mut listed = Vec::new();
+        let mut left = LISTED_PARTITIONS_MAX;
         for (member, heard) in state.members.heard() {
             let mut assignment = member.assignment.iter();
             let own = assignment.find(|it| state.queue.topic() == Some(&it.name));

@@ -91,7 +91,8 @@ impl QueueHost {
             // The others are redriven copies.
             if chain.contains(id.topic) {
                 let (first, sum) = open.entry(id.index).or_insert((offset, 0));
-                (*first, *sum) = (offset.min(*first), *sum + count);
+                *first = offset.min(*first);
+                *sum += count;
             }
         }
         Some((chain, group, open))

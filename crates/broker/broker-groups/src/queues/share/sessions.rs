@@ -18,7 +18,8 @@ pub(in crate::queues) struct HolderDeadlines(SortedMap<Arc<str>, Instant>);
 
 impl QueueHost {
     pub(in crate::queues) fn release_abandoned(&self, state: &mut HostState) {
-        let (now, catalog) = (self.log.clock.now(), self.services.node.catalog());
+        let now = self.log.clock.now();
+        let catalog = self.services.node.catalog();
         let timeout = state.session_timeout();
         let known = std::mem::take(&mut state.holders.0);
         let mut abandoned = SortedSet::new();

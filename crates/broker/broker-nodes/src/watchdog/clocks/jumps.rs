@@ -24,7 +24,8 @@ impl JumpFilter {
         if has_jumped && now.since(*self.differs_since.get_or_insert(now)) < SETTLING_TIME {
             return (before.min(began), before.max(began));
         }
-        (self.trusted, self.differs_since) = (Some(began), None);
+        self.trusted = Some(began);
+        self.differs_since = None;
         (began, began)
     }
 }

@@ -118,7 +118,8 @@ impl ClockVotes {
             others.order_by(|a, b| a.began.cmp(&b.began));
             let last = others.len().checked_sub(1)?;
             // With an even number of other clocks, any value between the middle two counts as right.
-            let (low, high) = (others.get(last / 2)?, others.get(last.div_ceil(2))?);
+            let low = others.get(last / 2)?;
+            let high = others.get(last.div_ceil(2))?;
             let ahead = match reading.began {
                 began if began < low.began => {
                     (began + reading.error + low.error).min(low.began) - low.began
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn one_skewed_clock_does_not_move_the_cluster_time() {
-        let (late, slow) = (Some(3_600_000), Some(-900_000));
+        let late = Some(3_600_000);
+        let slow = Some(-900_000);
         for (own, others, earliest, latest) in [
             // A single node has only its own clock.
             (5, &[][..], Some(5), Some(5)),

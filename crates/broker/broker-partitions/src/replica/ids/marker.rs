@@ -77,9 +77,10 @@ pub fn mark(batch: &Batch) -> Result<Batch, BatchError> {
 
 /// Removes the marker from a client's batch, which may be a copy of a fetched one.
 pub fn unmark(batch: Batch) -> Result<Batch, BatchError> {
-    match is_marked(&batch) {
-        true => with_epoch(&batch, NO_EPOCH),
-        false => Ok(batch),
+    if is_marked(&batch) {
+        with_epoch(&batch, NO_EPOCH)
+    } else {
+        Ok(batch)
     }
 }
 

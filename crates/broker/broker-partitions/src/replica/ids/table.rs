@@ -104,9 +104,10 @@ impl MessageIdTable {
                 None => {}
             }
         }
-        match self.generations.iter().all(|it| it.is_complete) {
-            true => Ok(None),
-            false => Err(PublishError::TooManyIds),
+        if self.generations.iter().all(|it| it.is_complete) {
+            Ok(None)
+        } else {
+            Err(PublishError::TooManyIds)
         }
     }
 

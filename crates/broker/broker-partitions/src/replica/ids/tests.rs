@@ -88,7 +88,8 @@ fn the_fingerprint_covers_key_value_and_headers_in_any_order() {
         };
         Fingerprint::of(&mark(&plain(1, record)).unwrap()).unwrap()
     };
-    let (a, b) = (("a", Some("1")), ("b", Some("2")));
+    let a = ("a", Some("1"));
+    let b = ("b", Some("2"));
     assert_eq!(of(None, None, &[a, b]), of(None, None, &[b, a]));
     let different = [
         of(None, None, &[]),

@@ -80,12 +80,13 @@ impl Replica {
                 // The producer table accepts any number from an unknown producer, even if an earlier batch was refused.
                 let is_first = producer.base_sequence == Sequence::ZERO;
                 let must_be_first = permit.starts_epoch && !self.context.follows_others;
-                match must_be_first && !is_first && !log.producers.table().is_next(producer) {
-                    true => Err(PublishError::OutOfOrder {
+                if must_be_first && !is_first && !log.producers.table().is_next(producer) {
+                    Err(PublishError::OutOfOrder {
                         expected: 0,
                         given: producer.base_sequence.to_wire(),
-                    }),
-                    false => Ok(()),
+                    })
+                } else {
+                    Ok(())
                 }
             }
             (true, _) => Err(PublishError::NotAdmitted {
@@ -99,7 +100,8 @@ impl Replica {
 impl AdmissionTicket {
     /// Stores the permit, unless it is void already.
     pub fn admit(self, permit: AdmissionPermit) {
-        let (replica, (producer, _)) = (&self.replica, self.key);
+        let replica = &self.replica;
+        let (producer, _) = self.key;
         replica.with_transactions(|state| {
             let admissions = &mut state.admissions;
             let ended = admissions.tickets.get(&self.key).copied().flatten();

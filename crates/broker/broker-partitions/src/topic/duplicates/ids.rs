@@ -99,9 +99,13 @@ impl GossipTopic {
     /// Searches the other logs for copies of the messages of one log, and pairs them. May block.
     pub fn search_and_pair(&self, store: &dyn Store, copies: &[MessageCopy]) {
         let times = copies.iter().map(|it| it.timestamp);
-        let (Some(first), Some(earliest), Some(latest)) =
-            (copies.first(), times.clone().min(), times.max())
-        else {
+        let Some(first) = copies.first() else {
+            return;
+        };
+        let Some(earliest) = times.clone().min() else {
+            return;
+        };
+        let Some(latest) = times.max() else {
             return;
         };
         let others = self.other_logs_with_ids(first.spot.0);

@@ -32,7 +32,8 @@ impl OffsetMap {
         log: &Replica,
         offsets: Range<Offset>,
     ) -> Result<Self, String> {
-        let (mut newest, end) = (Self::default(), offsets.end);
+        let mut newest = Self::default();
+        let end = offsets.end;
         let _pin = log.pin_outcomes();
         let mut batches = LogReader::new(store, log.id, offsets, BatchVisibility::Stored);
         while !newest.is_full()

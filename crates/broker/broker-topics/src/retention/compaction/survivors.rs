@@ -89,7 +89,8 @@ impl<'a> Survivors<'a> {
 
     fn take(&mut self, batch: Batch) {
         let header = batch.header();
-        let (base, epoch) = (header.base_offset, header.leader_epoch);
+        let base = header.base_offset;
+        let epoch = header.leader_epoch;
         if self.next < base {
             self.add_gap(self.next..base, epoch);
         }

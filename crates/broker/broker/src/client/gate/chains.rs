@@ -26,7 +26,8 @@ impl Client {
         Box::pin(async move {
             let keys = request.topics.iter().map(|(key, _)| key).collect();
             let chains = Box::pin(self.find_chains(Read, keys)).await;
-            let (read, mode) = (&self.services.read, self.caller.read_mode);
+            let read = &self.services.read;
+            let mode = self.caller.read_mode;
             let wait = self.caller.limit(request.wait);
             let mut parts = read.read_chains(request, &chains, wait, mode).await;
             // The caller may have lost a right during the wait.
@@ -76,7 +77,8 @@ impl Client {
         let Ok(chain) = self.local_chain(Read, key) else {
             return Vec::new();
         };
-        let (router, count) = (self.services.topics.router(), chain.partitions());
+        let router = self.services.topics.router();
+        let count = chain.partitions();
         let others = partitions.iter().filter(|index| index.0 < count);
         let route = |index: &PartitionIndex| {
             let route = router.elsewhere(chain.current(), *index)?;
@@ -108,7 +110,8 @@ impl Client {
         let Ok(chain) = self.local_chain(Read, key) else {
             return Vec::new();
         };
-        let (topic, node) = (chain.current(), &self.services.node);
+        let topic = chain.current();
+        let node = &self.services.node;
         let is_cut_off = |index: &PartitionIndex| {
             topic.needs_leaders() && node.blocking_replica(topic.partition_id(*index)).is_some()
         };
@@ -121,7 +124,8 @@ impl Client {
         operation: Operation,
         keys: Vec<&TopicKey>,
     ) -> Vec<Result<Arc<Chain>, FetchError>> {
-        let (mut chains, mut lookup) = (Vec::with_capacity(keys.len()), TopicLookup::default());
+        let mut chains = Vec::with_capacity(keys.len());
+        let mut lookup = TopicLookup::default();
         for key in keys {
             let mut chain = self.local_chain(operation, key);
             if matches!(chain, Err(FetchError::UnknownTopic(_))) {

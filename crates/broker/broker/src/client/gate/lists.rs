@@ -30,7 +30,8 @@ const LISTED_RULE_BYTES: usize = 500;
 impl Client {
     /// Returns a page of the topic names in the local catalog.
     pub fn topic_name_page(&self, filter: &NameFilter) -> ListPage<TopicName> {
-        let (mut names, matches) = (self.topic_names(), name_matcher(filter.contains.as_deref()));
+        let mut names = self.topic_names();
+        let matches = name_matcher(filter.contains.as_deref());
         names.retain(|name| matches(name.as_str()));
         filter.page(names, TopicName::as_str)
     }
@@ -56,7 +57,8 @@ impl Client {
 
     /// Waits for the memory to list all topics or groups. Hold the permit until the response is encoded.
     pub fn reserve_list(&self, list: ListKind) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
-        let (node, catalog) = (&self.services.node, self.services.node.catalog());
+        let node = &self.services.node;
+        let catalog = self.services.node.catalog();
         // The other hubs are taken to coordinate as much as this one.
         let groups = node.budget.groups.used() * catalog.hubs().count();
         let bytes = match list {
@@ -88,9 +90,10 @@ impl Client {
                 let matches = |it: &GroupDescription| !filter.only_failed || has_failed(it);
                 let all = groups.describe(&mut index, &names, matches).await;
                 let all = self.visible_reports(all);
-                match filter.by_lag {
-                    true => most_lagging(all, filter.names.max),
-                    false => filter.names.page(all, |it| &it.group.name),
+                if filter.by_lag {
+                    most_lagging(all, filter.names.max)
+                } else {
+                    filter.names.page(all, |it| &it.group.name)
                 }
             } else {
                 let page = filter.names.page(names, String::as_str);

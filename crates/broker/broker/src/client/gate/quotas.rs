@@ -32,7 +32,8 @@ impl Client {
         topics: &[TopicName],
         node: NodeId,
     ) -> Result<Holding, TopicError> {
-        let (services, tenant) = (&self.services, self.tenant());
+        let services = &self.services;
+        let tenant = self.tenant();
         let mut reserved = Holding::new(tenant.clone(), Quota::Topics);
         if tenant.name().is_none() {
             return Ok(reserved);
@@ -49,13 +50,15 @@ impl Client {
         let new = topics.iter().filter(is_new).count();
         reserved.set(new, 0);
         // Read in this order, a concurrent request is never missed.
-        let (more, now) = (tenant.count(Quota::Topics), profile());
+        let more = tenant.count(Quota::Topics);
+        let now = profile();
         let awaited = Vec::from_iter(now.iter().flat_map(|it| it.awaited()));
         let held = awaited.iter().filter(|it| self.may(Alter, Topic(it.1)));
         let budget = Budget::new(TOPICS_AWAITED_MAX, awaited.len());
-        match new == 0 || more <= tenant.room(budget, held.count()) {
-            true => Ok(reserved),
-            false => Err(TopicError::TooMany(LimitExceeded::AwaitedSubscriptions)),
+        if new == 0 || more <= tenant.room(budget, held.count()) {
+            Ok(reserved)
+        } else {
+            Err(TopicError::TooMany(LimitExceeded::AwaitedSubscriptions))
         }
     }
 

@@ -109,9 +109,12 @@ async fn batches_are_fetched_through_any_node() {
     let lost = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     let fetch = fetch(&name, &[(0, 2), (1, 2), (2, 2)], 1 << 20, LONG);
     let parts = timeout(LONG, nodes[0].fetch(fetch)).await.unwrap();
-    let expected = (0..3).map(|partition| match partition == lost {
-        true => (partition, Err("leader_unavailable")),
-        false => (partition, Ok(3)),
+    let expected = (0..3).map(|partition| {
+        if partition == lost {
+            (partition, Err("leader_unavailable"))
+        } else {
+            (partition, Ok(3))
+        }
     });
     assert_eq!(batch_counts(&parts), Vec::from_iter(expected));
     let index = PartitionIndex(lost);

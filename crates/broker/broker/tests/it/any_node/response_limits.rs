@@ -107,7 +107,8 @@ async fn remote_group_polls_reserve_memory_before_reading() {
 }
 
 async fn read_in_pieces(node: &ClusterNode, name: &TopicName) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
+    let mut all = Vec::new();
+    let mut start = ReadStart::Earliest;
     loop {
         let poll = PollRequest {
             max_records: 25,

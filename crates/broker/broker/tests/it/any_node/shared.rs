@@ -24,11 +24,9 @@ enum Reader {
 
 /// Reads all messages with long polls, and pauses before each poll.
 async fn follow(broker: &Broker, name: &TopicName, reader: Reader, pause: Duration) -> Vec<String> {
-    let (mut seen, mut start, mut multi_start) = (
-        Vec::new(),
-        ReadStart::Earliest,
-        MultiReadStart::At(ReadStart::Earliest),
-    );
+    let mut seen = Vec::new();
+    let mut start = ReadStart::Earliest;
+    let mut multi_start = MultiReadStart::At(ReadStart::Earliest);
     while seen.len() < MESSAGES {
         sleep(pause).await;
         match reader {
@@ -62,7 +60,8 @@ async fn traffic(reader: Reader, readers: u64) -> (usize, usize) {
         (0..readers).map(|it| follow(&nodes[0].broker, &name, reader, Duration::from_millis(it)));
     let publishing = async {
         sleep(Duration::from_secs(1)).await;
-        let (calls, _) = (hub.calls(), hub.take_traffic(nodes[0].id));
+        let calls = hub.calls();
+        hub.take_traffic(nodes[0].id);
         for message in &messages {
             nodes[1].send_one(&name, partition, message).await;
             sleep(Duration::from_millis(500)).await;
@@ -78,8 +77,8 @@ async fn traffic(reader: Reader, readers: u64) -> (usize, usize) {
 #[tokio::test(start_paused = true)]
 async fn traffic_between_nodes_does_not_grow_with_the_readers() {
     for reader in [Reader::Topic, Reader::Pattern] {
-        let ((few_calls, _), (calls, bytes)) =
-            (traffic(reader, 10).await, traffic(reader, 200).await);
+        let (few_calls, _) = traffic(reader, 10).await;
+        let (calls, bytes) = traffic(reader, 200).await;
         assert!(
             calls <= few_calls + few_calls / 4,
             "{reader:?}: {few_calls} calls, then {calls}"
@@ -123,10 +122,8 @@ async fn a_poll_that_joins_an_earlier_one_sees_every_record_with_a_receipt() {
 #[tokio::test(start_paused = true)]
 async fn records_that_were_fetched_before_their_deletion_are_not_served() {
     let (_hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
-    let (broker, partition) = (
-        &nodes[0].broker,
-        led_by(&nodes[0].broker, &name, NodeId(1))[0],
-    );
+    let broker = &nodes[0].broker;
+    let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     let start = ReadStart::Cursor(broker.resolve(&name, &ReadStart::Earliest).await.unwrap());
     nodes[1].send_one(&name, partition, "a").await;
     let polled = broker.poll(wait(&name, start.clone())).await.unwrap();
@@ -139,7 +136,8 @@ async fn records_that_were_fetched_before_their_deletion_are_not_served() {
 #[tokio::test(start_paused = true)]
 async fn polls_that_join_earlier_ones_report_a_leader_that_is_down() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
-    let (broker, short) = (&nodes[0].broker, Duration::from_secs(4));
+    let broker = &nodes[0].broker;
+    let short = Duration::from_secs(4);
     let start = ReadStart::Cursor(broker.resolve(&name, &ReadStart::Earliest).await.unwrap());
     let pattern = broker
         .poll_topics(from("*", ReadStart::Latest))

@@ -27,7 +27,8 @@ async fn a_read_from_the_start_reports_unavailable_partitions() {
             .send_one(&name, partition, &partition.to_string())
             .await;
     }
-    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let broker = &nodes[0].broker;
+    let gone = NodeId(2);
     let away = led_by(broker, &name, gone);
     let there = |partition: &u32| !away.contains(partition);
     let expected: Vec<String> = (0..6).filter(there).map(|it| it.to_string()).collect();
@@ -88,7 +89,8 @@ async fn group_polls_and_listings_report_unavailable_nodes() {
         nodes[0].poll_until(poll_in(group, &name, "one"), 3).await;
     }
     assert_eq!(nodes[0].groups().await.silent, []);
-    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let broker = &nodes[0].broker;
+    let gone = NodeId(2);
     hub.set_down(gone, true);
     let away = led_by(broker, &name, gone);
     let listed = broker.groups().await;

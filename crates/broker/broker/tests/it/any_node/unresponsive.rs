@@ -160,7 +160,9 @@ async fn remote_damage_is_reported_once_and_skipped() {
         index: PartitionIndex(partition),
     };
     nodes[1].store.engine().damage(id, 1);
-    let (mut start, mut read, mut gaps) = (ReadStart::Earliest, Vec::new(), Vec::new());
+    let mut start = ReadStart::Earliest;
+    let mut read = Vec::new();
+    let mut gaps = Vec::new();
     for _ in 0..4 {
         let polled = polled(&nodes[0], peek(&name, start)).await;
         read.extend(texts(&polled.records));

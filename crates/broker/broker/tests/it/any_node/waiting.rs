@@ -17,7 +17,9 @@ async fn a_record_on_any_node_wakes_a_long_poll() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let mut start = ReadStart::Earliest;
     for round in 0..12_usize {
-        let (reader, writer, owner) = (round % 3, (round / 3) % 3, (round + 1) % 3);
+        let reader = round % 3;
+        let writer = (round / 3) % 3;
+        let owner = (round + 1) % 3;
         let waiting = nodes[reader].spawn_poll(wait(&name, start));
         let is_waiting = || nodes.iter().all(|node| node.polls_waiting() > 0);
         eventually("the poll waits on all nodes", is_waiting).await;

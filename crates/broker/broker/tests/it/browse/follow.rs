@@ -29,7 +29,8 @@ async fn next(broker: &Broker, request: &mut BrowseRequest) -> BrowsePage {
 #[tokio::test(start_paused = true)]
 async fn a_record_on_another_node_wakes_a_waiting_browse() {
     let (_hub, nodes) = Hub::of(2).await;
-    let (name, broker) = (spread(&nodes, "t", 2).await, nodes[0].broker.clone());
+    let name = spread(&nodes, "t", 2).await;
+    let broker = nodes[0].broker.clone();
     let remote = led_by(&broker, &name, NodeId(1))[0];
     broker.send_one(&name, remote, "old").await;
     let request = from_now(&broker, first_page(&name, BrowseKind::Newest, 9)).await;
@@ -43,7 +44,8 @@ async fn a_record_on_another_node_wakes_a_waiting_browse() {
 async fn following_returns_the_newest_records_across_mode_changes_and_recreation() {
     // A successor's offsets derive from the time, so this test needs a hub's running clock.
     let (_hub, nodes) = Hub::of(1).await;
-    let (name, broker) = (spread(&nodes, "t", 1).await, &nodes[0].broker);
+    let name = spread(&nodes, "t", 1).await;
+    let broker = &nodes[0].broker;
     let publish = async |texts: &[&str]| broker.send_texts(&name, texts).await;
     publish(&["old"]).await;
     let mut request = from_now(broker, first_page(&name, BrowseKind::Newest, 2)).await;

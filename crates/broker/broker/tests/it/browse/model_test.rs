@@ -67,7 +67,8 @@ fn case() -> impl Strategy<Value = Case> {
 /// Runs the steps, and returns the nodes and the published records in order.
 async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
     let (hub, mut nodes, name) = Hub::with_spread_topic(NODES as u16, 3).await;
-    let (mut published, mut partitions) = (Vec::new(), Some(3));
+    let mut published = Vec::new();
+    let mut partitions = Some(3);
     // One restart per topic. More within a second would move the epoch past the start of a successor, and the next
     // switch would republish its records at other offsets.
     let mut restarted = SortedSet::new();
@@ -169,7 +170,8 @@ async fn check(case: Case) {
         let pages = pages(&nodes[usize::from(search.is_some())].broker, request).await;
         let scanned: u64 = pages.iter().map(|page| page.scanned).sum();
         assert_eq!(scanned, published.len() as u64, "{kind:?} {search:?}");
-        let (mut found, mut expected) = (records(&pages), published.clone());
+        let mut found = records(&pages);
+        let mut expected = published.clone();
         let matches = |it: &Delivered| {
             it.record
                 .value

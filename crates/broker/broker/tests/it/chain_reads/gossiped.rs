@@ -10,7 +10,8 @@ async fn reading_its_own_log_does_not_subscribe_a_node() {
     let (_hub, nodes, name) = Hub::with_gossip_topic(3, 1).await;
     let home = nodes[0].subscribers().remove(0).homes[0];
     let node = nodes.iter().find(|node| node.id != home).unwrap();
-    let (broker, own) = (&node.broker, u32::from(node.id.0));
+    let broker = &node.broker;
+    let own = u32::from(node.id.0);
     let at = append(broker, own, "own", 1).await;
     append(&nodes[usize::from(home.0)].broker, 0, "other", 1).await;
     assert_eq!(find(broker, own, OffsetQuery::Earliest).await, Some(at));
@@ -23,7 +24,8 @@ async fn reading_its_own_log_does_not_subscribe_a_node() {
 #[tokio::test(start_paused = true)]
 async fn a_partitioned_node_serves_what_it_has_and_waits_for_the_rest() {
     let (hub, nodes, _) = Hub::with_gossip_topic(3, 3).await;
-    let (origin, cut) = (&nodes[0].broker, &nodes[2].broker);
+    let origin = &nodes[0].broker;
+    let cut = &nodes[2].broker;
     append(origin, 0, "a", 1).await;
     drain(cut, 0, Offset::ZERO, 1).await;
     hub.cut(NodeId(2), true);
@@ -47,7 +49,8 @@ async fn a_batch_in_two_origin_logs_is_read_once_and_blocks_neither() {
     }
     hub.part([NodeId(0), NodeId(1)]);
     let give = |node: usize| {
-        let (broker, batch) = (&nodes[node].broker, producer_batch(grant, 0, &["a"]));
+        let broker = &nodes[node].broker;
+        let batch = producer_batch(grant, 0, &["a"]);
         broker.append(&name, None, PartitionIndex(0), batch, Acks::Leader)
     };
     let (first, second) = join(give(0), give(2)).await;

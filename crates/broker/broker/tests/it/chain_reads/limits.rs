@@ -37,7 +37,8 @@ async fn a_response_near_the_share_of_the_node_reads_no_further_partition() {
     // The request's own limit is filled to the end.
     for (max_bytes, share, expected) in [(usize::MAX, 210_000, 2), (210_000, usize::MAX, 4)] {
         let mut request = request(&positions, Duration::ZERO);
-        (request.max_bytes, request.share) = (max_bytes, ReadAllowance::new(share));
+        request.max_bytes = max_bytes;
+        request.share = ReadAllowance::new(share);
         let reads = store.reads();
         let parts = broker.read_chains(&request).await;
         let served = parts.iter().flatten().filter(|it| !it.batches.is_empty());

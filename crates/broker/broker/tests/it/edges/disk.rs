@@ -33,7 +33,9 @@ async fn a_nearly_full_edge_node_deletes_only_confirmed_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hub_that_lags_keeps_its_messages_and_gets_the_deleted_ones_from_another_hub() {
-    let (it, lagging, others) = (Sites::new().await, NodeId(0), [NodeId(1), NodeId(2)]);
+    let it = Sites::new().await;
+    let lagging = NodeId(0);
+    let others = [NodeId(1), NodeId(2)];
     it.publish(EDGE, 5).await;
     it.until_read(lagging, 5).await;
     it.hub.cut(lagging, true);

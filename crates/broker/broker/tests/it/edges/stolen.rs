@@ -195,7 +195,8 @@ async fn hubs_keep_a_node_that_ignores_its_confinement_from_other_topics() {
 #[tokio::test(start_paused = true)]
 async fn the_commits_of_a_confined_node_move_no_group_in_other_topics() {
     let it = Sites::new().await;
-    let (hub, edge) = (&it.nodes[0], it.node(EDGE));
+    let hub = &it.nodes[0];
+    let edge = it.node(EDGE);
     hub.send_texts(&it.name, &["a"]).await;
     let start = hub.resolve(&it.name, &ReadStart::Earliest).await.unwrap();
     hub.commit_for("g", start).await;

@@ -180,7 +180,8 @@ impl World {
                 render!(polled)
             }
             Request::Commit { group } => {
-                let (group, cursor) = (name_of(*group), self.cursor.clone());
+                let group = name_of(*group);
+                let cursor = self.cursor.clone();
                 render!(broker.try_commit(&group, Some("one"), cursor).await)
             }
             Request::Reset { group, from } => {
@@ -236,7 +237,9 @@ fn receipt(receipt: Receipt) -> (u32, u64, u64, bool) {
 
 /// Sorts a poll response by partition, because the order of partitions is unspecified.
 fn found(polled: PollResponse) -> impl Debug {
-    let (mut records, mut gaps, cursor) = (polled.records, polled.gaps, polled.cursor);
+    let mut records = polled.records;
+    let mut gaps = polled.gaps;
+    let cursor = polled.cursor;
     records.sort_by_key(|it| (it.partition, it.offset));
     gaps.sort_by_key(|gap| (gap.partition, gap.from));
     (records, gaps, cursor.positions().to_vec())

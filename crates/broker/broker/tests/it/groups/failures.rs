@@ -16,7 +16,8 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
     let long = "x".repeat(250);
     for bad in ["", &long, "a\nb", "a\0"] {
         for (group, consumer) in [(bad, "one"), ("g", bad)] {
-            let (group, consumer) = (group.to_owned(), consumer.to_owned());
+            let group = group.to_owned();
+            let consumer = consumer.to_owned();
             let poll = GroupPollRequest {
                 group,
                 consumer,

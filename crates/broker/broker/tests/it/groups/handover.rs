@@ -109,7 +109,8 @@ impl Worker<'_> {
             session_timeout: Duration::from_secs(60),
             ..group_poll(self.name, consumer)
         };
-        let (mut after, mut buffer) = (None, VecDeque::new());
+        let mut after = None;
+        let mut buffer = VecDeque::new();
         while done(self.steps) < to {
             let answer = self.broker.group_poll(poll.clone(), after.clone());
             let polled = answer.await.unwrap().polled;
@@ -159,7 +160,9 @@ fn done(steps: &Steps) -> usize {
 #[tokio::test(start_paused = true)]
 async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
     let (_hub, nodes) = Hub::of(2).await;
-    let (broker, name, steps) = (&nodes[0].broker, topic("t"), Steps::default());
+    let broker = &nodes[0].broker;
+    let name = topic("t");
+    let steps = Steps::default();
     let publish = async |round: usize| {
         let record = |it: usize| keyed(&(it % KEYS).to_string(), &it.to_string());
         let records = (round * ROUND..(round + 1) * ROUND).map(record).collect();
@@ -187,7 +190,8 @@ async fn keys_keep_their_order_while_the_group_and_the_topic_change() {
     ];
     let workers = workers.map(async |(consumer, read_ahead, from, to)| {
         let broker = &nodes[read_ahead % 2].broker;
-        let (name, steps) = (&name, &steps);
+        let name = &name;
+        let steps = &steps;
         let worker = Worker {
             broker,
             name,

@@ -64,7 +64,8 @@ async fn a_long_list_sums_up_the_partitions_without_a_commit() {
     const PARTITIONS: u32 = 500;
     const GROUPS: usize = 120;
     let (_hub, nodes) = Hub::of(1).await;
-    let (node, name) = (&nodes[0], nodes[0].add_topic("t", PARTITIONS).await);
+    let node = &nodes[0];
+    let name = nodes[0].add_topic("t", PARTITIONS).await;
     for partition in 0..PARTITIONS {
         node.send_one(&name, partition, "a").await;
     }

@@ -16,7 +16,8 @@ async fn look(
     after: &mut Option<Cursor>,
     count: usize,
 ) -> Vec<String> {
-    let (mut seen, retry) = (Vec::new(), Retry::start());
+    let mut seen = Vec::new();
+    let retry = Retry::start();
     loop {
         let options = MemberOptions {
             after: after.take(),

@@ -118,7 +118,8 @@ async fn commits_count_as_heartbeats_during_a_rebalance() {
     let at = |index, next| Cursor::new(one.topic(), [(PartitionIndex(index), next)]);
     let next = |number| model::Offset::new(number).unwrap();
     let two = {
-        let (broker, polling) = (node.broker.clone(), polling("two"));
+        let broker = node.broker.clone();
+        let polling = polling("two");
         tokio::spawn(async move { assigned(&broker.poll_until(polling, 1).await) })
     };
     while !two.is_finished() {

@@ -108,7 +108,8 @@ async fn members_share_all_topics_and_a_new_topic_causes_one_rebalance() {
     until_applied(&nodes).await;
     let mut one = Member::new(&nodes[1].broker, "one", "t.*");
     let mut two = Member::new(&nodes[2].broker, "two", "t.*");
-    (one.poll.start, two.poll.start) = (ReadStart::Latest, ReadStart::Latest);
+    one.poll.start = ReadStart::Latest;
+    two.poll.start = ReadStart::Latest;
     one.join().await;
     share(&mut one, &mut two).await;
     assert_eq!(one.partitions(), two.partitions());
@@ -142,7 +143,8 @@ async fn only_delivered_records_are_committed() {
     let mut member = Member::new(broker, "one", "t.*");
     assert!(!member.read(1).await.is_empty());
     member.poll.done = None;
-    (member.poll.auto_commit, member.poll.max_records) = (true, 1);
+    member.poll.auto_commit = true;
+    member.poll.max_records = 1;
     let mut seen = Vec::new();
     for node in nodes.iter().cycle().take(all.len()) {
         member.client = &node.broker;
@@ -192,7 +194,8 @@ async fn a_handover_waits_for_a_member_that_reads_ahead() {
 #[tokio::test(start_paused = true)]
 async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
     let (hub, nodes) = Hub::without_balancer(2).await;
-    let (broker, name) = (&nodes[0].broker, topic("t.a"));
+    let broker = &nodes[0].broker;
+    let name = topic("t.a");
     let mut member = Member::new(broker, "one", "t.*");
     member.poll.start = ReadStart::Latest;
     member.join().await;
@@ -263,7 +266,8 @@ async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
     let name = spread(&nodes, "t.a", 3).await;
     choose_coordinators(&nodes[0], &name).await;
     until_applied(&nodes).await;
-    let (broker, gone) = (&nodes[0].broker, NodeId(2));
+    let broker = &nodes[0].broker;
+    let gone = NodeId(2);
     let mut member = Member::new(broker, "one", "t.*");
     member.poll.start = ReadStart::Latest;
     member.poll.group = group_at(&hub, NodeId(0));

@@ -110,7 +110,9 @@ async fn appends_of_one_caller_keep_their_order_behind_a_full_budget() {
     let texts = Vec::from_iter((0..40).map(text));
     let mut appends = tokio::task::JoinSet::new();
     for (number, text) in texts.iter().enumerate() {
-        let (broker, name, batch) = (node.broker.clone(), name.clone(), plain_batch(&[text]));
+        let broker = node.broker.clone();
+        let name = name.clone();
+        let batch = plain_batch(&[text]);
         // Poll each append once before creating the next, which fixes their order.
         let mut append = Box::pin(async move { broker.append_to(&name, 0, batch).await });
         assert!(poll_once(&mut append).await.is_pending());

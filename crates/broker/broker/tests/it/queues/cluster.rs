@@ -46,7 +46,8 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn leases_attempts_and_acks_survive_a_failover() {
     let cluster = Cluster::new(Mode::Leader).await;
-    let ((old, _), (_, other)) = (cluster.node(0), cluster.node(1));
+    let (old, _) = cluster.node(0);
+    let (_, other) = cluster.node(1);
     send(other, &["a1", "a2", "b1", "c1"]).await;
     let [a1, b1, c1] = take(other, ["a1", "b1", "c1"]).await;
     ack(other, &b1).await;
@@ -65,7 +66,8 @@ async fn leases_attempts_and_acks_survive_a_failover() {
 #[tokio::test(start_paused = true)]
 async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
     let cluster = Cluster::new(Mode::Leader).await;
-    let ((old, deposed), (_, other)) = (cluster.node(0), cluster.node(1));
+    let (old, deposed) = cluster.node(0);
+    let (_, other) = cluster.node(1);
     send(other, &["a1"]).await;
     cluster.hub.set_down(old, true);
     let [job] = take(other, ["a1"]).await;
@@ -78,7 +80,8 @@ async fn a_deposed_coordinator_does_not_refuse_the_leases_of_its_successor() {
 #[tokio::test(start_paused = true)]
 async fn a_take_whose_response_was_lost_gets_its_messages_when_it_is_retried() {
     let cluster = Cluster::new(Mode::Leader).await;
-    let ((coordinator, _), (_, other)) = (cluster.node(0), cluster.node(1));
+    let (coordinator, _) = cluster.node(0);
+    let (_, other) = cluster.node(1);
     send(other, &["a1"]).await;
     cluster.hub.reroute_answers(coordinator, 1);
     let [job] = take(other, ["a1"]).await;
@@ -118,7 +121,8 @@ async fn work_until(broker: &Broker, last: &[&str]) -> SortedSet<String> {
 #[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_work_on_a_gossip_topic() {
     let cluster = Cluster::new(Mode::Gossip).await;
-    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    let (_, coordinator) = cluster.node(0);
+    let (id, alone) = cluster.node(1);
     send(alone, &["a1"]).await;
     work_until(coordinator, &["a1"]).await;
     send(alone, &["h1"]).await;
@@ -240,7 +244,8 @@ async fn a_queue_that_began_at_a_fallback_coordinator_delivers_the_past_of_its_t
 #[tokio::test(start_paused = true)]
 async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_ones() {
     let cluster = Cluster::new(Mode::Gossip).await;
-    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    let (_, coordinator) = cluster.node(0);
+    let (id, alone) = cluster.node(1);
     send(alone, &["a1", "b1", "c1"]).await;
     let [failed, waiting, done] = take(coordinator, ["a1", "b1", "c1"]).await;
     let retry_later = Verdict::Nack {
@@ -275,7 +280,8 @@ async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_o
 #[tokio::test(start_paused = true)]
 async fn a_long_job_does_not_make_an_isolated_node_repeat_later_ones() {
     let cluster = Cluster::new(Mode::Gossip).await;
-    let ((_, coordinator), (id, alone)) = (cluster.node(0), cluster.node(1));
+    let (_, coordinator) = cluster.node(0);
+    let (id, alone) = cluster.node(1);
     send(alone, &["a1", "b1", "c1", "d1"]).await;
     let [_long, b1, c1, _other] = take(coordinator, ["a1", "b1", "c1", "d1"]).await;
     ack(coordinator, &b1).await;
@@ -304,7 +310,8 @@ async fn the_messages_of_an_emptied_topic_are_not_delivered_and_count_as_lost() 
 #[tokio::test(start_paused = true)]
 async fn the_lag_is_known_after_a_change_of_mode_that_a_node_has_missed() {
     let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("t", Mode::Gossip, Some(2))).await;
-    let (first, absent) = (&nodes[0], nodes[2].id);
+    let first = &nodes[0];
+    let absent = nodes[2].id;
     hub.set_down(absent, true);
     first.switch(&name, Mode::Leader, Some(1)).await;
     hub.set_down(absent, false);

@@ -23,7 +23,8 @@ pub(super) fn with_failed_topic() -> QueueSettingsChange {
 
 /// Lists the failed messages in pages of one.
 pub(super) async fn failed(broker: &Broker) -> Vec<QueueMessage> {
-    let (mut all, mut after) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut after = None;
     loop {
         let query = MessageQuery {
             group: "q".to_owned(),
@@ -67,7 +68,8 @@ async fn a_message_whose_leases_keep_expiring_fails_and_releases_its_key() {
 #[tokio::test(start_paused = true)]
 async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
     let node = Node::new(Engine::Log).await;
-    let (broker, name) = (&node.broker, node.add_topic("t", 1).await);
+    let broker = &node.broker;
+    let name = node.add_topic("t", 1).await;
     node.send(&topic("dead"), &["from another publisher"]).await;
     create(broker, with_failed_topic()).await;
     send(broker, &["a1", "b1"]).await;
@@ -96,7 +98,8 @@ async fn a_redrive_delivers_deleted_messages_without_republishing_them() {
 #[tokio::test(start_paused = true)]
 async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     let node = Node::new(Engine::Log).await;
-    let (broker, large) = (&node.broker, "a".repeat(1_000));
+    let broker = &node.broker;
+    let large = "a".repeat(1_000);
     node.add_topic_with("dead", 1, message_limit(500)).await;
     send(broker, &[&large]).await;
     send(broker, &["b"]).await;
@@ -182,7 +185,8 @@ async fn a_backlog_leaves_room_for_a_redrive() {
 #[tokio::test(start_paused = true)]
 async fn a_compacted_topic_gets_no_failed_messages() {
     let node = Node::new(Engine::Log).await;
-    let (broker, dead) = (&node.broker, node.add_topic("dead", 1).await);
+    let broker = &node.broker;
+    let dead = node.add_topic("dead", 1).await;
     send(broker, &["a1"]).await;
     let [job] = take(broker, ["a1"]).await;
     broker.set_compaction(&dead, true).await.unwrap();

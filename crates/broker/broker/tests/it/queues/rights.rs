@@ -133,7 +133,8 @@ async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
 
 #[tokio::test(start_paused = true)]
 async fn a_denial_of_the_queues_topic_covers_the_failed_topic_unless_a_rule_names_that() {
-    let (all, denial) = ("allow ann read topic *", "deny ann read topic t");
+    let all = "allow ann read topic *";
+    let denial = "deny ann read topic t";
     let cases: [(&[&str], bool); 3] = [
         (&[all, "deny ann write topic t"], true),
         (&[all, denial], false),

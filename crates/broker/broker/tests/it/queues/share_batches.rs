@@ -34,7 +34,8 @@ pub(crate) async fn create_unordered(broker: &Broker) {
 
 /// Fetches and acknowledges until "t" has no records left.
 pub(crate) async fn drain(broker: &Broker) -> Drained {
-    let (mut all, mut held) = (Drained::default(), Vec::<Lease>::new());
+    let mut all = Drained::default();
+    let mut held = Vec::<Lease>::new();
     loop {
         let fetch = ShareFetch {
             group: "q".to_owned(),
@@ -121,7 +122,8 @@ async fn damaged_and_undecodable_batches_are_not_sent() {
     let malformed = batch_builder(&["job"; 40]).build_with(Compression::Gzip, cut_short);
     node.send_batch(&name, malformed.unwrap()).await;
     let sound = send_batch(&node).await;
-    let (topic, index) = (node.topic(&name).unwrap().id, PartitionIndex(0));
+    let topic = node.topic(&name).unwrap().id;
+    let index = PartitionIndex(0);
     store
         .engine()
         .damage(PartitionId { topic, index }, damaged.start);
@@ -138,7 +140,8 @@ async fn a_worker_and_a_share_consumer_divide_a_batch() {
     node.add_topic("t", 1).await;
     create_unordered(&node).await;
     assert_eq!(drain(&node).await, Drained::default());
-    let (_, whole) = (send_batch(&node).await, send_batch(&node).await);
+    send_batch(&node).await;
+    let whole = send_batch(&node).await;
     let taken = node.take(request(3, Duration::from_secs(1))).await.unwrap();
     let offsets = taken.records.iter().map(|it| it.delivered.offset.get());
     assert_eq!(Vec::from_iter(offsets), [0, 1, 2]);

@@ -69,7 +69,8 @@ pub(crate) async fn fetch(client: &Client, name: &str, acks: &[LeasedRecord]) ->
 async fn a_member_joins_again_after_a_failover_and_keeps_its_records_in_all_topics() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let cluster = Cluster::new(mode).await;
-        let ((old, _), (_, other)) = (cluster.node(0), cluster.node(1));
+        let (old, _) = cluster.node(0);
+        let (_, other) = cluster.node(1);
         let member = client(other);
         assert_eq!(heartbeat(&member, 0).await, Ok((1, 1)));
         // The member has awaited this topic, so it gets the first message too.
@@ -102,7 +103,8 @@ async fn the_records_that_were_fetched_through_a_failed_node_are_released() {
     // Node 0 is also the coordinator.
     for failing in [0, 1] {
         let cluster = Cluster::new(Mode::Leader).await;
-        let ((id, gateway), (_, other)) = (cluster.node(failing), cluster.node(2));
+        let (id, gateway) = cluster.node(failing);
+        let (_, other) = cluster.node(2);
         assert_eq!(heartbeat(&client(other), 0).await, Ok((1, 1)));
         send(other, &["a1", "b1"]).await;
         let lost = fetch(&client(gateway), "t", &[]).await.records;
@@ -121,7 +123,8 @@ async fn the_records_that_were_fetched_through_a_failed_node_are_released() {
 async fn a_seek_in_one_partition_repeats_its_messages_in_both_modes() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let cluster = Cluster::new(mode).await;
-        let ((_, other), member) = (cluster.node(1), client(cluster.node(2).1));
+        let (_, other) = cluster.node(1);
+        let member = client(cluster.node(2).1);
         send(other, &["a1"]).await;
         let done = fetch(&member, "t", &[]).await.records;
         assert!(fetch(&member, "t", &done).await.records.is_empty());

@@ -22,7 +22,8 @@ fn eager_balancing() -> BrokerOptions {
 
 impl Replicas {
     fn leader_counts(&self, name: &TopicName) -> SortedMap<NodeId, usize> {
-        let (mut leader_counts, catalog) = (SortedMap::new(), self.hub.catalog());
+        let mut leader_counts = SortedMap::new();
+        let catalog = self.hub.catalog();
         for partition in &catalog.topic(name).unwrap().partitions {
             *leader_counts.entry(partition.leader.unwrap()).or_default() += 1;
         }
@@ -54,7 +55,8 @@ async fn leadership_is_balanced_per_topic() {
             .nodes
             .push(cluster.hub.start(id, eager_balancing()).await);
     }
-    let (busy, other) = (topic("busy"), topic("other"));
+    let busy = topic("busy");
+    let other = topic("other");
     let even = [(0, 4), (1, 4), (2, 4)];
     cluster.until_balanced(&busy, &even).await;
     cluster

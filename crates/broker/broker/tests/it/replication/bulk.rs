@@ -60,7 +60,8 @@ async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
 
 #[tokio::test(start_paused = true)]
 async fn the_bulk_lane_is_used_as_soon_as_no_hub_runs_an_older_release() {
-    let (hub, older) = (Hub::registered(2), NodeId(9));
+    let hub = Hub::registered(2);
+    let older = NodeId(9);
     hub.register_older(older);
     hub.set_down(older, true);
     let nodes = join_all([0, 1].map(|id| hub.start(NodeId(id), options()))).await;
@@ -95,12 +96,14 @@ async fn followers_stay_in_sync_while_a_batch_crosses_a_slow_link() {
         let it = Replicas::new(3, Some(3), options()).await;
         let leader = it.leader();
         it.send(leader, "first").await.unwrap();
-        let slow = match is_leader_slow {
-            true => leader,
-            false => it.other_than(leader),
+        let slow = if is_leader_slow {
+            leader
+        } else {
+            it.other_than(leader)
         };
         it.hub.throttle(slow, 2 * BYTES_PER_SECOND);
-        let (before, sent) = (it.state(), Instant::now());
+        let before = it.state();
+        let sent = Instant::now();
         let receipt = it.send(leader, &"x".repeat(900_000)).await.unwrap();
         assert!(sent.elapsed() > Duration::from_secs(3));
         assert_eq!(receipt.copies, 3);
@@ -119,7 +122,8 @@ async fn a_batch_is_committed_without_a_follower_that_is_too_slow_or_receives_no
     ];
     for (fault, seconds) in rows {
         let it = Replicas::new(3, Some(3), options()).await;
-        let (leader, follower) = (it.leader(), it.other_than(it.leader()));
+        let leader = it.leader();
+        let follower = it.other_than(it.leader());
         it.send(leader, "first").await.unwrap();
         it.hub.throttle(follower, BYTES_PER_SECOND / 2);
         let sent = Instant::now();
@@ -164,7 +168,8 @@ async fn large_batches_that_have_left_the_cache_are_read_once() {
     let leader = it.node(it.leader());
     it.send(leader.id, "first").await.unwrap();
     it.hub.throttle(leader.id, 4 * BYTES_PER_SECOND);
-    let (large, before) = ("x".repeat(LARGE_BYTES), leader.store.bytes_read());
+    let large = "x".repeat(LARGE_BYTES);
+    let before = leader.store.bytes_read();
     let sending = (0..BATCHES).map(|_| leader.spawn_send(&it.name, 0, &[&large]));
     for sent in join_all(sending).await {
         assert_eq!(sent.unwrap().unwrap()[0].copies, 2);

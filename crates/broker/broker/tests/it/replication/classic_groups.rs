@@ -88,7 +88,8 @@ fn code<T>(result: Result<T, ClassicError>) -> Option<ErrorCode> {
 #[tokio::test(start_paused = true)]
 async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
     let (_hub, nodes) = Hub::of(2).await;
-    let (near, far) = (&nodes[0].broker, &nodes[1].broker);
+    let near = &nodes[0].broker;
+    let far = &nodes[1].broker;
     spread(&nodes, "t", 2).await;
     let group = group_of(near, nodes[1].id).await;
     until_applied(&nodes).await;
@@ -111,7 +112,8 @@ async fn any_node_serves_a_member_and_only_the_coordinator_lists_its_group() {
 #[tokio::test(start_paused = true)]
 async fn a_member_and_its_commits_outlive_the_coordinator() {
     let cluster = Replicas::new(3, Some(3), three_replicas()).await;
-    let (client, group) = (&cluster.nodes[0].broker, "g".parse().unwrap());
+    let client = &cluster.nodes[0].broker;
+    let group = "g".parse().unwrap();
     let name = client.topic_names().remove(0);
     client.group_coordinators(&["g"]).await.remove(0).unwrap();
     until_applied(&cluster.nodes).await;
@@ -131,7 +133,8 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
 async fn classic_group_requests_are_limited_by_the_clients_rights() {
     let (_hub, nodes) = Hub::of(1).await;
     let owner = &nodes[0].broker;
-    let (group, other): (GroupName, GroupName) = ("g".parse().unwrap(), "other".parse().unwrap());
+    let group: GroupName = "g".parse().unwrap();
+    let other: GroupName = "other".parse().unwrap();
     let both = ["hidden", "t"];
     for name in both {
         spread(&nodes, name, 1).await;

@@ -52,7 +52,8 @@ async fn a_read_repairs_damage_from_another_replica() {
     }
     cluster.damage(leader, 0);
     let mut fetch = fetch(&cluster.name, &[(cluster.id.index.0, 0)]);
-    (fetch.max_bytes, fetch.wait) = (broker::ReadAllowance::new(1000), Duration::ZERO);
+    fetch.max_bytes = broker::ReadAllowance::new(1000);
+    fetch.wait = Duration::ZERO;
     let broker = &cluster.node(leader).broker;
     let fetched = broker.fetch(fetch).await;
     assert_eq!(
@@ -102,7 +103,8 @@ async fn the_scrub_repairs_damage_that_nobody_reads_at_its_rate() {
             );
         }
         sleep(Duration::from_secs(5)).await;
-        let (topic, index) = (created.id, receipts[0].partition);
+        let topic = created.id;
+        let index = receipts[0].partition;
         let log = PartitionId { topic, index };
         for (node, damaged) in [(0, 10), (1, 50), (1, 90)] {
             nodes[node]

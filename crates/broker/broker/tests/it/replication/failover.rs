@@ -24,7 +24,8 @@ fn bystander(node: NodeId) -> NodeId {
 #[tokio::test(start_paused = true)]
 async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
     let cluster = Replicas::new(3, Some(3), three_replicas()).await;
-    let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
+    let leader = cluster.leader();
+    let through = bystander(cluster.leader());
     let broker = &cluster.node(through).broker;
     // Allocate producer ids, so that this node can forward publishes idempotently.
     broker.new_producer().await.unwrap();
@@ -40,7 +41,8 @@ async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
     let cluster = Replicas::new(3, Some(3), three_replicas()).await;
-    let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
+    let leader = cluster.leader();
+    let through = bystander(cluster.leader());
     let waiting = PollRequest {
         wait: LONG_POLL,
         ..poll(&cluster.name, ReadStart::Earliest)

@@ -31,7 +31,8 @@ async fn a_reader_that_prefers_a_node_reads_its_replicas() {
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 
     // So it does for a stream, which resolves its start first.
-    let (name, start) = (&cluster.name, &ReadStart::Earliest);
+    let name = &cluster.name;
+    let start = &ReadStart::Earliest;
     broker.resolve(name, start).await.unwrap_err();
     let cursor = broker.resolve_for(name, start, Some(near)).await.unwrap();
     let polled = broker.poll(from_replica(near, poll(name, ReadStart::Cursor(cursor))));
@@ -56,7 +57,8 @@ async fn a_member_that_prefers_a_node_reads_its_replicas() {
         ..group_poll(&cluster.name, "one")
     };
     for node in [0_u16, 1, 2, 9] {
-        let (text, before) = (node.to_string(), delivered());
+        let text = node.to_string();
+        let before = delivered();
         cluster.send(cluster.leader(), &text).await.unwrap();
         let options = MemberOptions {
             prefer: Some(NodeId(node)),

@@ -72,7 +72,8 @@ async fn polls_continue_while_a_coordinator_moves() {
         .hub
         .agree(&Command::ChangePartitions { changes })
         .unwrap();
-    let (mut slowest, mut after) = (Duration::ZERO, 0);
+    let mut slowest = Duration::ZERO;
+    let mut after = 0;
     while after < 5 {
         let begun = Instant::now();
         broker.poll_group(polling.clone()).await;

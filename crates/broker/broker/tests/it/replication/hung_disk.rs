@@ -31,7 +31,8 @@ async fn cluster(mode: Mode) -> (Arc<Hub>, Vec<ClusterNode>) {
 
 fn state(hub: &Hub) -> Arc<catalog::PartitionState> {
     let catalog = hub.catalog();
-    let (topic, index) = (catalog.topic(&topic("t")).unwrap().id, PartitionIndex(0));
+    let topic = catalog.topic(&topic("t")).unwrap().id;
+    let index = PartitionIndex(0);
     Arc::clone(catalog.partition(PartitionId { topic, index }).unwrap())
 }
 
@@ -62,7 +63,8 @@ async fn until_sent(node: &ClusterNode) -> Vec<NodeId> {
 async fn publishes_bypass_a_hung_disk_until_it_has_recovered() {
     for mode in [Mode::Leader, Mode::Gossip] {
         let (_hub, nodes) = cluster(mode).await;
-        let (sick, well) = (&nodes[0], &nodes[1]);
+        let sick = &nodes[0];
+        let well = &nodes[1];
         let condition = || well.monitor().health_of(sick.id).unwrap().condition;
         sick.store.hold();
         let stored_on = timeout(MOVED_WITHIN, until_sent(sick)).await.unwrap();
@@ -96,9 +98,10 @@ async fn a_gossip_publish_waits_for_healthy_disks_only() {
     for (acks, sick) in [(Acks::All, 1), (Acks::Copies(2), 1), (Acks::Copies(2), 2)] {
         for is_killed in [false, true] {
             let (hub, nodes) = cluster(Mode::Gossip).await;
-            match is_killed {
-                true => hub.cut(nodes[sick].id, true),
-                false => nodes[sick].store.hold(),
+            if is_killed {
+                hub.cut(nodes[sick].id, true);
+            } else {
+                nodes[sick].store.hold();
             }
             let published = timeout(
                 MOVED_WITHIN,
@@ -138,7 +141,8 @@ async fn a_gossip_publish_does_not_wait_for_a_hung_node_on_its_way() {
 #[tokio::test(start_paused = true)]
 async fn the_controller_replaces_a_hung_leader_that_cannot_step_aside() {
     let (hub, nodes) = cluster(Mode::Leader).await;
-    let (sick, well) = (&nodes[0], &nodes[1]);
+    let sick = &nodes[0];
+    let well = &nodes[1];
     hub.set_controller(well.id);
     hub.move_to_minority(sick.id);
     sick.store.hold();

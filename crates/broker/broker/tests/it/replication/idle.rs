@@ -66,7 +66,8 @@ async fn the_traffic_for_a_new_topic_does_not_grow_with_the_other_partitions() {
         nodes[0].add_topic("idle", partitions).await;
         sleep(IDLE).await;
         hub.take_traffic(nodes[1].id);
-        let (name, began) = (nodes[0].add_topic("new", 3).await, Instant::now());
+        let name = nodes[0].add_topic("new", 3).await;
+        let began = Instant::now();
         for partition in 0..3 {
             nodes[0].send_one(&name, partition, "a").await;
         }

@@ -27,7 +27,8 @@ impl Replicas {
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_deduplicates_ids_that_it_replicated_while_catching_up() {
     let cluster = Replicas::new(2, Some(2), options()).await;
-    let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
+    let old = cluster.leader();
+    let next = cluster.other_than(cluster.leader());
     assert_eq!(place(cluster.send_id(next, "live", "0").await).0, 0);
     cluster.hub.set_down(next, true);
     assert_eq!(place(cluster.send_id(old, "missed", "1").await).0, 1);
@@ -45,7 +46,8 @@ async fn a_new_leader_deduplicates_ids_that_it_replicated_while_catching_up() {
 #[tokio::test(start_paused = true)]
 async fn truncating_a_record_frees_its_id() {
     let cluster = Replicas::new(2, Some(2), options()).await;
-    let (old, next) = (cluster.leader(), cluster.other_than(cluster.leader()));
+    let old = cluster.leader();
+    let next = cluster.other_than(cluster.leader());
     place(cluster.send_id(old, "kept", "0").await);
     cluster.until_converged().await;
     cluster.hub.cut(old, true);

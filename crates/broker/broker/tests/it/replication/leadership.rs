@@ -22,7 +22,8 @@ fn eager_balancing() -> BrokerOptions {
 
 /// Publishes before, during and after `what`. Asserts that no record is rejected, lost or duplicated.
 async fn publish_during(cluster: Arc<Replicas>, through: NodeId, what: impl Future<Output = ()>) {
-    let (load, publisher) = (Load::default(), Arc::clone(&cluster));
+    let load = Load::default();
+    let publisher = Arc::clone(&cluster);
     let publishing = tokio::spawn(load.clone().run(move |number| {
         let cluster = Arc::clone(&publisher);
         async move { cluster.send(through, &number.to_string()).await.map(drop) }
@@ -49,9 +50,10 @@ async fn a_stopping_node_transfers_leadership_without_errors() {
     for is_own_door in [true, false] {
         let cluster = Arc::new(Replicas::new(3, Some(3), options()).await);
         let first = cluster.leader();
-        let through = match is_own_door {
-            true => first,
-            false => cluster.other_than(first),
+        let through = if is_own_door {
+            first
+        } else {
+            cluster.other_than(first)
         };
         let leaves = async {
             cluster.node(first).leave().await;

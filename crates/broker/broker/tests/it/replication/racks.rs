@@ -8,7 +8,8 @@ use crate::chain_reads::request;
 use crate::fixtures::{replicated_topic, topic_in_mode};
 
 async fn three_racks() -> (Arc<Hub>, Vec<ClusterNode>) {
-    let (hub, mut nodes) = (Hub::new(1), Vec::new());
+    let hub = Hub::new(1);
+    let mut nodes = Vec::new();
     for (id, rack) in (0..).map(NodeId).zip(["a", "b", "c"]) {
         hub.register_in_rack(id, rack);
         nodes.push(hub.start(id, options()).await);
@@ -21,7 +22,8 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
     let (hub, nodes) = three_racks().await;
     let created = nodes[0].create(replicated_topic("news", 1, 3)).await;
     until_applied(&nodes).await;
-    let (key, index) = (TopicKey::Name(created.name.clone()), PartitionIndex(0));
+    let key = TopicKey::Name(created.name.clone());
+    let index = PartitionIndex(0);
     let near = |rack| {
         nodes[0]
             .replicas_in_rack(&key, &[index], rack)
@@ -72,7 +74,8 @@ async fn a_replica_whose_disk_hangs_refers_its_readers_to_a_healthy_one() {
         let created = nodes[0].create(topic_in_mode("news", mode, Some(3))).await;
         until_applied(&nodes).await;
         nodes.iter().for_each(ClusterNode::report_health);
-        let (key, index) = (TopicKey::Name(created.name.clone()), PartitionIndex(0));
+        let key = TopicKey::Name(created.name.clone());
+        let index = PartitionIndex(0);
         let near = |asked: &ClusterNode| {
             let (_, near) = asked.replicas_in_rack(&key, &[index], "a").unwrap();
             near.get(&index).copied()

@@ -98,7 +98,8 @@ async fn appends_go_on_while_the_second_of_two_replicas_is_rebuilt() {
 
 #[tokio::test(start_paused = true)]
 async fn a_substitute_keeps_the_replicas_spread_over_the_racks() {
-    let (hub, mut nodes) = (Hub::new(1), Vec::new());
+    let hub = Hub::new(1);
+    let mut nodes = Vec::new();
     let racks = ["a", "a", "b", "b", "c", "c"];
     for (id, rack) in (0..).map(NodeId).zip(racks) {
         hub.register_in_rack(id, rack);
@@ -122,7 +123,8 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
         .await;
     until_applied(&nodes).await;
     let homes = nodes[0].subscribers().remove(0).homes;
-    let (kept, lost) = (&nodes[usize::from(homes[0].0)], homes[1]);
+    let kept = &nodes[usize::from(homes[0].0)];
+    let lost = homes[1];
     let substitute = nodes.iter().find(|it| !homes.contains(&it.id)).unwrap();
     fill(kept, &created.name).await;
     sleep(Duration::from_secs(5)).await;

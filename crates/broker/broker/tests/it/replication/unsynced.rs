@@ -68,7 +68,8 @@ async fn a_leader_whose_write_fails_does_not_reuse_its_offsets_in_the_same_epoch
     // A follower that is up takes over, and commits the batch.
     for (count, expected) in [(1, &["a", "unsynced", "b"][..]), (2, &["a", "b"])] {
         let (it, sending) = with_unsynced_batch().await;
-        let (leader, away) = (it.node(it.leader()), take_down(&it, count));
+        let leader = it.node(it.leader());
+        let away = take_down(&it, count);
         leader.store.fail_with(Some(AppendError::Full));
         leader.store.fail_with(None);
         leader.store.release();
@@ -81,7 +82,8 @@ async fn a_leader_whose_write_fails_does_not_reuse_its_offsets_in_the_same_epoch
 async fn a_leader_that_restarts_does_not_reuse_its_offsets_in_the_same_epoch() {
     for count in [1, 2] {
         let (mut it, sending) = with_unsynced_batch().await;
-        let (leader, away) = (it.leader(), take_down(&it, count));
+        let leader = it.leader();
+        let away = take_down(&it, count);
         sending.abort();
         // The old process must not act on its failed write.
         it.hub.cut(leader, true);

@@ -17,7 +17,8 @@ const SOON: Duration = Duration::from_millis(500);
 
 /// Starts three nodes, and schedules "later" for an hour from now. Also returns the node that holds it.
 async fn replicated() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, usize) {
-    let ((hub, nodes), name) = (Hub::with_options(3, three_replicas()).await, topic("t"));
+    let (hub, nodes) = Hub::with_options(3, three_replicas()).await;
+    let name = topic("t");
     let scheduled = async || schedule(&nodes[0].broker, &name, delayed("later", HOUR)).await;
     assert_eq!(until(scheduled, Result::is_ok).await.unwrap().copies, 3);
     until_applied(&nodes).await;
@@ -52,7 +53,8 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_full_disk_delivers_to_other_leaders_despite_a_lowered_size_limit() {
     let (_hub, nodes, name, holder) = replicated().await;
-    let (other, text) = (&nodes[(holder + 1) % 3].broker, "x".repeat(100_000));
+    let other = &nodes[(holder + 1) % 3].broker;
+    let text = "x".repeat(100_000);
     let mut large = delayed("large", 2 * MEASUREMENT);
     large.record.value = Some(text.clone().into());
     schedule(other, &name, large).await.unwrap();
@@ -80,7 +82,8 @@ async fn one_skewed_clock_does_not_change_delivery_times() {
 #[tokio::test(start_paused = true)]
 async fn an_unavailable_topic_delays_no_other() {
     let (hub, nodes, name, holder) = replicated().await;
-    let (broker, victim) = (&nodes[holder].broker, nodes[(holder + 1) % 3].id);
+    let broker = &nodes[holder].broker;
+    let victim = nodes[(holder + 1) % 3].id;
     let fragile = broker.create(replicated_topic("fragile", 3, 1)).await;
     let mut stuck = delayed("stuck", Duration::ZERO);
     stuck.partition = Some(first_led_by(&fragile, victim));
@@ -99,8 +102,10 @@ async fn an_unavailable_topic_delays_no_other() {
 #[tokio::test(start_paused = true)]
 async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
     let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
-    let (alone, name) = (nodes.remove(2), &name);
-    let (first, second) = (delayed("first", HOUR), delayed("second", HOUR * 2));
+    let alone = nodes.remove(2);
+    let name = &name;
+    let first = delayed("first", HOUR);
+    let second = delayed("second", HOUR * 2);
     let broker = &nodes[1].broker;
     // As after a retry through another node.
     for holder in [&alone.broker, broker] {
@@ -135,7 +140,8 @@ async fn a_partitioned_gossip_node_holds_and_delivers_its_messages() {
 #[tokio::test(start_paused = true)]
 async fn a_drained_gossip_node_hands_its_messages_over() {
     let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
-    let (leaving, broker) = (NodeId(2), &nodes[0].broker);
+    let leaving = NodeId(2);
+    let broker = &nodes[0].broker;
     delay(&nodes[2].broker, &name, "a", HOUR).await;
     let drain = NodeChange::State(NodeState::Draining);
     broker.change_node(leaving, drain).await.unwrap();
@@ -151,7 +157,8 @@ async fn a_drained_gossip_node_hands_its_messages_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_skewed_clock_schedules_only_after_comparing_with_a_majority() {
-    let (hub, name) = (Hub::registered(3), topic("t"));
+    let hub = Hub::registered(3);
+    let name = topic("t");
     let [wrong, prompt, late] = [0, 1, 2].map(NodeId);
     hub.set_clock(wrong, HOUR);
     hub.part([late]);
@@ -174,7 +181,8 @@ async fn a_message_that_its_topic_has_stored_gets_a_receipt_as_a_duplicate() {
         let (_hub, nodes) = Hub::with_options(3, three_replicas()).await;
         let mut new = crate::fixtures::topic_in_mode("t", mode, Some(1));
         new.partitions = (mode == model::Mode::Leader).then_some(3);
-        let (broker, name) = (&nodes[0].broker, nodes[0].create(new).await.name);
+        let broker = &nodes[0].broker;
+        let name = nodes[0].create(new).await.name;
         delay(broker, &name, "first", HOUR).await;
         for text in ["a", "b", "c", "d", "e", "f", "g", "h"] {
             broker

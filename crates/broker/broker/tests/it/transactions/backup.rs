@@ -36,7 +36,9 @@ async fn copy(client: &Client, name: TopicName) -> TopicName {
         unreachable!()
     };
     let (log, until_end) = saved.logs().map(|(id, log)| (id, log.end)).next().unwrap();
-    let (from, start, name) = (Offset::ZERO, Offset::ZERO, topic("copy"));
+    let from = Offset::ZERO;
+    let start = Offset::ZERO;
+    let name = topic("copy");
     let Response::Batches(page) = call(
         client,
         Request::Read(ReadLogRequest {
@@ -95,10 +97,8 @@ async fn commits_wait_for_the_cut_or_the_end_of_the_pause() {
     assert_eq!(call(&nodes[0], Request::PauseCommits).await, Response::Done);
     let mut producer = Producer::new(&nodes[0], "id").await;
     for node in &nodes {
-        let (first, id) = (
-            producer.send(&name, "waits").await,
-            producer.transaction.producer.id,
-        );
+        let first = producer.send(&name, "waits").await;
+        let id = producer.transaction.producer.id;
         let pause = pause(node).await;
         let mut ending = Box::pin(producer.end(Commit));
         timeout(Duration::from_secs(1), &mut ending)

@@ -79,10 +79,8 @@ async fn compaction_removes_aborted_records_and_frees_their_ranges(engine: Engin
 async fn a_repair_brings_back_no_aborted_record_that_compaction_has_removed() {
     /// The key of a gap's record, between its length and that of a missing value.
     const GAP: &[u8] = b"\x08\0\0\0\x65\x01";
-    let (hub, dirs) = (
-        Hub::registered(2),
-        [test_broker::data_dir(), test_broker::data_dir()],
-    );
+    let hub = Hub::registered(2);
+    let dirs = [test_broker::data_dir(), test_broker::data_dir()];
     let mut brokers = Vec::new();
     let stores = dirs.each_ref().map(|dir| open_store(Engine::Log, dir));
     for ((id, dir), options) in (0..)

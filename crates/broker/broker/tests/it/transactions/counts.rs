@@ -137,7 +137,8 @@ async fn an_export_omits_only_the_messages_of_an_open_transaction() {
     let first = producer.send(&name, "open").await;
     node.send(&name, &["plain"]).await;
     drop(producer);
-    let (dir, mut read) = (node.into_dir().await, Vec::new());
+    let dir = node.into_dir().await;
+    let mut read = Vec::new();
     let topic = broker::stored_topics(dir.path()).unwrap().remove(0);
     let take = |it| {
         read.push(it);

@@ -11,7 +11,8 @@ use super::*;
 use crate::fixtures::{three_replicas, topic};
 
 fn offsets(name: &TopicName, at: u64) -> PartitionMap<Option<CommittedOffset>> {
-    let (mut offsets, offset) = (PartitionMap::default(), offset(at));
+    let mut offsets = PartitionMap::default();
+    let offset = offset(at);
     offsets.insert(
         name,
         PartitionIndex(0),
@@ -196,7 +197,8 @@ async fn only_an_isolated_node_sends_clients_to_other_replicas_of_a_coordinator(
     nodes[0].group_coordinators(&["g"]).await.remove(0).unwrap();
     crate::cluster::until_applied(&nodes).await;
     let named = async || {
-        let (mut of_id, mut of_group) = (SortedSet::new(), SortedSet::new());
+        let mut of_id = SortedSet::new();
+        let mut of_group = SortedSet::new();
         for _ in 0..50 {
             of_id.insert(nodes[0].transaction_coordinator(&id).unwrap());
             of_group.insert(nodes[0].group_coordinators(&["g"]).await.remove(0).unwrap());

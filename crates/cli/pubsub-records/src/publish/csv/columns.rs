@@ -118,9 +118,10 @@ impl Columns {
             _ if width <= columns || is_usual && !has_extra_value => return Ok(()),
             _ => "put a value that contains the separator in quotes",
         };
-        let or_header = match is_first {
-            true => ", or remove any title above the header, or set --csv-separator",
-            false => "",
+        let or_header = if is_first {
+            ", or remove any title above the header, or set --csv-separator"
+        } else {
+            ""
         };
         let why = format_args!(
             "it has {}, but the header (line {}) has {columns}; {advice}{or_header}",

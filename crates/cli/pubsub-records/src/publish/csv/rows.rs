@@ -181,12 +181,12 @@ impl RowSplitter {
             self.row.text.truncate(end);
             return Ok(());
         }
-        let why = match is_at_end && self.field.bytes == escaped + 1 {
-            true => "is never closed; add the closing quote",
-            false if self.line > self.field.line => {
-                "is not closed at the end of a field; add the closing quote"
-            }
-            false => "is closed before the end of the field; within quotes, write a quote as \"\"",
+        let why = if is_at_end && self.field.bytes == escaped + 1 {
+            "is never closed; add the closing quote"
+        } else if self.line > self.field.line {
+            "is not closed at the end of a field; add the closing quote"
+        } else {
+            "is closed before the end of the field; within quotes, write a quote as \"\""
         };
         Err(self.quote_error(why))
     }

@@ -243,9 +243,12 @@ proptest! {
         end in "\r|\n|\r\n",
         piece_bytes in 1..20_usize,
     ) {
-        let quoted = |value: &String| match value.contains(['"', '\r', '\n']) || value.contains(&separator) {
-            true => format!("\"{}\"", value.replace('"', "\"\"")),
-            false => value.clone(),
+        let quoted = |value: &String| {
+            if value.contains(['"', '\r', '\n']) || value.contains(&separator) {
+                format!("\"{}\"", value.replace('"', "\"\""))
+            } else {
+                value.clone()
+            }
         };
         let mut input = format!("b{separator}a");
         for row in &rows {

@@ -86,7 +86,8 @@ impl CommandHandler {
     }
 
     async fn run_until_done(&self, message: &RecordAnswer<'_>, bytes: &[u8]) -> Outcome<JobEnd> {
-        let (mut runs, mut backoff) = (0, Backoff::exponential(PAUSE_FIRST, PAUSE_MAX));
+        let mut runs = 0;
+        let mut backoff = Backoff::exponential(PAUSE_FIRST, PAUSE_MAX);
         loop {
             runs += 1;
             let invocation = Invocation {
@@ -222,7 +223,8 @@ fn variable(command: &mut Command, name: &str, value: Option<&[u8]>) {
 }
 
 pub(in crate::subscribe) fn place(message: &RecordAnswer<'_>) -> String {
-    let (offset, partition) = (message.offset, message.partition);
+    let offset = message.offset;
+    let partition = message.partition;
     match &message.topic {
         Some(topic) => format!("offset {offset} of partition {partition} of '{topic}'"),
         None => format!("offset {offset} of partition {partition}"),

@@ -70,7 +70,8 @@ impl FailedTopic {
         message: &RecordAnswer<'_>,
         cause: &Cause,
     ) -> Outcome<JobEnd> {
-        let (mut form, mut attempts) = (Form::Whole, 0);
+        let mut form = Form::Whole;
+        let mut attempts = 0;
         let mut refusal: Option<CallError> = None;
         loop {
             let request = Request::post(&["publish"]).json(&self.record(message, cause, form)?);
@@ -99,7 +100,8 @@ impl FailedTopic {
             form = smaller;
             refusal.get_or_insert(error);
         }
-        let (what, topic) = (cause.describe(&place(message)), &self.name);
+        let what = cause.describe(&place(message));
+        let topic = &self.name;
         note(&match refusal {
             None => format!("hark: {what}: the message is in '{topic}' now"),
             Some(refusal) => format!(

@@ -29,7 +29,10 @@ pub(super) enum Committing {
 
 impl Runner {
     pub(super) fn start_commit(&mut self) {
-        let (Some(member), Some(place)) = (&self.member, self.queue.uncommitted()) else {
+        let Some(member) = &self.member else {
+            return;
+        };
+        let Some(place) = self.queue.uncommitted() else {
             return;
         };
         if self.committing != Committing::Idle
@@ -39,7 +42,8 @@ impl Runner {
             return;
         }
         self.committing = Committing::ByRequest;
-        let (client, member) = (self.reader.context.client.clone(), Arc::clone(member));
+        let client = self.reader.context.client.clone();
+        let member = Arc::clone(member);
         let cursor = self.topics.commit_cursor(&place);
         self.tasks.spawn(async move {
             let result = member.commit(&client, cursor).await;
@@ -154,7 +158,8 @@ impl Runner {
     }
 
     pub(super) fn poll(&self, most: usize, wait: Duration, commit: Option<&Positions>) -> Request {
-        let (max, wait) = (most as u64, self.reader.context.client.poll_wait(wait));
+        let max = most as u64;
+        let wait = self.reader.context.client.poll_wait(wait);
         let paused = Some(&self.paused).filter(|it| !it.is_empty());
         let narrowed = paused.and_then(|it| it.narrow(&self.reader.topic));
         let Some(member) = &self.member else {
@@ -231,9 +236,10 @@ impl Runner {
         let messages = records.filter_map(|it| Some((self.topics.partition_of(&it)?, it)));
         // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.
         let has_repeats = self.queue.fetch(messages.collect(), &up_to) < came;
-        self.pause = match has_repeats {
-            true => POLL_WAIT_BRIEF,
-            false => Duration::ZERO,
+        self.pause = if has_repeats {
+            POLL_WAIT_BRIEF
+        } else {
+            Duration::ZERO
         };
         self.fetched = Some(up_to);
         Ok(())

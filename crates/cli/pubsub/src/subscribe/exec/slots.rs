@@ -30,9 +30,10 @@ impl JobSlots {
 
     /// Waits for a slot. Returns `None` after [`Self::close`].
     pub(super) async fn take(&self) -> Option<JobSlot<'_>> {
-        let wanted = match self.has_count {
-            true => Some(self.wanted.acquire().await.ok()?),
-            false => None,
+        let wanted = if self.has_count {
+            Some(self.wanted.acquire().await.ok()?)
+        } else {
+            None
         };
         let _job = self.jobs.acquire().await.ok()?;
         Some(JobSlot { _job, wanted })

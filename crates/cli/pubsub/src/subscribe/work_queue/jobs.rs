@@ -198,7 +198,8 @@ impl Handler {
         leased: LeasedRecordAnswer<'static>,
         opened: OpenResult,
     ) -> Outcome<JobEnd> {
-        let (lease, is_skipped) = ([Lease::from(&leased)], opened == OpenResult::Skipped);
+        let lease = [Lease::from(&leased)];
+        let is_skipped = opened == OpenResult::Skipped;
         let is_lease_lost = AtomicBool::new(false);
         let report = |why: CallError| {
             if !is_lease_lost.swap(true, Ordering::Relaxed) {
@@ -290,10 +291,12 @@ impl Handler {
 }
 
 fn verdict_of(code: i32, tail: String, is_stopping: bool) -> Verdict {
-    let reason = match tail.is_empty() {
-        true => format!("exit code {code}"),
-        false if code == EXIT_REJECT => tail,
-        false => format!("exit code {code}: {tail}"),
+    let reason = if tail.is_empty() {
+        format!("exit code {code}")
+    } else if code == EXIT_REJECT {
+        tail
+    } else {
+        format!("exit code {code}: {tail}")
     };
     match code {
         0 => Verdict::Ack,

@@ -53,7 +53,8 @@ impl QueuePrinter {
                 break;
             };
             self.leases = records.iter().map(Lease::from).collect();
-            let (reader, begun) = (&mut self.source.reader, Instant::now());
+            let reader = &mut self.source.reader;
+            let begun = Instant::now();
             for leased in &records {
                 reader
                     .printer
@@ -70,9 +71,10 @@ impl QueuePrinter {
             // The acknowledgement reports lost leases.
             while_leased(&self.source.worker, &self.leases, drop, read).await?;
             if is_pipe {
-                batch = match begun.elapsed() <= FAST_READ {
-                    true => (2 * records.len()).clamp(1, POLL_RECORDS_DEFAULT),
-                    false => 1,
+                batch = if begun.elapsed() <= FAST_READ {
+                    (2 * records.len()).clamp(1, POLL_RECORDS_DEFAULT)
+                } else {
+                    1
                 };
             }
             self.acknowledge().await?;

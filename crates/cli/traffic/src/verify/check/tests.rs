@@ -56,7 +56,8 @@ impl Topic {
                 written.acknowledge(series, *number, 1, *offset);
                 let record = received(&shape, &key, (series, *number), (partition, *offset));
                 records.push(record);
-                (*number, *offset) = (*number + 1, *offset + 1);
+                *number += 1;
+                *offset += 1;
             }
         }
         Self {

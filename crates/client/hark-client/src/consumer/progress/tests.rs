@@ -13,7 +13,8 @@ fn place(next: u64) -> Positions {
 
 /// Simulates a reader that takes each burst after the given milliseconds, and returns the resulting burst sizes.
 fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
-    let (mut progress, mut now) = (Progress::new(), Instant::now());
+    let mut progress = Progress::new();
+    let mut now = Instant::now();
     progress.fetch(place(100), None, &SortedSet::new());
     let mut at = 0;
     let sizes = times.iter().map(|time| {

@@ -31,7 +31,8 @@ async fn sender() -> (Arc<BatchSender>, UnboundedReceiver<Exchange>) {
 async fn a_batch_is_retried_if_its_predecessor_completed_before_the_rejection_arrived() {
     let (sender, mut batches) = sender().await;
     let deliver = |line| {
-        let (sender, mut lines) = (Arc::clone(&sender), Ranges::default());
+        let sender = Arc::clone(&sender);
+        let mut lines = Ranges::default();
         lines.insert(line);
         let batch = ClosedBatch {
             partition: PartitionIndex(0),

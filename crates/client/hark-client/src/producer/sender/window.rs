@@ -87,9 +87,10 @@ impl Permit<'_> {
         let took = self.admitted.elapsed();
         let measured = (self.load as f64 * TARGET.div_duration_f64(took)) as usize;
         let limit = &mut self.window.state.lock().limit;
-        *limit = match took > TARGET {
-            true => measured.max(INITIAL_BYTES),
-            false => measured.max(*limit),
+        *limit = if took > TARGET {
+            measured.max(INITIAL_BYTES)
+        } else {
+            measured.max(*limit)
         };
     }
 }
@@ -132,7 +133,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_waiting_batch_follows_the_one_in_flight() {
-        let (window, begun) = (Window::new(), Instant::now());
+        let window = Window::new();
+        let begun = Instant::now();
         let send = || async {
             let _permit = window.admit(BATCH).await;
             sleep(Duration::from_secs(5)).await;

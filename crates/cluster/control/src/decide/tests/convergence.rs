@@ -72,9 +72,10 @@ fn scene(drawn: &[RandomNode], leader: prop::sample::Index) -> Option<Scene> {
         scene.facts.nodes.push(NodeFacts {
             raft_id: RaftId::new(id, disk),
             rack: (it.rack > 0).then(|| it.rack.to_string()),
-            state: match it.drained {
-                true => NodeState::Draining,
-                false => NodeState::Active,
+            state: if it.drained {
+                NodeState::Draining
+            } else {
+                NodeState::Active
             },
             fenced: it.fenced,
             ..node(id)

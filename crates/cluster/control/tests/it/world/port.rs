@@ -110,8 +110,10 @@ impl Network for Port {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, NetworkError>> {
-        let (shared, from) = (self.shared.clone(), self.id);
-        let (boot, latency) = (self.boot.get().copied(), *self.shared.latency.lock());
+        let shared = self.shared.clone();
+        let from = self.id;
+        let boot = self.boot.get().copied();
+        let latency = *self.shared.latency.lock();
         Box::pin(async move {
             let lost = async || {
                 tokio::time::sleep(deadline).await;
@@ -123,8 +125,7 @@ impl Network for Port {
             }
             let sender = shared.running.lock().get(&from).cloned();
             let sender = sender.and_then(|control| control.identity().member);
-            let (Some(target), Some(sender), Some(boot)) = (shared.running(to), sender, boot)
-            else {
+            let Some(((target, sender), boot)) = shared.running(to).zip(sender).zip(boot) else {
                 return Err(NetworkError::Unreachable("refused".to_owned()));
             };
             // Like the real handshake, reject nodes of another cluster.

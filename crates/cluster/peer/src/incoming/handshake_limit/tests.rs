@@ -18,7 +18,8 @@ fn left(waiting: &mut [HandshakeSlot]) -> Vec<usize> {
 
 #[test]
 fn an_address_over_its_limit_loses_its_oldest_connection() {
-    let (limiter, known) = (HandshakeLimiter::default(), KnownSources::default());
+    let limiter = HandshakeLimiter::default();
+    let known = KnownSources::default();
     let mut slots: Vec<_> = (0..PEER_HANDSHAKES_PER_ADDRESS_MAX + 3)
         .map(|_| limiter.acquire(source(1), &known).unwrap())
         .collect();
@@ -37,7 +38,8 @@ fn an_address_over_its_limit_loses_its_oldest_connection() {
 
 #[test]
 fn a_known_source_may_use_all_slots() {
-    let (limiter, known) = (HandshakeLimiter::default(), KnownSources::default());
+    let limiter = HandshakeLimiter::default();
+    let known = KnownSources::default();
     known.add(source(1));
     let mut slots: Vec<_> = (0..PEER_HANDSHAKES_MAX)
         .map(|_| limiter.acquire(source(1), &known).unwrap())
@@ -52,7 +54,8 @@ fn a_known_source_may_use_all_slots() {
 
 #[test]
 fn a_flood_from_many_sources_evicts_the_busiest_then_the_oldest() {
-    let (limiter, known) = (HandshakeLimiter::default(), KnownSources::default());
+    let limiter = HandshakeLimiter::default();
+    let known = KnownSources::default();
     known.add(source(0));
     let mut node = limiter.acquire(source(0), &known).unwrap();
     let mut slots: Vec<_> = (1..PEER_HANDSHAKES_MAX)
@@ -72,7 +75,8 @@ fn a_flood_from_many_sources_evicts_the_busiest_then_the_oldest() {
 
 #[tokio::test]
 async fn an_evicted_connection_is_notified() {
-    let (limiter, known) = (HandshakeLimiter::default(), KnownSources::default());
+    let limiter = HandshakeLimiter::default();
+    let known = KnownSources::default();
     let mut first = limiter.acquire(source(1), &known).unwrap();
     let _others: Vec<_> = (0..PEER_HANDSHAKES_PER_ADDRESS_MAX)
         .map(|_| limiter.acquire(source(1), &known).unwrap())

@@ -217,7 +217,8 @@ impl GossipTask {
         self.counters.datagrams = self.sealer.counters();
         self.counters.swim = self.swim.counters();
         *self.shared.counters.lock() = self.counters;
-        let (rows, wall) = (self.swim.rows(), self.shared.clock.wall());
+        let rows = self.swim.rows();
+        let wall = self.shared.clock.wall();
         rows.iter().for_each(|row| self.note_datagrams(row));
         self.shared.publish.send_if_modified(|view| {
             *view = Arc::new(MemberView::after(view, rows, now, wall));
@@ -229,7 +230,8 @@ impl GossipTask {
 impl GossipTask {
     /// Logs when UDP to a node stops or resumes working. Firewalls and port mappings often allow only TCP.
     fn note_datagrams(&mut self, row: &MemberRow) {
-        let (node, address) = (row.id, row.address.map(tracing::field::display));
+        let node = row.id;
+        let address = row.address.map(tracing::field::display);
         if !row.are_datagrams_lost {
             if self.without_datagrams.remove(&node) && row.liveness.is_up() {
                 tracing::info!(%node, address, "UDP gets through again");

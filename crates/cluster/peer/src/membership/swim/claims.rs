@@ -90,7 +90,8 @@ impl Swim {
         now: Instant,
         claim: Member<MemberId>,
     ) -> Option<Member<MemberId>> {
-        let (id, counter) = (*claim.id(), claim.incarnation());
+        let id = *claim.id();
+        let counter = claim.incarnation();
         let row = self.rows.get(&id.node).filter(|row| row.id == id);
         match row.map(|row| (row.state, row.counter)) {
             Some((State::Down, _)) => return Some(claim),
@@ -163,7 +164,9 @@ impl Swim {
             .get(&node)
             .filter(|row| row.state == State::Suspect)
         {
-            let (id, counter, since) = (row.id, row.counter, row.since);
+            let id = row.id;
+            let counter = row.counter;
+            let since = row.since;
             let hears = self.health.has_heard_since(since);
             self.declare_down(now, Suspicion { id, counter, since }, hears);
         }

@@ -39,7 +39,8 @@ pub(super) struct Latency {
 impl Latency {
     fn add(&mut self, now: Instant, sample: Duration) {
         if now.since(self.sampled_at) > BURST {
-            (self.previous, self.sampled_at) = (self.newest, now);
+            self.previous = self.newest;
+            self.sampled_at = now;
         }
         self.newest = sample;
     }
@@ -73,7 +74,10 @@ impl Swim {
     /// Takes a sample from a direct ack, however late it is. A surprising one is checked at once.
     pub(super) fn measure_latency(&mut self, now: Instant, from: MemberId, number: u8) {
         let sent = self.sent_probes.take(from.node, number);
-        let (Some(sent), Some(known)) = (sent, self.member_list.get_mut(&from.node)) else {
+        let Some(sent) = sent else {
+            return;
+        };
+        let Some(known) = self.member_list.get_mut(&from.node) else {
             return;
         };
         let sample = now.since(sent);
@@ -123,7 +127,8 @@ impl Swim {
     /// Gives an answered probe its usual timers back, so that a distant member hardly delays the next probe.
     pub(super) fn shorten_probe(&mut self, now: Instant, took: Duration) {
         let due = |usual: Duration| Some(now.after(usual.saturating_sub(took)));
-        let (ack, next) = (due(self.profile.probe_rtt), due(self.profile.probe_period));
+        let ack = due(self.profile.probe_rtt);
+        let next = due(self.profile.probe_period);
         self.timers.advance(|timer| match timer {
             TimerKind::Engine(Timer::SendIndirectProbe { .. }) => ack,
             TimerKind::Engine(Timer::ProbeRandomMember(_)) => next,

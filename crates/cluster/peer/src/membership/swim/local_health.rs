@@ -136,9 +136,10 @@ impl Swim {
     /// Pings two more members if nothing has arrived since the probe. Any reply shows that this node is not
     /// isolated.
     fn check_isolation(&mut self, now: Instant, silent: &MemberId) {
-        let (Some((_, true)), Some(number)) =
-            (self.health.unanswered(), self.health.unanswered_by(silent))
-        else {
+        let Some((_, true)) = self.health.unanswered() else {
+            return;
+        };
+        let Some(number) = self.health.unanswered_by(silent) else {
             return;
         };
         for chosen in self.choose(2, silent) {

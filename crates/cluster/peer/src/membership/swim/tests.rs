@@ -256,7 +256,8 @@ fn a_node_verifies_a_claim_that_it_was_replaced_and_keeps_running() {
             let mut other = id(0, incarnation);
             other.address.set_port(1);
             let me = swim.me();
-            let (mut challenged, mut calls) = (0, 0);
+            let mut challenged = 0;
+            let mut calls = 0;
             // Many claims within half a second trigger one check.
             for millis in 2..500 {
                 swim.handle(at(millis), Input::Message(way(me, other)));
@@ -279,7 +280,8 @@ fn a_node_verifies_a_claim_that_it_was_replaced_and_keeps_running() {
 fn a_later_boot_of_another_node_counts_once_the_catalog_has_it() {
     let mut swim = swim();
     meet(&mut swim, &[1, 2]);
-    let (me, later) = (swim.me(), id(1, 2));
+    let me = swim.me();
+    let later = id(1, 2);
     let incarnation = |swim: &Swim| swim.rows()[1].incarnation;
     let words = [
         message(later, me, Message::Gossip, &[]),
@@ -308,7 +310,9 @@ fn a_later_boot_of_another_node_counts_once_the_catalog_has_it() {
 fn a_superseded_process_learns_its_successor() {
     let mut swim = swim();
     meet(&mut swim, &[1]);
-    let (earlier, later, me) = (id(1, 1), id(1, 2), swim.me());
+    let earlier = id(1, 1);
+    let later = id(1, 2);
+    let me = swim.me();
     swim.handle(at(2), Input::MemberList(vec![listed(later)]));
     gossip(&mut swim, at(2), later, &[]);
     drain(&mut swim);

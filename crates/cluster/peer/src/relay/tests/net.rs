@@ -131,7 +131,8 @@ impl Port {
         dispatch.set(DeliveryState::Unknown);
         self.travel(to).await;
         self.net.state().arrived.push(service);
-        let (there, by) = (self.net.port(to), caller(self.me));
+        let there = self.net.port(to);
+        let by = caller(self.me);
         let is_old = self.net.state().old.contains(&to);
         let answer = match service {
             Service::Ping => body,
@@ -171,7 +172,8 @@ impl DirectLinks for Port {
     }
 
     fn round_trip(&self, to: NodeId) -> Duration {
-        let (state, link) = (self.net.state(), (self.me, to.0));
+        let state = self.net.state();
+        let link = (self.me, to.0);
         // The delay on a busy link is queueing, which a minimum round-trip time would not include.
         let delay = state.delays.get(&link);
         *delay
@@ -181,10 +183,12 @@ impl DirectLinks for Port {
     }
 
     fn silence(&self, to: NodeId) -> Option<Duration> {
-        let (state, link) = (self.net.state(), (self.me, to.0));
-        match state.busy.contains(&link) {
-            true => Some(Duration::ZERO),
-            false => state.connections.get(&link).map(Instant::elapsed),
+        let state = self.net.state();
+        let link = (self.me, to.0);
+        if state.busy.contains(&link) {
+            Some(Duration::ZERO)
+        } else {
+            state.connections.get(&link).map(Instant::elapsed)
         }
     }
 

@@ -67,7 +67,8 @@ impl FetchResponseWithBatches {
     /// field of their parent, apart from the count of tagged fields.
     fn ends_of_records(&self, length: usize, version: i16) -> Result<Vec<usize>> {
         let tag_count_bytes = usize::from(version >= FIRST_FLEXIBLE_VERSION);
-        let (mut ends, mut topic_end) = (Vec::new(), length - tag_count_bytes);
+        let mut ends = Vec::new();
+        let mut topic_end = length - tag_count_bytes;
         for topic in self.response.responses.iter().rev() {
             let mut partition_end = topic_end - tag_count_bytes;
             for partition in topic.partitions.iter().rev() {
@@ -87,14 +88,16 @@ impl PartitionRecords {
     }
 
     fn encode(&self, buf: &mut impl ByteBufMut, is_flexible: bool) {
-        match is_flexible {
-            true => put_length(buf, self.bytes()),
-            false => buf.put_u32(u32::try_from(self.bytes()).unwrap_or(u32::MAX)),
+        if is_flexible {
+            put_length(buf, self.bytes());
+        } else {
+            buf.put_u32(u32::try_from(self.bytes()).unwrap_or(u32::MAX));
         }
         // The memory budget counts only the response, so it must not keep a much larger buffer alive.
-        let shared_from = match self.bytes() >= self.read_bytes_max / 2 {
-            true => SHARED_FROM_BYTES,
-            false => ALWAYS_SHARED_FROM_BYTES,
+        let shared_from = if self.bytes() >= self.read_bytes_max / 2 {
+            SHARED_FROM_BYTES
+        } else {
+            ALWAYS_SHARED_FROM_BYTES
         };
         for batch in &self.batches {
             put_batch(buf, batch, shared_from);
@@ -126,10 +129,8 @@ mod tests {
 
     /// Returns a response with batches of these sizes, and the same in the library's form.
     fn responses(topics: &[&[&[usize]]]) -> (FetchResponseWithBatches, FetchResponse) {
-        let (mut ours, mut whole) = (
-            FetchResponseWithBatches::default(),
-            FetchResponse::default(),
-        );
+        let mut ours = FetchResponseWithBatches::default();
+        let mut whole = FetchResponse::default();
         for partitions in topics {
             let mut topic = FetchableTopicResponse::default();
             topic.partitions = vec![PartitionData::default(); partitions.len()];
@@ -154,7 +155,8 @@ mod tests {
     fn every_version_has_the_bytes_that_the_library_writes() {
         let (ours, whole) = responses(&[&[&[], &[1, 30_000, 2]], &[], &[&[60], &[9_000], &[]]]);
         for version in 4..=17 {
-            let (mut found, mut expected) = (SegmentedBuf::new(), Vec::new());
+            let mut found = SegmentedBuf::new();
+            let mut expected = Vec::new();
             ours.encode(&mut found, version).unwrap();
             whole.encode(&mut expected, version).unwrap();
             assert!(

@@ -119,7 +119,9 @@ fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Re
     compress::check_portable(&batch)?;
     let records = compress::records(&batch)?;
     let copies = FailedCopies::in_batch(&records);
-    let (mut newest, mut lacks_keys, mut keyless) = (None, false, Vec::new());
+    let mut newest = None;
+    let mut lacks_keys = false;
+    let mut keyless = Vec::new();
     for (index, record) in (0..).zip(records.without_contents()) {
         let (_, record) = record?;
         rules

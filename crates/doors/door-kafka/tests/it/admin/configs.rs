@@ -83,12 +83,14 @@ async fn every_version_lists_all_settings_with_their_source_and_type() {
 async fn retention_applies_only_while_the_policy_includes_delete() {
     let server = with_default_retention().await;
     let mut connection = server.connect();
-    let (policy, retention) = ("cleanup.policy", "retention.ms");
+    let policy = "cleanup.policy";
+    let retention = "retention.ms";
     let created = create(&mut connection, "t", &[(policy, "compact")]).await;
     assert_eq!(created, None);
 
     // Each step has a change, and then the stored policy and retention, and the effective retention.
-    let (hour, minute) = (Some(HOUR), Some(Duration::from_secs(60)));
+    let hour = Some(HOUR);
+    let minute = Some(Duration::from_secs(60));
     let steps = [
         (("segment.ms", DELETE, ""), "compact", "", None),
         ((policy, DELETE, ""), "", "", hour),
@@ -250,7 +252,8 @@ async fn a_requested_minimum_isr_size_ends_when_it_is_set_through_another_door()
     let mut connection = server.connect();
     let configs = [("hark.mode", "gossip"), ("min.insync.replicas", "1")];
     assert_eq!(create(&mut connection, "t", &configs).await, None);
-    let (client, name) = (&server.broker, "t".parse().unwrap());
+    let client = &server.broker;
+    let name = "t".parse().unwrap();
     client.switch_mode(&name, Mode::Leader, None).await.unwrap();
     let cleared = broker::ReplicationChanges {
         copies: None,
@@ -274,7 +277,8 @@ async fn a_minimum_isr_size_can_be_seen_and_deleted_in_gossip_mode() {
         create(&mut connection, "t", &[("min.insync.replicas", "1")]).await,
         None
     );
-    let (client, name) = (&server.broker, "t".parse().unwrap());
+    let client = &server.broker;
+    let name = "t".parse().unwrap();
     client.switch_mode(&name, Mode::Gossip, None).await.unwrap();
     assert_eq!(
         overrides(&mut connection, "t").await,

@@ -47,7 +47,8 @@ async fn each_request_needs_the_right_that_it_needs_in_kafka() {
     // Any right on a topic includes describing it and its settings.
     server.add_rule("allow anonymous read topic t").await;
     assert_eq!(attempt(&mut connection, "describe").await, None);
-    let (topic, cluster) = (TopicAuthorizationFailed, ClusterAuthorizationFailed);
+    let topic = TopicAuthorizationFailed;
+    let cluster = ClusterAuthorizationFailed;
     for (what, right, denied) in [
         ("create", "create topic u", topic),
         ("configure", "alter-configs topic t", topic),

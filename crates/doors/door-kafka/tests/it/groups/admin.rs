@@ -40,7 +40,8 @@ async fn every_version_describes_and_lists_groups() {
         let [group, none] = &response.groups[..] else {
             panic!("{response:?}");
         };
-        let (state, protocol) = (&*group.group_state, &*group.protocol_data);
+        let state = &*group.group_state;
+        let protocol = &*group.protocol_data;
         assert_eq!((state, protocol), ("Stable", "range"));
         assert_eq!(group.authorized_operations > 0, version >= 3);
         let member = &group.members[0];
@@ -82,7 +83,8 @@ async fn other_doors_show_a_kafka_member_with_its_partitions_client_id_and_lag()
     let mut member = Member::alone(&server, "g", "range", &[0, 1]).await;
     assert_eq!(member.commit(0, 1).await, None);
     let report = server.broker.group_report("g").await.unwrap();
-    let (group, shown) = (&report.group, &report.group.members[0]);
+    let group = &report.group;
+    let shown = &report.group.members[0];
     assert_eq!((group.lag(), shown.partitions[0].1.len()), (Some(2), 2));
     assert!(shown.client.as_ref().unwrap().ends_with(" (test)"));
     assert!(shown.heard.is_some() && group.committed.is_some());

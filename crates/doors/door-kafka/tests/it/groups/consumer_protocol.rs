@@ -39,7 +39,8 @@ impl Consumer {
     async fn send(&mut self, request: Request) -> Result<(), ResponseError> {
         let response = self.connection.call(1, &request).await;
         error(response.error_code).map_or(Ok(()), Err)?;
-        (self.epoch, self.interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
+        self.epoch = response.member_epoch;
+        self.interval_ms = response.heartbeat_interval_ms;
         let topics = response
             .assignment
             .into_iter()
@@ -324,10 +325,8 @@ async fn a_group_has_its_own_session_timeout() {
             .with_resources(vec![resource.with_configs(configs.collect())]);
         error(server.connect().call(1, &request).await.responses[0].error_code)
     };
-    let (session, lock) = (
-        ("consumer.session.timeout.ms", "6000"),
-        ("share.record.lock.duration.ms", "6000"),
-    );
+    let session = ("consumer.session.timeout.ms", "6000");
+    let lock = ("share.record.lock.duration.ms", "6000");
     assert_eq!(set(&[(session.0, "10")]).await, Some(InvalidConfig));
     assert_eq!(set(&[session, lock]).await, Some(InvalidConfig));
     assert_eq!(set(&[session]).await, None);

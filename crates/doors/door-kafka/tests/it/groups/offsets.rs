@@ -135,7 +135,8 @@ async fn a_group_moves_through_a_change_of_partitions_without_a_gap() {
     }
     store(&mut connection, "g", &[(0, 1), (1, 1)]).await;
     server.repartition(3).await;
-    let (next, added) = (server.publish(0, 1).await, server.publish(2, 1).await);
+    let next = server.publish(0, 1).await;
+    let added = server.publish(2, 1).await;
     assert_eq!(fetch(&mut connection, "g", &[0, 1, 2]).await, [1, 1, added]);
     let lag = async || server.broker.group("g").await.unwrap().lag();
     assert_eq!(lag().await, Some(3));
@@ -164,7 +165,8 @@ async fn a_commit_in_a_gossip_topic_may_move_backwards() {
     server.publish(0, 1).await;
     let switched = server.broker.switch_mode(&name, Mode::Gossip, None);
     switched.await.unwrap();
-    let (first, second) = (server.publish(0, 1).await, server.publish(0, 1).await);
+    let first = server.publish(0, 1).await;
+    let second = server.publish(0, 1).await;
     let mut member = Member::alone(&server, "g", "range", &[0]).await;
     for offset in [second + 1, first + 1, 0, second] {
         assert_eq!(member.commit(0, offset).await, None);

@@ -51,7 +51,8 @@ async fn describe(client: &mut Connection, match_type: i8, name: Option<&str>) -
 #[tokio::test(start_paused = true)]
 async fn quotas_of_users_are_set_described_and_removed() {
     let server = Server::start().await.with_users().await;
-    let (root, ann) = (&mut server.connect_as("root").await, ("user", Some("ann")));
+    let root = &mut server.connect_as("root").await;
+    let ann = ("user", Some("ann"));
     let rows = [
         (ann, "producer_byte_rate", Some(2048.0), 0),
         (ann, "connections", Some(1.0), 0),
@@ -110,10 +111,8 @@ async fn a_response_names_the_pause_that_the_next_request_waits_for() {
             0
         );
     }
-    let (produce, began) = (
-        request("t", [(0, batch(&[&"x".repeat(50_000)]))]),
-        Instant::now(),
-    );
+    let produce = request("t", [(0, batch(&[&"x".repeat(50_000)]))]);
+    let began = Instant::now();
     for (offset, seconds, paused_until) in [(0, 0, 4), (1, 4, 9)] {
         let response = root.call(VERSION, &produce).await;
         let pause = u128::try_from(response.throttle_time_ms).unwrap();
@@ -127,10 +126,8 @@ async fn a_response_names_the_pause_that_the_next_request_waits_for() {
     let wanted = FetchTopic::default()
         .with_topic(topic("t"))
         .with_partitions(vec![partition]);
-    let (fetch, began) = (
-        FetchRequest::default().with_topics(vec![wanted]),
-        Instant::now(),
-    );
+    let fetch = FetchRequest::default().with_topics(vec![wanted]);
+    let began = Instant::now();
     for (seconds, pause) in [(0, 9), (9, 10)] {
         let response = root.call(11, &fetch).await;
         assert_eq!(

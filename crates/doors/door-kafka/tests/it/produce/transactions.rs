@@ -127,11 +127,9 @@ impl Producer {
             .await;
         result(response.error_code)?;
         if self.is_second_version {
-            (self.id, self.epoch, self.sequence) = (
-                response.producer_id.0,
-                response.producer_epoch,
-                Sequence::ZERO,
-            );
+            self.id = response.producer_id.0;
+            self.epoch = response.producer_epoch;
+            self.sequence = Sequence::ZERO;
         }
         Ok(())
     }
@@ -155,7 +153,8 @@ async fn fetch(connection: &mut Connection, isolation: i8) -> (Vec<u64>, i64, i6
         .remove(0)
         .partitions
         .remove(0);
-    let (mut rest, mut offsets) = (row.records.unwrap(), Vec::new());
+    let mut rest = row.records.unwrap();
+    let mut offsets = Vec::new();
     while !rest.is_empty() {
         let header = Batch::parse_first(&rest).unwrap().header();
         offsets.extend(

@@ -96,7 +96,8 @@ async fn the_deleted_start_of_a_batch_is_not_sent() {
 #[tokio::test(start_paused = true)]
 async fn open_and_aborted_batches_and_their_markers_are_not_sent() {
     let (server, mut member) = with_batches(&[]).await;
-    let (mut connection, id) = (server.connect(), || text("id").into());
+    let mut connection = server.connect();
+    let id = || text("id").into();
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id()))
         .with_transaction_timeout_ms(60_000);
@@ -105,7 +106,8 @@ async fn open_and_aborted_batches_and_their_markers_are_not_sent() {
         |it| it.error_code == 0,
     )
     .await;
-    let (mut producer_id, mut epoch) = (init.producer_id, init.producer_epoch);
+    let mut producer_id = init.producer_id;
+    let mut epoch = init.producer_epoch;
     for (commits, expected) in [(false, 0..0), (true, 41..81), (true, 82..122)] {
         let mut builder = BatchBuilder::new(Timestamp::default()).producer(Producer {
             id: ProducerId(producer_id.0.cast_unsigned()),
@@ -134,7 +136,8 @@ async fn open_and_aborted_batches_and_their_markers_are_not_sent() {
             .with_committed(commits);
         let ended = connection.call(5, &end).await;
         assert_eq!(ended.error_code, 0);
-        (producer_id, epoch) = (ended.producer_id, ended.producer_epoch);
+        producer_id = ended.producer_id;
+        epoch = ended.producer_epoch;
         assert_eq!(member.fetch(10).await, delivered(expected, 1));
     }
 }

@@ -89,11 +89,10 @@ async fn a_redriven_dead_letter_reaches_only_a_session_of_its_partition() {
         configure(&server, "errors.deadletterqueue.topic.name", Some("dead")).await,
         None
     );
-    let (mut first, mut second) = (
-        Member::join(&server, "a").await,
-        Member::join(&server, "b").await,
-    );
-    (first.partitions, second.partitions) = (vec![0], vec![1]);
+    let mut first = Member::join(&server, "a").await;
+    let mut second = Member::join(&server, "b").await;
+    first.partitions = vec![0];
+    second.partitions = vec![1];
     server.publish(1, 3).await;
     assert_eq!(first.fetch(9).await, []);
     assert_eq!(second.fetch(9).await.len(), 3);
@@ -360,7 +359,8 @@ async fn a_backlog_that_is_drained_quickly_comes_in_long_runs() {
     for partition in 0..16 {
         server.publish(partition, 2000).await;
     }
-    let (mut member, mut runs) = (Member::join(&server, "a").await, Vec::new());
+    let mut member = Member::join(&server, "a").await;
+    let mut runs = Vec::new();
     for _ in 0..12 {
         let found = member.fetch(500).await;
         runs.extend(found.chunk_by(|a, b| a.0 == b.0).map(<[_]>::len));

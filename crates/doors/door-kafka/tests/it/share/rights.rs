@@ -52,7 +52,8 @@ async fn a_member_must_be_allowed_to_read_the_group_and_the_topic_at_all_times()
 #[tokio::test(start_paused = true)]
 async fn each_administrative_request_needs_its_right() {
     let server = guarded().await;
-    let (group, topic) = (GroupAuthorizationFailed, TopicAuthorizationFailed);
+    let group = GroupAuthorizationFailed;
+    let topic = TopicAuthorizationFailed;
     assert_eq!(starts(&server).await, Err(group));
     assert_eq!(own_settings(&server).await, Err(group));
     assert_eq!(seek(&server, &[(0, 0)]).await, Some(group));

@@ -36,7 +36,8 @@ async fn deleted_records_can_be_accepted_and_do_not_come_again() {
     let mut member = Member::join(&server, "a").await;
     server.publish(0, 3).await;
     assert_eq!(member.fetch(2).await.len(), 2);
-    let (client, start) = (server.door.client(), Offset::new(2).unwrap());
+    let client = server.door.client();
+    let start = Offset::new(2).unwrap();
     client
         .delete_records(&name(), PartitionIndex(0), start)
         .await

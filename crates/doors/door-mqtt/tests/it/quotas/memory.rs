@@ -12,7 +12,8 @@ async fn half_sent_packets_delay_no_other_user() {
     let mut limits = Limits::default();
     limits.memory.requests = 8 << 20;
     let server = Server::with_limits(options(), limits).await;
-    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let ann = server.user("ann", &[]).await;
+    let bob = server.user("bob", &[]).await;
     let mut stalled = Vec::new();
     for number in 0..40 {
         let logged_in = ann.connect(&number.to_string(), true).await.unwrap();
@@ -36,7 +37,8 @@ async fn subscribers_that_do_not_read_delay_no_other_user() {
     let mut options = options();
     options.memory.deliveries = 4 * LARGE_BYTES;
     let server = Server::start(options).await;
-    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let ann = server.user("ann", &[]).await;
+    let bob = server.user("bob", &[]).await;
     let mut publisher = bob.connect("publisher", true).await.unwrap();
     let mut stalled = Vec::new();
     for name in (0..12).map(|it| format!("large/{it}")) {

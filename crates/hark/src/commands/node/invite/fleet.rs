@@ -55,11 +55,12 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
             hosts: hosts.filter(PeerAddress::is_loopback).collect(),
             ..Invitee::default()
         };
-        return match lone_node::must_open(status, &invitee, None)? {
-            true => Err(Failure::refused(
+        return if lone_node::must_open(status, &invitee, None)? {
+            Err(Failure::refused(
                 "the first node has run alone, and has no certificates; invite one node with `hark node invite` first",
-            )),
-            false => Issuer::of_cluster(dir, status),
+            ))
+        } else {
+            Issuer::of_cluster(dir, status)
         };
     }
     let dir = dir.unwrap_or_else(|| AUTHORITY_DIR.as_ref());

@@ -48,10 +48,11 @@ impl Issuer {
             return Self::open(default);
         }
         let found = find_authority(dir, status).ok_or_else(|| {
-            let fault = match has_authority(default) {
-                true => "has the authority of another cluster",
-                false => "has no certificate authority (ca.key)",
-            };
+            let fault = if has_authority(default) {
+"has the authority of another cluster"
+} else {
+"has no certificate authority (ca.key)"
+};
             Failure::not_found(format!(
                 "{} {fault}; name the directory that `hark init` or the first invitation created with --dir",
                 default.display()
@@ -141,9 +142,10 @@ impl Issuer {
         status: Option<&StatusAnswer>,
     ) -> Outcome<(Invitation, Vec<String>)> {
         let mut settings = NodeSettings::new(id, invitee, peers, status);
-        let holder = match invitee.is_edge {
-            true => CertHolder::Edge(id),
-            false => CertHolder::Node(id),
+        let holder = if invitee.is_edge {
+            CertHolder::Edge(id)
+        } else {
+            CertHolder::Node(id)
         };
         let mut invitation = self.certify(holder, id, settings.serve, status)?;
         if settings.has_tls {

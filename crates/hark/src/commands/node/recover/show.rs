@@ -56,7 +56,8 @@ struct NodeAnswer {
 
 impl RecoverAnswer {
     pub(super) fn of(data: &Path, survivor: &StoppedNode) -> Self {
-        let (member, catalog) = (survivor.member(), survivor.catalog());
+        let member = survivor.member();
+        let catalog = survivor.catalog();
         let votes = |id: RaftId| survivor.voters().contains(&id);
         let nodes = catalog.nodes().map(|node| NodeAnswer {
             id: node.id.0,

@@ -135,9 +135,10 @@ impl Group {
             Ok(is_changed) => {
                 self.note_matches(member, Some(matches));
                 let reply = (token, GroupReply::Rematched { is_changed });
-                match is_changed {
-                    true => self.store_member(cx, member, [reply].into()),
-                    false => cx.out.reply_after(None, reply),
+                if is_changed {
+                    self.store_member(cx, member, [reply].into());
+                } else {
+                    cx.out.reply_after(None, reply);
                 }
             }
             Err(error) => cx.out.refuse(token, error),

@@ -68,9 +68,10 @@ impl Group {
             epoch: (!state.is_away).then_some(state.epoch),
             names: state.selection.names.iter().cloned().collect(),
             pattern: state.selection.pattern.as_ref().map(|(it, _)| it.clone()),
-            assigned: match state.is_away {
-                true => state.target.clone(),
-                false => state.assigned().collect(),
+            assigned: if state.is_away {
+                state.target.clone()
+            } else {
+                state.assigned().collect()
             },
             target: state.target.clone(),
             ..rejoining

@@ -149,7 +149,8 @@ impl World {
         };
         let followers = self.clients[client].followers.iter();
         let assignments = followers.map(|id| (id.clone(), "share".into())).collect();
-        let (group, generation) = (group_of(client), fence.generation);
+        let group = group_of(client);
+        let generation = fence.generation;
         let sync = SyncRequest {
             group: group.clone(),
             fence,
@@ -346,7 +347,8 @@ impl World {
         let mut loader = CoordinatorLoader::new();
         let mut deleted = SortedSet::from([group_name(0), group_name(1)]);
         for record in self.log.values().flatten() {
-            let (key, value) = (record.key(), record.value());
+            let key = record.key();
+            let value = record.value();
             loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());
             match record {
                 StateRecord::Membership { group, value: None } => deleted.insert(group.clone()),

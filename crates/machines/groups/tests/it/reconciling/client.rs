@@ -117,7 +117,8 @@ impl Client {
             Some(Ok(GroupReply::Reconciled(reply))) => {
                 self.assigned = reply.partitions.iter().copied().collect();
                 self.reading.extend(&self.assigned);
-                (self.epoch, self.renewed) = (reply.epoch, Some(sent));
+                self.epoch = reply.epoch;
+                self.renewed = Some(sent);
             }
             Some(Ok(GroupReply::Joined(reply))) => {
                 self.reading = reply
@@ -125,8 +126,9 @@ impl Client {
                     .iter()
                     .flat_map(|it| it.iter().copied())
                     .collect();
-                (self.member, self.epoch, self.renewed) =
-                    (Some(reply.member), reply.generation, Some(sent));
+                self.member = Some(reply.member);
+                self.epoch = reply.generation;
+                self.renewed = Some(sent);
             }
             Some(Ok(_)) => self.renewed = Some(sent),
             None | Some(Err(Error::NotPersisted | Error::UnreleasedInstance)) => {
@@ -142,7 +144,8 @@ impl Client {
     }
 
     fn give_up(&mut self) {
-        (self.epoch, self.reported) = (0, None);
+        self.epoch = 0;
+        self.reported = None;
         self.reading.clear();
     }
 

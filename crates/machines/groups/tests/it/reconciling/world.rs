@@ -161,7 +161,8 @@ impl World {
 
     fn send(&mut self, client: usize, loses_reply: bool) {
         if self.calls.values().all(|it| it.client != client) {
-            let (request, sent) = (self.clients[client].next_request(), self.now);
+            let request = self.clients[client].next_request();
+            let sent = self.now;
             self.request(
                 request,
                 Some(Call {
@@ -239,7 +240,8 @@ impl World {
             self.clients[call.client].on_reply(call.sent, None);
         }
         self.processes += 1;
-        let (mut loader, mut topics) = (CoordinatorLoader::new(), Vec::new());
+        let mut loader = CoordinatorLoader::new();
+        let mut topics = Vec::new();
         for record in self.log.values().flatten() {
             loader.apply(StateRecord::decode(&record.key(), record.value().as_deref()).unwrap());
         }

@@ -61,16 +61,15 @@ impl Script {
         let Some(group) = self.coordinator.targets(&group.parse().unwrap()) else {
             return self.trace.push_str("         none\n");
         };
-        let (state, assignor) = (group.state.as_str(), group.assignor.as_str());
+        let state = group.state.as_str();
+        let assignor = group.assignor.as_str();
         let mut text = format!(
             "         {state} generation {}, {assignor}\n",
             group.generation
         );
         for member in &group.members {
-            let (assigned, target) = (
-                self.partitions(&member.assigned),
-                self.partitions(&member.target),
-            );
+            let assigned = self.partitions(&member.assigned);
+            let target = self.partitions(&member.target);
             let name = self.name(&member.member);
             writeln!(
                 text,

@@ -208,7 +208,8 @@ impl World {
             return self.transfer(client, number, move |world| world.on_packet(client, packet));
         };
         self.note("resend", is_duplicate);
-        let (position, qos) = (delivery.entry.position, delivery.grant.qos);
+        let position = delivery.entry.position;
+        let qos = delivery.grant.qos;
         self.transfer(client, number, move |world| {
             world.on_publish(client, id, position, qos);
         });
@@ -234,10 +235,12 @@ impl World {
         link.to_client = link.to_client.max(at);
         let at = link.to_client;
         self.at(at, move |world| {
-            match world.clients[client].link(number).is_some() {
-                true if world.rare_fault(15) => world.lose_link(client),
-                true => arrive(world),
-                false => {}
+            if world.clients[client].link(number).is_some() {
+                if world.rare_fault(15) {
+                    world.lose_link(client);
+                } else {
+                    arrive(world);
+                }
             }
         });
     }
@@ -252,7 +255,8 @@ impl World {
         let it = &mut self.clients[client];
         let link = it.link.as_mut().unwrap();
         link.to_node = link.to_node.max(self.now + self.rng.below(it.latency_max));
-        let (number, at) = (link.number, link.to_node);
+        let number = link.number;
+        let at = link.to_node;
         self.at(at, move |world| arrive(world, number));
     }
 
@@ -280,10 +284,8 @@ impl World {
         let Some(id) = ids.find(|id| outbox.iter().all(|it| it.0 != *id)) else {
             return;
         };
-        let (name, qos) = (
-            *self.rng.pick(&NAMES).unwrap(),
-            *self.rng.pick(&QOS).unwrap(),
-        );
+        let name = *self.rng.pick(&NAMES).unwrap();
+        let qos = *self.rng.pick(&QOS).unwrap();
         let serial = self.published.len();
         let mut payload = serial.to_be_bytes().to_vec();
         payload.resize(if self.rng.chance(10) { 2500 } else { 16 }, 0);
@@ -305,7 +307,8 @@ impl World {
     }
 
     fn change_interest(&mut self, client: usize) {
-        let (index, qos) = (self.rng.index(FILTERS.len()), self.clients[client].qos);
+        let index = self.rng.index(FILTERS.len());
+        let qos = self.clients[client].qos;
         let it = &mut self.clients[client].session().interests[index];
         if it.unanswered.is_some() {
             return;

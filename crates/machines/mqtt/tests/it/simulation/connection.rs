@@ -104,7 +104,8 @@ impl World {
             .get_mut(&number)
             .filter(|it| it.state == State::Open)
         {
-            (it.state, it.discards_will) = (State::Closing, discards_will);
+            it.state = State::Closing;
+            it.discards_will = discards_will;
             self.feed(number, Input::Closing);
         }
     }
@@ -191,7 +192,8 @@ impl World {
     }
 
     fn establish(&mut self, number: u64, stored: StoredSession) {
-        let (now, is_resumed) = (self.instant(), stored.header.is_resumed);
+        let now = self.instant();
+        let is_resumed = stored.header.is_resumed;
         let it = self.connections.get_mut(&number).unwrap();
         let mut session = Session::new(now, stored, Home::Cluster, self.clients[it.client].options);
         it.online_since = session.cursor(&topic()).map(|_| Arc::new(self.log.end()));
@@ -233,13 +235,16 @@ impl World {
                 expiry: None,
             },
         };
-        let (id, client) = (it.id, it.client);
+        let id = it.id;
+        let client = it.client;
         self.hang_up(client, number);
         self.call(id, request, move |world, _| world.remove(number));
     }
 
     fn perform(&mut self, it: &mut Connection, session: &mut Session, output: Output) {
-        let (id, node, now) = (it.id, it.node, self.instant());
+        let id = it.id;
+        let node = it.node;
+        let now = self.instant();
         let client = self.clients[it.client].id.clone();
         match output {
             Output::FindEnds(names) => {
@@ -287,7 +292,8 @@ impl World {
                 it.mail.0.store(true, Relaxed);
             }
             Output::Detach(subscription) => {
-                let (fanout, subscriber) = (&mut self.nodes[node].fanout, it.subscriber.unwrap());
+                let fanout = &mut self.nodes[node].fanout;
+                let subscriber = it.subscriber.unwrap();
                 let (_, has_others) = fanout.unsubscribe(subscriber, &subscription.filter);
                 if !has_others {
                     fanout.leave(subscriber);
@@ -321,7 +327,8 @@ impl World {
         let Some(id) = it.subscriber.filter(is_wanted) else {
             return false;
         };
-        let (now, waker) = (self.instant(), Waker::from(Arc::clone(&it.mail)));
+        let now = self.instant();
+        let waker = Waker::from(Arc::clone(&it.mail));
         let fanout = &mut self.nodes[it.node].fanout;
         let (deliveries, needs_catch_up) = fanout.take(id, session.wanted(), &waker);
         it.mail.0.fetch_or(fanout.has_deliveries(id), Relaxed);

@@ -92,7 +92,8 @@ impl World {
             "write lost in a failover",
             kept < self.cluster.unpersisted.len(),
         );
-        let (time, cluster) = (self.time(), &mut self.cluster);
+        let time = self.time();
+        let cluster = &mut self.cluster;
         (0..kept).for_each(|_| cluster.persist_next());
         let mut table = SessionTable::default();
         cluster
@@ -185,7 +186,8 @@ impl World {
             ..
         } = &mut self.cluster;
         let mut admit = |client: &ClientId, header: &SessionHeader| {
-            let (id, will) = (header.connection, header.will.as_ref());
+            let id = header.connection;
+            let will = header.will.as_ref();
             let earlier = latest.insert(client.clone(), id).unwrap_or(id);
             let it = histories.entry(id).or_default();
             assert!(
@@ -247,7 +249,8 @@ impl World {
 
     /// Stores a will under its id, which absorbs the repeat by a new coordinator.
     fn publish_will(&mut self, due: DueWill) {
-        let (id, epoch) = (due.connection, self.cluster.epoch);
+        let id = due.connection;
+        let epoch = self.cluster.epoch;
         let it = self.cluster.history(id);
         assert!(
             !it.is_will_discarded,

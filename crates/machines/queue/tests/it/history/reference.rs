@@ -165,10 +165,13 @@ impl Reference {
             (_, Phase::Acked) => return Err(LeaseError::Ended),
             (Verdict::Ack, _) => job.end(Phase::Acked),
             (Verdict::Reject { .. }, Phase::Leased) => job.end(Phase::Failed),
-            (Verdict::Nack { delay, counts, .. }, Phase::Leased) => match counts {
-                true => job.retry(delay.unwrap(), &self.settings, now),
-                false => self.give_back(lease, delay.unwrap(), now),
-            },
+            (Verdict::Nack { delay, counts, .. }, Phase::Leased) => {
+                if *counts {
+                    job.retry(delay.unwrap(), &self.settings, now);
+                } else {
+                    self.give_back(lease, delay.unwrap(), now);
+                }
+            }
             (Verdict::Extend { lease }, Phase::Leased) => {
                 job.period = lease.unwrap_or(job.period);
                 job.deadline = Some(now.after(job.period));
@@ -189,7 +192,8 @@ impl Reference {
         let jobs = self.jobs.iter_mut().zip(0..);
         let failed = jobs.filter(|(job, _)| job.phase == Phase::Failed).take(max);
         let numbers = Vec::from_iter(failed.map(|(job, number)| {
-            (job.phase, job.attempts) = (Phase::Queued, 0);
+            job.phase = Phase::Queued;
+            job.attempts = 0;
             number
         }));
         self.version += numbers.len() as u64;
@@ -226,15 +230,17 @@ impl Reference {
 impl Job {
     fn lease(&mut self, number: u64, take: u64) -> Delivery {
         self.end(Phase::Leased);
-        (self.take, self.has_expired) = (take, false);
+        self.take = take;
+        self.has_expired = false;
         self.serial += 1;
         (lease(number, self.serial), self.attempts)
     }
 
     fn retry(&mut self, delay: Duration, settings: &Settings, now: Instant) {
-        match self.attempts >= settings.max_attempts {
-            true => self.end(Phase::Failed),
-            false => self.queue(delay, now),
+        if self.attempts >= settings.max_attempts {
+            self.end(Phase::Failed);
+        } else {
+            self.queue(delay, now);
         }
     }
 
@@ -242,11 +248,13 @@ impl Job {
         self.end(Phase::Queued);
         if !delay.is_zero() {
             self.phase = Phase::Waiting;
-            (self.period, self.deadline) = (delay, Some(now.after(delay)));
+            self.period = delay;
+            self.deadline = Some(now.after(delay));
         }
     }
 
     fn end(&mut self, next: Phase) {
-        (self.phase, self.deadline) = (next, None);
+        self.phase = next;
+        self.deadline = None;
     }
 }

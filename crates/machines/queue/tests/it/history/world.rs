@@ -111,7 +111,8 @@ impl World {
     }
 
     fn predict(&mut self, token: CallId, request: &Request) {
-        let (reference, now) = (&mut self.reference, self.host.now);
+        let reference = &mut self.reference;
+        let now = self.host.now;
         let answer = match request {
             Request::Take(take) => {
                 self.takes.insert(token, take.clone());

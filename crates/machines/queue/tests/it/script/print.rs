@@ -23,9 +23,10 @@ pub(super) fn reply(result: &Result<QueueReply, Error>) -> String {
 
 pub(super) fn list(queue: &Queue) -> Vec<String> {
     let lines = Vec::from_iter(queue.messages(MessageNumber(0), None).map(open_message));
-    match lines.is_empty() {
-        true => vec!["no open messages".to_owned()],
-        false => lines,
+    if lines.is_empty() {
+        vec!["no open messages".to_owned()]
+    } else {
+        lines
     }
 }
 
@@ -61,7 +62,8 @@ fn grant(grant: &GrantedLease) -> String {
 }
 
 fn open_message(open: OpenMessage) -> String {
-    let (name, state) = (name(open.lease, &open.message), open.state.as_str());
+    let name = name(open.lease, &open.message);
+    let state = open.state.as_str();
     let details = [
         Some(format!("{name} {state}")),
         (open.attempts > 0).then(|| format!("attempts {}", open.attempts)),

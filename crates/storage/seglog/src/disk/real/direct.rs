@@ -47,7 +47,8 @@ impl Staging {
         let mut memory = self.0.lock().pop().unwrap_or_default();
         let piece = aligned_piece(&mut memory, bytes.min(PIECE_BYTES_MAX));
         let piece = piece.ok_or(io::ErrorKind::OutOfMemory)?;
-        let (mut at, mut filled) = (position, 0);
+        let mut at = position;
+        let mut filled = 0;
         for part in parts {
             let mut rest = *part;
             while !rest.is_empty() {
@@ -55,10 +56,12 @@ impl Staging {
                 if let Some(room) = piece.get_mut(filled..filled + now.len()) {
                     room.copy_from_slice(now);
                 }
-                (rest, filled) = (later, filled + now.len());
+                rest = later;
+                filled += now.len();
                 if filled == piece.len() {
                     file.write_all_at(piece, at)?;
-                    (at, filled) = (at + filled as u64, 0);
+                    at += filled as u64;
+                    filled = 0;
                 }
             }
         }

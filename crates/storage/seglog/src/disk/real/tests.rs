@@ -104,11 +104,9 @@ fn the_directory_lock_is_exclusive() {
 #[test]
 fn a_path_that_is_no_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, link, looped) = (
-        dir.path().join("file"),
-        dir.path().join("link"),
-        dir.path().join("loop"),
-    );
+    let file = dir.path().join("file");
+    let link = dir.path().join("link");
+    let looped = dir.path().join("loop");
     fs::write(&file, "x").unwrap();
     std::os::unix::fs::symlink(dir.path().join("nothing"), &link).unwrap();
     std::os::unix::fs::symlink(&looped, &looped).unwrap();

@@ -118,9 +118,10 @@ impl Preallocation {
         };
         let piece = (bytes / pieces).next_multiple_of(GROUP_ALIGN);
         let end = bytes.min(self.written + piece);
-        let grown = match is_late {
-            true => self.file.set_len(bytes).map(|()| bytes),
-            false => write_zeros(&*self.file, self.written, end - self.written).map(|()| end),
+        let grown = if is_late {
+            self.file.set_len(bytes).map(|()| bytes)
+        } else {
+            write_zeros(&*self.file, self.written, end - self.written).map(|()| end)
         };
         match grown {
             Ok(end) => self.written = end,

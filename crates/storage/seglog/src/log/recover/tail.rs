@@ -101,7 +101,8 @@ impl Tail {
             tail.groups.push(group.head);
         }
         if let Some(later) = search.later(place, tail.next_sequence).map_err(failed)? {
-            let (missing, file) = (tail.next_sequence, journal::path(later.place.file));
+            let missing = tail.next_sequence;
+            let file = journal::path(later.place.file);
             let what = format!(
                 "group {missing} is corrupt (group {} follows in {file})",
                 later.sequence

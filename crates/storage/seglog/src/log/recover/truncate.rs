@@ -59,7 +59,8 @@ impl Log {
             }
             file => file?,
         };
-        let (length, bytes) = (file.len()?, segment.extent().bytes);
+        let length = file.len()?;
+        let bytes = segment.extent().bytes;
         match length.cmp(&bytes) {
             std::cmp::Ordering::Greater => match file.set_len(bytes) {
                 // Truncation rewrites the last block on some file systems, which needs space. The excess is never read,

@@ -50,7 +50,8 @@ impl Extension {
     pub(in super::super) fn write(&self, file: &dyn DiskFile, piece_bytes: u64) -> io::Result<()> {
         let segment = &self.segment;
         segment.reserve(file, self.extent.bytes, self.segment_bytes)?;
-        let (mut position, mut filled) = (self.before.bytes, 0);
+        let mut position = self.before.bytes;
+        let mut filled = 0;
         let pieces = self.batches.split_inclusive(|stored| {
             filled += stored.header.stored_bytes();
             let is_full = filled >= piece_bytes;

@@ -104,11 +104,14 @@ fn acked_records_survive_power_cuts_while_threads_run() {
     let disk = SimDisk::new(5);
     let known = Arc::new(AckedPartitions::default());
     let store = LogStore::open(Arc::new(disk.another_process()), options(), None).unwrap();
-    let (writing, cuts) = (AtomicBool::new(true), AtomicUsize::new(0));
+    let writing = AtomicBool::new(true);
+    let cuts = AtomicUsize::new(0);
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|index| {
-                let (store, known, cuts) = (&store, &known, &cuts);
+                let store = &store;
+                let known = &known;
+                let cuts = &cuts;
                 scope.spawn(move || write(store, index, known, cuts))
             })
             .collect();

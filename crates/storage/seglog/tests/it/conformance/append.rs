@@ -30,7 +30,8 @@ pub(super) fn acks_come_in_the_order_of_appends(engine: Engine) {
     let order = Arc::new(Mutex::new(Vec::new()));
     let (sender, receiver) = std::sync::mpsc::channel();
     for n in 0..200 {
-        let (order, sender) = (Arc::clone(&order), sender.clone());
+        let order = Arc::clone(&order);
+        let sender = sender.clone();
         let done = Box::new(move |result| {
             order.lock().unwrap().push(n);
             sender.send(result).unwrap();
@@ -51,7 +52,8 @@ pub(super) fn an_out_of_order_append_is_refused(engine: Engine) {
     // The expected offset includes queued batches that are not durable yet.
     for given in [0, 1, 3, (1 << 40) + 1] {
         let error = queue(bench.store(), partition(0), place(given)).unwrap_err();
-        let (expected, given) = (offset(2), offset(given));
+        let expected = offset(2);
+        let given = offset(given);
         assert_eq!(error, AppendError::OutOfOrder { expected, given });
     }
     let second = queue(bench.store(), partition(0), place(2)).unwrap();

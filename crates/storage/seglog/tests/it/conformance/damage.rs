@@ -104,7 +104,8 @@ pub(super) fn a_damaged_end_can_be_truncated(engine: Engine) {
 
 /// Reads the whole partition, resuming after each damaged range. Returns the batches and the damaged ranges.
 fn walk(bench: &TestStore) -> (Vec<Batch>, Vec<(u64, u64)>) {
-    let (mut served, mut holes) = (Vec::new(), Vec::new());
+    let mut served = Vec::new();
+    let mut holes = Vec::new();
     let end = bench.store().bounds(partition(0)).unwrap().end;
     let mut next = Offset::ZERO;
     while next < end {

@@ -8,7 +8,8 @@ use crate::fixture::{
 
 pub(super) fn unknown_partitions_are_reported(engine: Engine) {
     let bench = TestStore::with_partition(engine);
-    let (store, unknown) = (bench.store(), partition(9));
+    let store = bench.store();
+    let unknown = partition(9);
     assert_eq!(
         queue(store, unknown, values(&["x"])).unwrap_err(),
         AppendError::NoPartition

@@ -103,7 +103,8 @@ pub(super) fn m9_fences_match_incarnation(step: &Step<'_>) -> Result<(), Violati
     else {
         return Ok(());
     };
-    let (before, after) = (step.before.node(*id), step.after.node(*id));
+    let before = step.before.node(*id);
+    let after = step.after.node(*id);
     let seen = before.map(|node| node.incarnation);
     ensure(before == after || seen == Some(*incarnation), M9, || {
         format!("node {id} was fenced for incarnation {incarnation}, but is at {seen:?}")

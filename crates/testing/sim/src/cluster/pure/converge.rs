@@ -54,7 +54,8 @@ impl World {
         self.v6_membership_is_accurate(&serving)?;
         self.e6_the_log_is_whole()?;
         let leader = self.agreement.leader.and_then(|id| self.raft_id(id));
-        let (catalog, voters) = (self.ledger.catalog(), &self.agreement.voters);
+        let catalog = self.ledger.catalog();
+        let voters = &self.agreement.voters;
         check_voters_and_leader(catalog, &serving.into_keys().collect(), voters, leader)
     }
 
@@ -82,7 +83,8 @@ impl World {
     fn v3_catalogs_converge(&self, serving: &SortedMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
             let process = &self.processes[id];
-            let (applied, last) = (process.applied, self.agreement.log.len());
+            let applied = process.applied;
+            let last = self.agreement.log.len();
             ensure(applied == last, V3, || {
                 format!("process {id} is at {applied} of {last}")
             })?;

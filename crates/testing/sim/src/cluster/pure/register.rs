@@ -12,7 +12,8 @@ use crate::Violation;
 impl World {
     pub(super) fn register(&mut self, id: Process) -> Result<(), Violation> {
         let process = &self.processes[&id];
-        let (boot, on) = (process.boot, process.machine);
+        let boot = process.boot;
+        let on = process.machine;
         let disk = &mut self.machines[on].disk;
         if !disk.tried.contains(&boot) {
             disk.tried.push(boot);
@@ -81,7 +82,8 @@ impl World {
             return;
         };
         process.serves = Some((node, incarnation));
-        let (boot, on) = (process.boot, process.machine);
+        let boot = process.boot;
+        let on = process.machine;
         let disk = &mut self.machines[on].disk;
         disk.member = Some(raft_id);
         disk.confirmed = Some((boot, incarnation));

@@ -143,7 +143,8 @@ impl World {
         let Some(leader) = leader.filter(|it| self.are_connected(id, *it)) else {
             return;
         };
-        let (process, leader) = (&self.processes[&id], &self.processes[&leader]);
+        let process = &self.processes[&id];
+        let leader = &self.processes[&leader];
         let disk = &self.machines[process.machine].disk;
         let claim = disk.claim(leader.catalog.cluster(), process.boot);
         if let Err(refusal) = leader.catalog.admit(&claim) {
@@ -202,7 +203,8 @@ impl World {
     }
 
     pub(super) fn update_members(&mut self, id: Process) {
-        let (catalog, links) = (&self.processes[&id].catalog, &mut self.links);
+        let catalog = &self.processes[&id].catalog;
+        let links = &mut self.links;
         self.gossips.set_members(self.now, id, catalog, links);
     }
 

@@ -81,7 +81,8 @@ impl World {
         self.as_owner(|it| async move { it.add_user("root", role(true)).await })
             .await;
         for number in 0.. {
-            let (user, ending) = (&format!("user-{number}"), self.below(4));
+            let user = &format!("user-{number}");
+            let ending = self.below(4);
             let resources = [Resource::Cluster, Resource::Topic("*".to_owned())];
             let rules = resources.map(|resource| allow_all(user, resource));
             let rules = if ending == 0 { &rules[..] } else { &[] };
@@ -158,7 +159,8 @@ impl World {
 
     /// Makes a random change as `user`. Returns whether it was acknowledged.
     async fn change_something(&self, client: &Client, user: u64) -> bool {
-        let (kind, serial) = (self.below(6), self.next_batch());
+        let kind = self.below(6);
+        let serial = self.next_batch();
         let name = format!("by-{user}-{serial}");
         let topic = topic_name(&format!("by-{user}"));
         let changes = TopicChanges {

@@ -45,7 +45,8 @@ impl World {
             partitions.map(|(id, known)| (*id, known.end())).collect()
         };
         let until = self.now().after(CONVERGENCE_TIMEOUT);
-        let (mut start, mut next) = (ReadStart::Earliest, SortedMap::new());
+        let mut start = ReadStart::Earliest;
+        let mut next = SortedMap::new();
         let mut reached = SortedMap::new();
         loop {
             if let Some(polled) = self.poll(topic, &start).await {

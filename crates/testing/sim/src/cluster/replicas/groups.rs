@@ -135,7 +135,8 @@ impl World {
         let group = self.describe_with_retries(READING).await?;
         let mut state = self.lock();
         for commit in &group.commits {
-            let (index, committed) = (commit.partition, commit.offset);
+            let index = commit.partition;
+            let committed = commit.offset;
             let known = state.history.of(topic.partition(index));
             let passed = known
                 .committed

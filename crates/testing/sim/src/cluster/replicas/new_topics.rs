@@ -145,7 +145,8 @@ impl World {
 
 /// Reads a topic from its beginning, until its end or the first error.
 async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<SortedSet<u64>, Violation> {
-    let (mut start, mut read) = (ReadStart::Earliest, SortedSet::new());
+    let mut start = ReadStart::Earliest;
+    let mut read = SortedSet::new();
     let mut topic = None;
     loop {
         let poll = poll_of(name, start, 1_000, Duration::from_millis(100));

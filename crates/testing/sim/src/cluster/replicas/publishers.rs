@@ -57,7 +57,8 @@ impl World {
         let mut sequences = vec![Sequence::ZERO; topic.partitions as usize];
         loop {
             let index = self.below(topic.partitions.into()) as u32;
-            let (records, number) = (1 + self.below(3) as u32, self.next_batch());
+            let records = 1 + self.below(3) as u32;
+            let number = self.next_batch();
             let sequence = &mut sequences[index as usize];
             let producer = Producer {
                 id: grant.id,

@@ -82,9 +82,10 @@ impl Workload {
         let plan = Plan::draw(mode, &mut world.lock().rng);
         world.note(format_args!("{plan:?}"));
         let topic = world.create_topic(world.new_topic("jobs", 4)).await?.name;
-        let failed_topic = match plan.has_failed_topic {
-            true => Some(world.create_topic(world.new_topic("failed", 4)).await?.name),
-            false => None,
+        let failed_topic = if plan.has_failed_topic {
+            Some(world.create_topic(world.new_topic("failed", 4)).await?.name)
+        } else {
+            None
         };
         // Without a failed topic, failed jobs stay open, and would fill a small queue for good.
         let is_small = plan.has_failed_topic && world.chance(40);

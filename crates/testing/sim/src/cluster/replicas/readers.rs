@@ -81,7 +81,8 @@ impl World {
             next.insert(gap.partition, gap.to);
         }
         for delivered in &polled.records {
-            let (index, at) = (delivered.partition, delivered.offset);
+            let index = delivered.partition;
+            let at = delivered.offset;
             let partition = topic.partition(index);
             let after = at.saturating_add(1);
             let expected = next.insert(index, after).unwrap_or(at);

@@ -141,7 +141,8 @@ impl Appender for SimStore {
         let log = self
             .log()
             .ok_or_else(|| AppendError::Stopped(ENDED.to_owned()))?;
-        let (contents, witness) = (Arc::clone(&self.contents), self.witness.clone());
+        let contents = Arc::clone(&self.contents);
+        let witness = self.witness.clone();
         let stored = StoredBatch::of(&batch);
         let noted = Box::new(move |result: Result<(), AppendError>| {
             if let (Ok(()), Some(stored)) = (&result, stored) {

@@ -111,7 +111,8 @@ impl Workload {
     }
 
     async fn add_partition(self) {
-        let (name, count) = (&self.input.name, self.input.partitions + 1);
+        let name = &self.input.name;
+        let count = self.input.partitions + 1;
         loop {
             self.world.think(6_000).await;
             let changed = self

@@ -277,7 +277,8 @@ async fn follow(world: &World, process: Process, control: &Control) {
         }
         {
             let state = &mut *world.lock();
-            let (now, links) = (world.now(), &mut state.links);
+            let now = world.now();
+            let links = &mut state.links;
             state.gossips.set_members(now, process, &catalog, links);
         }
         world.notify();

@@ -203,7 +203,8 @@ impl State {
     }
 
     fn order(&self, machine: Machine, rng: &mut Rng) -> Option<Command> {
-        let (catalog, lose_partitions) = (self.watch.ledger.catalog(), rng.chance(70));
+        let catalog = self.watch.ledger.catalog();
+        let lose_partitions = rng.chance(70);
         let Some(raft_id) = self.node_on(machine) else {
             let id = self.machines[machine].wanted?;
             return Some(forget_disk(catalog, id, lose_partitions));

@@ -84,7 +84,8 @@ impl Watch {
     /// Restarts the timers that bound how long a process's disk may lag its status, because the process was paused.
     pub(super) fn note_resumed(&mut self, process: Process) {
         if let Some(seen) = self.seen.get_mut(&process) {
-            (seen.differs_since, seen.ahead_since) = (None, None);
+            seen.differs_since = None;
+            seen.ahead_since = None;
         }
     }
 

@@ -36,7 +36,8 @@ impl Network for Wire {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, NetworkError>> {
-        let (world, from) = (self.world.clone(), self.process);
+        let world = self.world.clone();
+        let from = self.process;
         Box::pin(async move {
             world.lock().on_send(from, &request);
             // Spawned so that the request stays in flight if the sender is paused or killed.
@@ -121,7 +122,9 @@ async fn arrive(
         return Err(unreachable("the process exited"));
     }
     world.lock().on_request(from, route.process, &request);
-    let (process, there, arrived) = (route.process, world.clone(), tokio::time::Instant::now());
+    let process = route.process;
+    let there = world.clone();
+    let arrived = tokio::time::Instant::now();
     let handling = world.spawn(process, async move {
         let control = &route.control;
         let answer = control.handle(route.caller, route.boot, request.clone());

@@ -165,10 +165,14 @@ impl State {
     /// Processes due gossip events. Gossip calls use the same handshake as Raft calls, so a rejected caller must exit.
     fn run_gossip(&mut self) {
         let now = self.now();
-        let (processes, mut refused) = (&self.processes, Vec::new());
+        let processes = &self.processes;
+        let mut refused = Vec::new();
         let control = |process| processes.get(&process).and_then(|it| it.control.as_ref());
         self.gossips.run(now, &mut self.links, |caller, process| {
-            let (Some(here), Some(there)) = (control(caller), control(process)) else {
+            let Some(here) = control(caller) else {
+                return false;
+            };
+            let Some(there) = control(process) else {
                 return false;
             };
             if let Err(refusal) = there.view().admit(&here.claim()) {

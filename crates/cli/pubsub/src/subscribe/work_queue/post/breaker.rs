@@ -159,9 +159,10 @@ impl Breaker {
         let Some(job) = next.filter(|it| it.ticket == ticket) else {
             return false;
         };
-        job.state = match self.is_down {
-            true => JobState::Probing,
-            false => JobState::Sending,
+        job.state = if self.is_down {
+            JobState::Probing
+        } else {
+            JobState::Sending
         };
         true
     }
@@ -210,9 +211,10 @@ impl Breaker {
             }
         }
         // The requests that were in flight at the start of an outage count as one fault.
-        let pause = match is_probe || !self.is_down {
-            true => self.backoff.next_delay(),
-            false => Duration::ZERO,
+        let pause = if is_probe || !self.is_down {
+            self.backoff.next_delay()
+        } else {
+            Duration::ZERO
         };
         let pause = pause.max(fault.retry_after.unwrap_or_default());
         self.paused_until = self.paused_until.max(now + pause);

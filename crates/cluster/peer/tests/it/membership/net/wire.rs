@@ -142,7 +142,9 @@ impl Net {
         for row in self.processes[by].swim.rows() {
             let before = self.processes[by].seen.insert(row.id, row.liveness);
             if before != Some(row.liveness) {
-                let (at, of, liveness) = (self.now, row.id, row.liveness);
+                let at = self.now;
+                let of = row.id;
+                let liveness = row.liveness;
                 self.observations.push(Observation {
                     at,
                     by,

@@ -51,9 +51,10 @@ impl World {
                 self.complete(client, id, InboundPacket::PubAck(id));
             }
             Some(id) => {
-                match self.clients[client].session().held.insert(id) {
-                    true => self.deliver(client, position, qos),
-                    false => self.note("repeated QoS 2 publish", true),
+                if self.clients[client].session().held.insert(id) {
+                    self.deliver(client, position, qos);
+                } else {
+                    self.note("repeated QoS 2 publish", true);
                 }
                 self.send(
                     client,

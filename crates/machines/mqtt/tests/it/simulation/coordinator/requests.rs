@@ -50,7 +50,8 @@ impl World {
     }
 
     fn reconcile(&mut self, owner: NodeRun) {
-        let (open, below) = (self.connections_of(owner), self.last_connection + 1);
+        let open = self.connections_of(owner);
+        let below = self.last_connection + 1;
         let established =
             Vec::from_iter(open.iter().copied().filter(|it| self.is_established(*it)));
         let call = self.register(
@@ -111,7 +112,8 @@ impl World {
                 if world.cluster.epoch == epoch && (world.is_running(from) || world.rng.chance(30))
                 {
                     let (request, on_reply) = &world.cluster.calls[call];
-                    let (request, is_late) = (request.clone(), on_reply.is_none());
+                    let request = request.clone();
+                    let is_late = on_reply.is_none();
                     world.note("late request", is_late);
                     world.step(Input::Request(CallId(call as u64), request));
                 }

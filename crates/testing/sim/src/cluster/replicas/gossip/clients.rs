@@ -27,9 +27,11 @@ type RejectingSince = Option<Instant>;
 impl World {
     pub(super) async fn publish_with_retries(self, topic: Topic, machine: Machine) {
         let grant = self.grant().await;
-        let (mut next, mut refusing) = (Sequence::ZERO, None);
+        let mut next = Sequence::ZERO;
+        let mut refusing = None;
         loop {
-            let (records, number) = (1 + self.below(3) as u32, self.next_batch());
+            let records = 1 + self.below(3) as u32;
+            let number = self.next_batch();
             let producer = Producer {
                 id: grant.id,
                 epoch: grant.epoch,

@@ -44,7 +44,8 @@ impl ReaderCheck {
             format!("a reader got an unexpected gap: {:?}", polled.gaps)
         })?;
         for delivered in &polled.records {
-            let (log, at) = (topic.partition(delivered.partition), delivered.offset);
+            let log = topic.partition(delivered.partition);
+            let at = delivered.offset;
             let expected = self.next_unread(log, self.may_get_both_copies.then_some(at));
             let expected = expected.map(|(at, batch)| (at, batch.number, batch.base));
             let given = batch_of(&delivered.record, at).map(|(number, base)| (at, number, base));

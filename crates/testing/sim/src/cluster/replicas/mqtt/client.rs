@@ -191,7 +191,8 @@ impl Client {
             Some(id) => socket.send(InboundPacket::PubAck(id)),
             None => {}
         }
-        let (payload, at) = (&delivery.entry.message.payload, delivery.entry.position);
+        let payload = &delivery.entry.message.payload;
+        let at = delivery.entry.position;
         self.note(format_args!(
             "gets {payload:?} from {at:?} as {id:?}, new: {is_new}"
         ));

@@ -76,9 +76,10 @@ impl Workload {
             skips_catch_up: worker.is_multiple_of(2) && !acks.is_empty(),
         };
         let is_cancelled = self.world.chance(8) && !self.ledger.lock().is_calm;
-        let time_limit = match is_cancelled {
-            true => self.millis(0, 15),
-            false => REQUEST_TIMEOUT,
+        let time_limit = if is_cancelled {
+            self.millis(0, 15)
+        } else {
+            REQUEST_TIMEOUT
         };
         let sent = self.world.now();
         let taken = self.request(|broker| {
@@ -92,7 +93,8 @@ impl Workload {
             self.record_result(*lease, &Verdict::Ack, result, sent);
         }
         for job in &taken.records {
-            let (position, lease) = (position(job), job.lease);
+            let position = position(job);
+            let lease = job.lease;
             let mut state = self.world.lock();
             state.report.deliveries += 1;
             state.note(format_args!(

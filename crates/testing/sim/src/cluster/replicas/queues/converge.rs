@@ -41,7 +41,8 @@ impl Workload {
         if queue.open.unfinished() > 0 {
             return Err(format!("the queue does not drain: {queue:?}"));
         }
-        let (mut failed, mut after) = (Vec::new(), None);
+        let mut failed = Vec::new();
+        let mut after = None;
         loop {
             let query = MessageQuery {
                 group: QUEUE.to_owned(),

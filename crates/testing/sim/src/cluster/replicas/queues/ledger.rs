@@ -94,7 +94,8 @@ impl Ledger {
         sent: Instant,
         now: Instant,
     ) -> Result<(), Violation> {
-        let (position, record) = (position(job), &job.delivered.record);
+        let position = position(job);
+        let record = &job.delivered.record;
         let held = HeldLease {
             position,
             scope: (record.key.clone()).map_or(Scope::Message(job.lease.number.0), Scope::Key),
@@ -176,7 +177,8 @@ impl Ledger {
         job: &LeasedRecord,
         follows: impl Fn(Instant) -> bool,
     ) -> Result<(), Violation> {
-        let (position, lease) = (position(job), job.lease);
+        let position = position(job);
+        let lease = job.lease;
         // A failover may copy a failed job twice, and a redrive then opens each copy as a message of its own.
         let may_have_copies = self.plan.has_failed_topic && self.may_be_redriven(position);
         let mut acks = self.jobs[&position].acks.iter();
@@ -210,7 +212,8 @@ impl Ledger {
         now: Instant,
         follows: impl Fn(Instant) -> bool,
     ) -> Result<(), Violation> {
-        let (position, offset) = (position(job), job.delivered.offset);
+        let position = position(job);
+        let offset = job.delivered.offset;
         let Some(key) = &job.delivered.record.key else {
             return Ok(());
         };

@@ -42,9 +42,10 @@ impl Workload {
             value: Some(id.clone().into()),
         };
         let message = DelayedMessage {
-            due: match self.world.chance(50) {
-                true => DeliveryTime::After(delay),
-                false => DeliveryTime::At(time),
+            due: if self.world.chance(50) {
+                DeliveryTime::After(delay)
+            } else {
+                DeliveryTime::At(time)
             },
             partition: self.world.chance(20).then_some(PartitionIndex(0)),
             record: Record {
@@ -79,13 +80,15 @@ impl Workload {
     async fn cancel(self, id: String) {
         let due = self.ledger.lock().not_before(&id);
         let left = (due.as_millis() - self.world.wall().as_millis()).max(0);
-        let pause = match self.world.chance(50) {
-            true => left.unsigned_abs() + self.world.below(20),
-            false => self.world.below(left.unsigned_abs() + 1),
+        let pause = if self.world.chance(50) {
+            left.unsigned_abs() + self.world.below(20)
+        } else {
+            self.world.below(left.unsigned_abs() + 1)
         };
         sleep(Duration::from_millis(pause.saturating_sub(10))).await;
         self.ledger.lock().set_may_be_cancelled(&id, true);
-        let (topic, id) = (&self.topic, id.as_str());
+        let topic = &self.topic;
+        let id = id.as_str();
         let outcome = self
             .world
             .request(|it| async move { it.cancel_scheduled(topic, id).await });

@@ -64,7 +64,8 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<(), Violation> {
         let id = String::from_utf8_lossy(delivered.record.value.as_deref().unwrap_or_default());
-        let (message, position) = (self.message(&id), (delivered.partition, delivered.offset));
+        let message = self.message(&id);
+        let position = (delivered.partition, delivered.offset);
         let detail = || format!("{id} arrives at {position:?} at {now:?}: {message:?}");
         ensure(message.position.is_none(), D1, detail)?;
         let due = message

@@ -56,7 +56,8 @@ impl Workload {
 
     /// Runs one transaction. Returns `None` if the producer must start again.
     async fn run(&self, session: &mut Session) -> Option<()> {
-        let (number, mut serial) = (self.world.next_batch(), None);
+        let number = self.world.next_batch();
+        let mut serial = None;
         for _ in 0..=self.world.below(4) {
             let partition = PartitionIndex(self.world.below(self.input.partitions.into()) as u32);
             if !session.transaction.enrols {
@@ -115,7 +116,8 @@ impl Workload {
         for _ in 0..ATTEMPTS {
             let mut partitions = PartitionSet::default();
             partitions.insert(&self.input.name, partition, ());
-            let (id, producer) = (transaction.id.clone(), transaction.producer);
+            let id = transaction.id.clone();
+            let producer = transaction.producer;
             match self
                 .world
                 .request(|it| async move { it.enrol_partitions(id, producer, partitions).await })
@@ -138,9 +140,12 @@ impl Workload {
         let sequence = &mut session.sequences[partition.0 as usize];
         let batch = self.batch(number, session.transaction.producer, *sequence)?;
         *sequence = sequence.wrapping_add(1);
-        let (name, transaction) = (self.input.name.clone(), session.transaction.clone());
+        let name = self.input.name.clone();
+        let transaction = session.transaction.clone();
         let send = move |broker: Broker| {
-            let (name, transaction, batch) = (name.clone(), transaction.clone(), batch.clone());
+            let name = name.clone();
+            let transaction = transaction.clone();
+            let batch = batch.clone();
             async move {
                 let Some(Ok(writer)) = broker.writers(vec![&name]).await.pop() else {
                     return Err(TransactionError::CoordinatorUnavailable(
@@ -186,7 +191,8 @@ impl Workload {
         F: Future<Output = Result<T, TransactionError>> + Send,
     {
         if self.world.chance(15) {
-            let (world, send) = (self.world.clone(), send.clone());
+            let world = self.world.clone();
+            let send = send.clone();
             tokio::spawn(async move {
                 world.think(150).await;
                 let outcome = world.request(send).await;

@@ -74,7 +74,8 @@ impl Workload {
             if self.world.chance(5) {
                 self.world.think(3_000).await;
             }
-            let (group, from) = (GROUP.to_owned(), polled.start());
+            let group = GROUP.to_owned();
+            let from = polled.start();
             let messages = polled.records.into_iter().map(|it| TransactMessage {
                 topic: self.output.name.clone(),
                 partition: None,

@@ -93,7 +93,8 @@ impl State {
     fn leap(&mut self, machine: Machine, rng: &mut Rng) {
         let ahead = Duration::from_millis(100 + rng.below(20_000));
         self.machines[machine].clocks.leap(ahead);
-        let (clocks, now) = (self.machines[machine].clocks, self.now());
+        let clocks = self.machines[machine].clocks;
+        let now = self.now();
         let Some(id) = self.process_on(machine) else {
             return;
         };

@@ -23,7 +23,10 @@ const DISK_GRACE_PERIOD: Duration = Duration::from_secs(15);
 impl State {
     /// Extends the observed committed log from a process's disk, up to its commit index.
     pub(super) fn feed(&mut self, id: Process, status: &Status) -> Result<(), Violation> {
-        let (Some(committed), Some(machine)) = (status.committed, self.machine_of(id)) else {
+        let Some(committed) = status.committed else {
+            return Ok(());
+        };
+        let Some(machine) = self.machine_of(id) else {
             return Ok(());
         };
         let record = Arc::clone(&self.machines[machine].disk.record);
@@ -159,7 +162,9 @@ impl Watch {
         ensure(status.committed <= status.last, E5, || {
             "committed and last are out of order".to_owned()
         })?;
-        (seen.term, seen.committed, seen.applied) = (status.term, status.committed, status.applied);
+        seen.term = status.term;
+        seen.committed = status.committed;
+        seen.applied = status.applied;
         Ok(())
     }
 
@@ -191,8 +196,7 @@ impl Watch {
         let seen = self.seen.entry(id).or_default();
         let known = self.agreed.len() as u64;
         for index in seen.compared..(committed + 1).min(known) {
-            let (Some(agreed), Some(entry)) =
-                (self.agreed.get(index as usize), record.log.get(&index))
+            let Some((agreed, entry)) = self.agreed.get(index as usize).zip(record.log.get(&index))
             else {
                 if record.reaches(index) {
                     continue;

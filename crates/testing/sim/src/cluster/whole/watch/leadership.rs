@@ -85,7 +85,10 @@ impl State {
         leader: Origin,
         to: RaftId,
     ) -> Result<(), Violation> {
-        let (Some(control), Some((_, heir))) = (self.control_of(from), self.process_of(to)) else {
+        let Some(control) = self.control_of(from) else {
+            return Ok(());
+        };
+        let Some((_, heir)) = self.process_of(to) else {
             return Ok(());
         };
         let now = self.now();
@@ -108,7 +111,8 @@ impl State {
         leader: Process,
         to: RaftId,
     ) -> Result<(), Violation> {
-        let (now, clocks) = (self.now(), self.clocks_of(leader));
+        let now = self.now();
+        let clocks = self.clocks_of(leader);
         let transfers = self.watch.transfers.values();
         let known = transfers.filter(|it| !it.leaves && it.known_to.contains(&leader));
         let last = known.map(|it| it.at).max();
