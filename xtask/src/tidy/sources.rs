@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{file_name, files, read, shown};
 
-/// The most lines of a source file, without its tests.
+/// The most lines of code in a source file. Blank lines, comments and test modules are free.
 const FILE_LINES_MAX: usize = 500;
 /// Every crate depends on `model`, so it must stay small.
 const MODEL_LINES_MAX: usize = 1_500;
@@ -38,7 +38,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
             model_lines += lines;
         }
         if lines > FILE_LINES_MAX && !name.contains("/tests/") {
-            found.push(format!("{name}: {lines} lines; split it by idea"));
+            found.push(format!("{name}: {lines} lines of code; split it by idea"));
         }
         for word in UNFINISHED.iter().filter(|word| text.contains(**word)) {
             found.push(format!("{name}: holds '{word}'"));
@@ -65,11 +65,24 @@ fn unnamed_targets(root: &Path) -> Result<Vec<String>> {
     Ok(unnamed.map(tell).collect())
 }
 
-/// Counts the lines before the file's test module.
+/// Counts the lines of code outside test modules.
 fn own_lines(text: &str) -> usize {
-    text.lines()
-        .take_while(|line| *line != "#[cfg(test)]")
-        .count()
+    let mut count = 0;
+    let mut lines = text.lines().peekable();
+    while let Some(line) = lines.next() {
+        let opens_module = |next: &&str| next.contains("mod ") && next.ends_with('{');
+        if line == "#[cfg(test)]" && lines.peek().is_some_and(opens_module) {
+            // Only the module's own brace is not indented.
+            lines.find(|it| *it == "}");
+            continue;
+        }
+
+        let line = line.trim_start();
+        if !line.is_empty() && !line.starts_with("//") {
+            count += 1;
+        }
+    }
+    count
 }
 
 /// Reports a source file that no `mod` line declares, and that is therefore never compiled.
@@ -110,7 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn the_test_module_does_not_count_towards_the_file_length() {
-        assert_eq!(own_lines("a\nb\n#[cfg(test)]\nmod tests {}\n"), 2);
+    fn only_code_outside_test_modules_counts_towards_the_file_length() {
+        for (text, expected) in [
+            ("a\n#[cfg(test)]\nmod tests {\n    b {\n    }\n}\n", 1),
+            ("#[cfg(test)]\nmod tests {\n    a\n}\nb\nc\n", 2),
+            ("#[cfg(test)]\nmod tests;\na\nb\n", 4),
+            ("/// Docs.\na\n\n    // Why.\nb\n", 2),
+        ] {
+            assert_eq!(own_lines(text), expected, "{text}");
+        }
     }
 }
