@@ -5,8 +5,8 @@
 //!             └► name is taken ─► discarded ─► each node republishes its own log under the name ─► logs dropped
 //! ```
 //!
-//! A provisional topic is also merged if the other side created and deleted a topic of the same id: no user has asked to
-//! delete its messages.
+//! A provisional topic is also merged if the other side of the network partition created and deleted a topic with the same id,
+//! because no user has asked to delete the messages of the provisional topic.
 
 mod announce;
 pub mod rpc;
@@ -170,7 +170,7 @@ impl TopicAdopter {
         topic: &ProvisionalTopic,
         log: PartitionId,
     ) -> Result<bool, PublishError> {
-        // An edge node has received the replica from a hub, which sees to it.
+        // An edge node received this replica from a hub, and the hub is responsible for settling it.
         if self.node.cluster.is_edge() {
             return Ok(true);
         }

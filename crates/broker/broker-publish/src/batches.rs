@@ -13,13 +13,13 @@ use super::check::CheckedPublish;
 
 pub(super) type PartitionBatch = (PartitionIndex, Batch);
 
-pub(super) struct Entry {
+pub(super) struct RecordPosition {
     pub(super) batch: usize,
     index: u32,
     pub(super) timestamp: Timestamp,
 }
 
-impl Entry {
+impl RecordPosition {
     /// Returns the entry of a publish's only record, which has this index in its batch.
     pub(super) const fn only(index: u32, timestamp: Timestamp) -> Self {
         Self {
@@ -52,54 +52,62 @@ pub(super) fn build(
     checked: &CheckedPublish<'_>,
     publish: &Publish,
     now: Timestamp,
-) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
+) -> Result<(Vec<PartitionBatch>, Vec<RecordPosition>), PublishError> {
     let records = publish.records.iter().map(|it| (publish.partition, it));
     pack(checked, records, now, |record| id_of(record).is_some())
 }
 
-/// Packs records, each with the partition that it asks for. Those for which `is_deduplicated` get batches of their own.
+/// Packs records into batches. Each record comes with the partition that its publisher requested, if any. A record for which
+/// `is_deduplicated` returns true gets a batch of its own.
 pub(super) fn pack<'a>(
     checked: &CheckedPublish<'_>,
     records: impl ExactSizeIterator<Item = (Option<PartitionIndex>, &'a Record)>,
     now: Timestamp,
     is_deduplicated: impl Fn(&Record) -> bool,
-) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
+) -> Result<(Vec<PartitionBatch>, Vec<RecordPosition>), PublishError> {
     let max = checked.bytes_max;
     let mut spread = checked.topic.spread();
     let mut entries = Vec::with_capacity(records.len());
     let mut open = SortedMap::new();
     let mut full = Vec::new();
     let mut alone = Vec::new();
+
     for (requested, record) in records {
         let partition = checked.choose(requested, record, &mut spread)?;
         let size = size_at_most(record);
         let number = open.len() + full.len() + alone.len();
         let timestamp = record.timestamp.unwrap_or(now);
+
         if is_deduplicated(record) {
             // Close the partition's open batch, so that later records cannot overtake this one.
             full.extend(open.remove(&partition).map(|it| (partition, it)));
             alone.push((number, partition, with_id(record, now, max)?));
-            entries.push(Entry {
+            entries.push(RecordPosition {
                 batch: number,
                 index: 0,
                 timestamp,
             });
             continue;
         }
+
         let new = || (number, BatchBuilder::with_capacity(now, size, max));
         let current = open.entry(partition).or_insert_with(new);
         let count = current.1.record_count() as usize;
-        if count >= BATCH_RECORDS_MAX || count > 0 && current.1.size() + size > max {
+        let is_full = count >= BATCH_RECORDS_MAX || (count > 0 && current.1.size() + size > max);
+        if is_full {
             full.push((partition, std::mem::replace(current, new())));
         }
+
         let (batch, builder) = current;
-        entries.push(Entry {
+        entries.push(RecordPosition {
             batch: *batch,
             index: builder.record_count(),
             timestamp,
         });
         builder.push(record).map_err(|error| unfit(error, max))?;
     }
+
+    // Return the batches in the order in which they were started, because entries refer to them by that number.
     let shared = full.into_iter().chain(open);
     let mut built = alone;
     built.extend(shared.filter_map(|(index, (number, it))| Some((number, index, it.build()?))));
@@ -108,14 +116,15 @@ pub(super) fn pack<'a>(
     Ok((built.collect(), entries))
 }
 
-/// Builds the batch of a record with an id. It holds no other record, so that the leader can drop a repeat as a whole.
+/// Builds the batch for a record with a message id. The batch holds no other record, so that the leader can drop a duplicate by
+/// dropping the whole batch.
 pub(super) fn with_id(record: &Record, now: Timestamp, max: usize) -> Result<Batch, PublishError> {
     let mut builder = BatchBuilder::with_capacity(now, size_at_most(record), max).based_on_now();
     builder.push(record).map_err(|error| unfit(error, max))?;
     Ok(mark(&builder.build().ok_or(PublishError::Empty)?)?)
 }
 
-/// Reports a record above the format's size limit like one above the topic's limit.
+/// Converts a batch error. A record above the format's size limit gets the same error as one above the topic's limit.
 pub fn unfit(error: BatchError, max: usize) -> PublishError {
     match error {
         BatchError::TooLarge { bytes } => PublishError::TooLarge { size: bytes, max },

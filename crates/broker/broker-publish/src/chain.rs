@@ -31,13 +31,14 @@ pub struct ChainAppend<'a> {
     pub acks: Acks,
     /// The time to wait for other replicas, if the acknowledgement depends on any.
     pub replication_timeout: Duration,
-    /// Notified as soon as a later batch can no longer overtake this one. If it is not, the caller must wait for the outcome
-    /// before it appends the next batch of this partition.
+    /// Notified as soon as a later batch can no longer overtake this one. If no notification comes, the caller must wait for
+    /// the outcome before it appends the next batch of this partition.
     pub placed: &'a Notify,
 }
 
 impl PublishService {
-    /// The caller must have checked the client's right to a transaction that the batch `is_in_transaction`.
+    /// Appends a batch to a partition of the chain. If `is_in_transaction` is set, the caller must have checked that the client
+    /// may write in that transaction.
     pub async fn append_to_chain(
         &self,
         topic: &Arc<Topic>,
@@ -93,8 +94,9 @@ impl PublishService {
         {
             replica.skip_to(producer);
         }
-        // The batch may be a slice of a much larger request, which no log or queue may keep alive. `append` shares the
-        // buffer, so setting the offset copies it. A local replica does that anyway.
+        // The batch may be a slice of a much larger request, whose buffer no log or queue may keep alive. Setting the offset
+        // copies the batch, because `append` shares its buffer. A local replica sets the offset anyway, so only a batch for a
+        // remote leader is copied here.
         if topic.needs_leaders() && topic.led(index).is_none() {
             let header = batch.header();
             batch = batch.placed_at(header.base_offset, header.leader_epoch);
@@ -106,7 +108,8 @@ impl PublishService {
 
 /// Returns the partition of `link` that takes a batch for a partition of the chain, and the batch as it is stored there.
 ///
-/// Sequence numbers count per partition of the chain. Where several share a log, each gets a producer id of its own.
+/// Sequence numbers count per partition of the chain. If several of those partitions share one log, each gets its own derived
+/// producer id.
 fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIndex, Batch) {
     let (index, is_own) = log_of(link, partition);
     let batch = match batch.header().transactional_producer() {
@@ -132,7 +135,8 @@ pub fn participant(
     })
 }
 
-/// Returns the partition of `link` for a partition of the chain, and whether that is its own.
+/// Maps a partition of the chain to a partition of `link`. The flag is true if `link` is in leader mode and has a partition
+/// with the same index.
 fn log_of(link: &Topic, partition: PartitionIndex) -> (PartitionIndex, bool) {
     if !link.needs_leaders() {
         (PartitionIndex(0), false)

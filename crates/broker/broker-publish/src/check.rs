@@ -27,7 +27,7 @@ const SIGNED_BIT: u16 = 1 << 15;
 #[derive(Debug)]
 pub(super) struct CheckedPublish<'a> {
     pub(super) topic: &'a Topic,
-    pub(super) route: Route,
+    pub(super) route: PublishRoute,
     pub(super) acks: Acks,
     pub(super) options: AppendOptions,
     /// The size of the largest batch to build.
@@ -37,7 +37,7 @@ pub(super) struct CheckedPublish<'a> {
 }
 
 #[derive(Debug)]
-pub(super) enum Route {
+pub(super) enum PublishRoute {
     /// The leader of each partition.
     Leaders,
     /// This node's origin log, from which gossip replicates to `disks`.
@@ -74,7 +74,7 @@ impl PublishService {
             None => {
                 let of_log = acks_of_leader(acks)?;
                 self.until_open(topic).await;
-                (of_log, Route::Leaders)
+                (of_log, PublishRoute::Leaders)
             }
             Some(topic) => self.check_gossip(topic, acks).await?,
         };
@@ -93,7 +93,7 @@ impl PublishService {
         &self,
         topic: GossipTopic,
         acks: Acks,
-    ) -> Result<(Acks, Route), PublishError> {
+    ) -> Result<(Acks, PublishRoute), PublishError> {
         let (of_log, disks) = match acks {
             Acks::None => (Acks::None, RequiredDisks::Own),
             Acks::Usual | Acks::Leader => (Acks::Leader, RequiredDisks::Own),
@@ -105,10 +105,10 @@ impl PublishService {
         };
         self.until_open(&topic).await;
         if self.gossip.forwards_publishes(topic.id) {
-            return Ok((of_log, Route::OtherNode(topic)));
+            return Ok((of_log, PublishRoute::OtherNode(topic)));
         }
         let own = self.gossip.begin_own_log(&topic).await?;
-        Ok((of_log, Route::OwnLog { topic, own, disks }))
+        Ok((of_log, PublishRoute::OwnLog { topic, own, disks }))
     }
 
     async fn until_open(&self, topic: &Topic) {
@@ -133,7 +133,8 @@ impl<'a> CheckedPublish<'a> {
         clock.map_or(now, |it| it.time_of_next(now))
     }
 
-    /// Returns true if a record with this timestamp may not supersede the stored ones of its key.
+    /// Returns true if the topic may hold later timestamps than `time`, so that a record with this timestamp might not
+    /// supersede the stored records of its key.
     pub(super) fn may_have_later(&self, time: Timestamp) -> bool {
         self.topic.clock().is_some_and(|it| it.may_have_later(time))
     }
@@ -142,9 +143,11 @@ impl<'a> CheckedPublish<'a> {
     /// log.
     pub(super) fn partition(&self, index: PartitionIndex) -> Result<&'a Partition, PublishError> {
         let found = match self.route {
-            Route::Leaders => self.topic.partition(index),
-            Route::OwnLog { own, .. } if index == own || index.0 == 0 => self.topic.partition(own),
-            Route::OwnLog { .. } | Route::OtherNode(_) => None,
+            PublishRoute::Leaders => self.topic.partition(index),
+            PublishRoute::OwnLog { own, .. } if index == own || index.0 == 0 => {
+                self.topic.partition(own)
+            }
+            PublishRoute::OwnLog { .. } | PublishRoute::OtherNode(_) => None,
         };
         found.ok_or_else(|| PublishError::Partition {
             topic: self.topic.name.to_string(),
@@ -162,13 +165,13 @@ impl<'a> CheckedPublish<'a> {
         let topic = self.topic;
         let key = record.key.as_ref().or_else(|| id_of(record));
         Ok(match (&self.route, requested, key) {
-            (Route::OtherNode(_), ..) => PartitionIndex(0),
+            (PublishRoute::OtherNode(_), ..) => PartitionIndex(0),
             (_, Some(index), _) => self.partition(index)?.index,
-            (Route::OwnLog { own, .. }, None, _) => *own,
-            (Route::Leaders, None, Some(key)) => {
+            (PublishRoute::OwnLog { own, .. }, None, _) => *own,
+            (PublishRoute::Leaders, None, Some(key)) => {
                 wire::partition_for_key(key, topic.partition_count())
             }
-            (Route::Leaders, None, None) => {
+            (PublishRoute::Leaders, None, None) => {
                 let next = spread.place(record.size());
                 let others = (1..topic.partition_count()).map(|_| spread.skip());
                 let has_leader = |index: &PartitionIndex| {

@@ -1,4 +1,5 @@
-//! Dates a new record of a gossip topic after the stored ones of its key, even if a wrong clock has put those in the future.
+//! Adjusts the timestamp of a new record in a gossip topic, so that it is later than the stored records of its key. This works
+//! even if a wrong clock has dated those records in the future.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +13,13 @@ use wire::{Batch, BatchBuilder};
 
 use crate::PublishService;
 
-/// A publisher's timestamp within this distance of the node's time is a clock reading. Any other one is data, and stays.
+/// A publisher's timestamp within this distance of the node's time counts as the publisher's current time, and may be adjusted.
+/// Any other timestamp counts as application data, and is never changed.
 const CLOCK_READING_DISTANCE_MAX: Duration = Duration::from_secs(60);
 
 impl PublishService {
-    /// Gives a later timestamp to each record that would otherwise not supersede its key. `now` is the default one.
+    /// Gives a later timestamp to each record that would otherwise not supersede the stored records of its key. `now` is the
+    /// default timestamp.
     pub(crate) async fn date_records(&self, topic: &Topic, records: &mut [Record], now: Timestamp) {
         if records.iter().any(|it| it.key.is_some())
             && let Some(guard) = self.future_keys(topic, now).await
@@ -46,7 +49,7 @@ impl PublishService {
             .unwrap_or(batch)
     }
 
-    /// Returns `None` if the topic has no record after `now`.
+    /// Locks and returns the keys that have records dated after `now`. Returns `None` if the topic has no such record.
     async fn future_keys(
         &self,
         topic: &Topic,
@@ -70,7 +73,7 @@ impl PublishService {
     }
 }
 
-/// Returns true if it has changed the record's timestamp.
+/// Moves a record's timestamp past the stored records of its key, if needed. Returns true if the timestamp has changed.
 fn date(record: &mut Record, keys: &FutureKeys, now: Timestamp) -> bool {
     let time = record.timestamp.unwrap_or(now);
     let readings = now.before(CLOCK_READING_DISTANCE_MAX)..=now.after(CLOCK_READING_DISTANCE_MAX);
@@ -80,7 +83,7 @@ fn date(record: &mut Record, keys: &FutureKeys, now: Timestamp) -> bool {
     later.is_some()
 }
 
-/// Returns `None` if the batch needs no change, or cannot be rebuilt.
+/// Rebuilds a batch with adjusted timestamps. Returns `None` if the batch needs no change, or cannot be rebuilt.
 fn rebuilt(batch: &Batch, keys: &FutureKeys, now: Timestamp) -> Option<Batch> {
     let records = || Some(compress::records(batch).ok()?.map_while(Result::ok));
     records()?.position(|(_, mut it)| date(&mut it, keys, now))?;

@@ -33,15 +33,21 @@ impl PublishService {
         let _append_lock = partition.lock_appends().await;
         let me = self.node.id();
         let leader = partition.agreed().leader;
+
         // This node is the leader, but failed to create its replica.
         if leader == Some(me)
             && let Some(why) = self.topics.applied.failure(topic.id)
         {
             return Err(why.into());
         }
+
         let to = leader.unwrap_or(me);
-        let memory = self.node.budget.reserve_remote(to, batch.bytes().len());
-        let memory = memory.await?;
+        let memory = self
+            .node
+            .budget
+            .reserve_remote(to, batch.bytes().len())
+            .await?;
+
         let id = topic.partition_id(partition.index);
         let original = Box::new(batch.clone());
         let (batch, sent) = match options.acks {
@@ -49,6 +55,7 @@ impl PublishService {
             _ if is_idempotent(&batch) => (batch, None),
             _ => partition.senders.attach(batch, || self.producer_ids.next()),
         };
+
         let AppendOptions { acks, until } = options;
         let outcome = self
             .forwarder
@@ -93,8 +100,8 @@ impl PublishService {
                     .take_over(topic, partition, as_sent.clone(), options)
                     .await;
 
-                // An earlier batch with this node's producer id is missing here. This one keeps its id, because a replica
-                // that has its first attempt may still be elected.
+                // The local log lacks an earlier batch with this node's producer id. Accept the gap in the sequence numbers
+                // instead of changing the id, because a replica that has stored the first attempt may still be elected.
                 if has_forwarding_id
                     && let Err(PublishError::OutOfOrder { .. }) = retried
                     && let Some((replica, producer)) =

@@ -29,7 +29,7 @@ use wire::Batch;
 
 use crate::rpc::{Request, Response};
 
-/// A batch with less time left is not sent, because the response would come too late.
+/// The minimum time until its deadline that a batch needs in order to be sent. With less, the response would come too late.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The time that a deposed leader still has to respond, in addition to one round trip.
@@ -280,6 +280,7 @@ impl Forwarder {
         if limit.is_zero() {
             return Err(RpcError::Unavailable(Outage::DeadlinePassed));
         }
+
         let grace = if batches.iter().all(is_idempotent) {
             DEPOSED_GRACE_MIN
         } else {
@@ -292,21 +293,24 @@ impl Forwarder {
             batches,
             acks: to.acks,
         };
+
         // A deposed leader may never respond, so it gets only a grace period once the leader epoch has changed.
         let deposed = async {
             let mut changes = self.remote.cluster.changes();
-            let is_it = |catalog: &Arc<Catalog>| {
+            let has_new_epoch = |catalog: &Arc<Catalog>| {
                 let state = catalog.partition(to.partition);
                 state.is_none_or(|state| state.leader_epoch != partition.epoch)
             };
-            let _ = changes.wait_for(is_it).await;
+            let _ = changes.wait_for(has_new_epoch).await;
             sleep(grace + self.remote.cluster.round_trip(leader)).await;
         };
+
         let response = tokio::select! {
             biased;
             response = self.remote.request(leader, revision, request, limit) => response?,
             () = deposed => return Err(RpcError::Unknown(Outage::OldLeaderSilent)),
         };
+
         match response {
             Response::Receipts(outcomes) if outcomes.len() == count => Ok(outcomes),
             _ => Err(unexpected_response(leader)),

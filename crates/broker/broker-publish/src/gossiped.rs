@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use wire::{Batch, BatchHeader};
 
 use super::PublishService;
-use super::check::{CheckedPublish, Route};
-use super::retries::Lookup;
+use super::check::{CheckedPublish, PublishRoute};
+use super::retries::ReceiptLookup;
 
 impl PublishService {
     /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
@@ -34,15 +34,17 @@ impl PublishService {
         if checked.may_have_later(now) {
             batch = Box::pin(self.date_batch(topic, batch, now)).await;
         }
+
         let own = checked.partition(index)?.index;
         let mut header = batch.header();
         let is_other = |log: &Arc<Replica>| log.id.index != own;
-        let known = header.producer.and_then(|_| {
+        let original = header.producer.and_then(|_| {
             let mut others = topic.replicas().filter(is_other);
             others.find_map(|log| log.receipt_of(&batch))
         });
-        let mut receipt = if let Some(known) = known {
-            self.with_origin(known)
+
+        let mut receipt = if let Some(original) = original {
+            self.with_origin(original)
         } else if let Some(found) = self.find_elsewhere(topic, own, header).await {
             return Ok(Some(self.with_origin(found)));
         } else {
@@ -55,6 +57,7 @@ impl PublishService {
                 other => return other,
             }
         };
+
         if header.producer.is_some() && !receipt.duplicate {
             // Another node may have accepted the same batch concurrently.
             header.base_offset = receipt.offset;
@@ -62,6 +65,7 @@ impl PublishService {
                 .note_duplicates(topic.partition_id(own), &[header])
                 .await;
         }
+
         let nodes = self
             .until_spread(checked, &receipt, header.record_count)
             .await?;
@@ -76,7 +80,7 @@ impl PublishService {
     }
 
     /// Like [`Self::receipt_in_logs`], but also recognises a message by its id.
-    pub(super) async fn find_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> Lookup {
+    pub(super) async fn find_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> ReceiptLookup {
         match Fingerprint::of(batch) {
             Some(message) => self.find_id_in_logs(topic, message).await,
             None => Ok(self.receipt_in_logs(topic, batch)),
@@ -91,14 +95,14 @@ impl PublishService {
         receipt
     }
 
-    /// Waits like [`Self::until_spread`] for the records of a publish, and adds the nodes to their receipts. The repeats among
-    /// them may lie earlier, or in other origin logs.
+    /// Waits like [`Self::until_spread`] for the records of a publish, and adds the nodes to their receipts. The receipt of a
+    /// duplicate may point to an earlier offset, or into another origin log.
     pub(super) async fn until_all_spread(
         &self,
         checked: &CheckedPublish<'_>,
         receipts: &mut [Option<Receipt>],
     ) -> Result<(), PublishError> {
-        if !matches!(checked.route, Route::OwnLog { .. }) {
+        if !matches!(checked.route, PublishRoute::OwnLog { .. }) {
             return Ok(());
         }
 
@@ -128,7 +132,7 @@ impl PublishService {
         first: &Receipt,
         count: u32,
     ) -> Result<NodeSet, PublishError> {
-        let Route::OwnLog { disks, .. } = checked.route else {
+        let PublishRoute::OwnLog { disks, .. } = checked.route else {
             return Ok(NodeSet::EMPTY);
         };
         let log = checked.topic.partition_id(first.partition);
@@ -177,14 +181,16 @@ impl PublishService {
         batch: Batch,
         acks: Acks,
     ) -> AppendOutcome {
-        if let Some(known) = self.receipt_in_logs(topic, &batch) {
-            return Ok(known);
+        if let Some(original) = self.receipt_in_logs(topic, &batch) {
+            return Ok(original);
         }
+
         // Upgrade `Acks::None`: without a response, this node cannot know that the other node took the batch.
         let acks = match acks {
             Acks::None => Acks::Usual,
             acks => acks,
         };
+
         let revision = topic.agreed().changed;
         let until = Instant::now() + CALL_TIMEOUT;
         let mut why = Outage::Isolated;
@@ -192,13 +198,13 @@ impl PublishService {
             let budget = &self.node.budget;
             let _permit = budget.reserve_remote(node, batch.bytes().len()).await?;
             let limit = until.saturating_duration_since(Instant::now());
-            let append = (batch.clone(), acks);
             let taken = self
-                .append_at(node, revision, topic.id, append, limit)
+                .append_at(node, revision, topic.id, batch.clone(), acks, limit)
                 .await;
             if taken.as_ref().is_err_and(|it| it.code().is_transient()) {
                 self.gossip.note_failed_forward(node);
             }
+
             why = match taken {
                 Ok(receipt) => return Ok(receipt),
                 Err(error) if !allows_next_node(&error, &batch) => return Err(error),
@@ -209,6 +215,7 @@ impl PublishService {
                 break;
             }
         }
+
         if !self.gossip.forwards_publishes(topic.id) {
             return Err(drained());
         }
@@ -229,7 +236,8 @@ impl PublishService {
             if let Some(known) = self.find_in_logs(&closed, &batch).await? {
                 return Ok(known);
             }
-            // An append would also find late messages. Two nodes that republish one id could then each leave it to the other.
+            // Do not fall through to the append, which would also match the id of a late message. If two nodes republish the
+            // same id, each could then skip its copy in favour of the other's.
             if is_marked(&batch) {
                 return Err(PublishError::Superseded);
             }

@@ -1,7 +1,7 @@
 //! Publishes records that have message ids.
 //!
-//! The replicas deduplicate them. This module checks that all nodes can do so, and finds the repeats that the replica of a
-//! publish cannot know.
+//! Each replica deduplicates the records that are appended to it. This module checks that all nodes support message ids, and
+//! finds the duplicates whose originals are stored somewhere else.
 
 mod after_pause;
 mod earlier_places;
@@ -34,7 +34,7 @@ impl PublishService {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
-            // A gossip topic accepts records without a majority, which raising the version needs.
+            // Raising the cluster version needs a majority, and a gossip topic must accept records without one.
             if topic.needs_leaders() {
                 self.remote.require_version(VERSION_OF_QUEUES).await?;
             }
@@ -75,8 +75,8 @@ impl PublishService {
         })
     }
 
-    /// Returns, for each record, whether publishing it now would store nothing, because the topic has it under its id. A
-    /// partition that cannot be asked counts as not having it.
+    /// Returns, for each record, whether the topic already has it under its message id, so that publishing it now would store
+    /// nothing. A partition that cannot be queried counts as not having the record.
     pub async fn find_repeats(&self, topic: &Topic, publish: &Publish) -> Vec<bool> {
         let place = |record: &Record| partition_with_id(topic, publish.partition, record);
         let found = self.find_records(topic, &publish.records, &place).await;
@@ -89,7 +89,8 @@ impl PublishService {
         (0..publish.records.len()).map(is_repeat).collect()
     }
 
-    /// Returns the indexes of the records that are stored under their ids in the partitions that `place` names, with those.
+    /// Looks up each record's message id in the partition that `place` returns for it. Returns the index and the partition of
+    /// each record that is already stored.
     async fn find_records(
         &self,
         topic: &Topic,

@@ -48,11 +48,11 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 use wire::Batch;
 
-use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size};
+use self::check::{AppendOptions, CheckedPublish, PublishRoute, check_flags, check_size};
 use self::forward::ForwardedBatch;
 use self::forwarder::{Forwarder, too_late};
 use self::gossiped::{drained, is_drained};
-use self::merge::Lanes;
+use self::merge::MergeLanes;
 use self::producer_ids::ProducerIds;
 pub use self::republish::StoredRange;
 use self::sources::Publishers;
@@ -62,7 +62,7 @@ pub struct PublishService {
     node: Arc<Node>,
     remote: RpcClient,
     forwarder: Forwarder,
-    lanes: Lanes,
+    lanes: MergeLanes,
     /// Held while an upload is compared with the earlier ones, and appended.
     upload_lock: tokio::sync::Mutex<()>,
     /// Set once this node has uploaded the records that its hubs have lost.
@@ -86,7 +86,7 @@ impl PublishService {
         let remote = read.remote.clone();
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
-            lanes: Lanes::default(),
+            lanes: MergeLanes::default(),
             upload_lock: tokio::sync::Mutex::default(),
             has_uploaded: std::sync::OnceLock::new(),
             producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
@@ -111,6 +111,7 @@ impl PublishService {
     ) -> Result<Option<Receipt>, PublishError> {
         check_flags(&batch, false)?;
         let batch = unmark(batch)?;
+
         let topic = match expected.id() {
             Some(id) if self.topics.any_by_id(id).is_none() && self.topics.is_merged(id).await => {
                 let meant = PartitionId { topic: id, index };
@@ -119,20 +120,23 @@ impl PublishService {
             Some(id) => self.topic_with_id(name, id).await?,
             None => self.topics.topic_to_publish(name, permit).await?,
         };
+
         let batch = self.stamp_batch(&topic, permit, batch).await?;
         if topic.needs_leaders() && topic.partition(index).is_none() {
             // The producer may have learned of an added partition from another node.
             Box::pin(self.topics.refresh()).await?;
         }
+
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_superseded = topic.is_closed();
         let again = (is_superseded || topic.has_copies()).then(|| batch.clone());
         let appended = if is_superseded {
-            // Its leaders may be gone, and the successor does not depend on them.
+            // The leaders of a superseded topic may be gone, and appending to the successor does not need them.
             Err(PublishError::Superseded)
         } else {
             self.append_in(&topic, index, batch, acks, None).await
         };
+
         match (appended, again) {
             (Err(PublishError::Superseded), Some(again)) => match expected {
                 ExpectedTopic::Exactly(_) => Box::pin(self.find_original(&topic, index, &again))
@@ -160,11 +164,11 @@ impl PublishService {
                 ..self.check(topic, acks).await?
             };
             return match &checked.route {
-                Route::Leaders => self.append_one(checked, index, batch).await,
-                Route::OwnLog { topic, .. } => {
+                PublishRoute::Leaders => self.append_one(checked, index, batch).await,
+                PublishRoute::OwnLog { topic, .. } => {
                     Box::pin(self.append_own(checked, topic, index, batch)).await
                 }
-                Route::OtherNode(topic) => {
+                PublishRoute::OtherNode(topic) => {
                     match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
                         // No other node has accepted the batch, and this one no longer forwards.
                         Err(error) if is_drained(&error) => continue,
@@ -216,10 +220,12 @@ impl PublishService {
             if partition.led().is_none() {
                 break;
             }
+
             let _append_lock = partition.lock_appends().await;
             let Some(replica) = partition.led() else {
                 continue;
             };
+
             // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
             let again = replica.is_replicated().then(|| batch.clone());
             match (self.append_local(topic, &replica, batch, acks).await, again) {
@@ -230,6 +236,7 @@ impl PublishService {
                 (taken, _) => return taken.map(AcceptedBatch::Local),
             }
         }
+
         let sent = timeout_at(until, self.forward(topic, partition, batch, options)).await;
         let sent = sent.inspect_err(|_| self.count_refusal());
         sent.map_err(|_| too_late())?.map(AcceptedBatch::Remote)
@@ -292,7 +299,7 @@ impl PublishService {
         );
         match replica.append(&*self.node.store, batch, acks, memory) {
             Ok(answer) => Ok(answer),
-            // No failure: this is how a predecessor says that it does not know the id.
+            // Not counted as a failure: this error is how a predecessor reports that it does not know the message id.
             Err(PublishError::Superseded) if has_id => Err(PublishError::Superseded),
             Err(error @ PublishError::NotAdmitted { .. }) => Err(error),
             Err(refusal) => {

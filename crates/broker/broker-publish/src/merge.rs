@@ -1,7 +1,8 @@
 //! Merges the single messages of concurrent publishers into one batch, which is forwarded, written and replicated once.
 //!
-//! A message goes at once if its partition has no such batch in flight. Otherwise it joins the next batch, which goes
-//! when the one in flight is committed. That adds little latency, because syncs and replication take turns anyway.
+//! A message is appended immediately if its partition has no such batch in flight. Otherwise it joins the next batch, which is
+//! appended when the one in flight is committed. That adds little latency, because syncs and replication proceed in rounds
+//! anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use wire::BatchBuilder;
 use wire::batch::HEADER_BYTES;
 
 use super::PublishService;
-use super::batches::{Entry, size_at_most, unfit};
-use super::check::{AppendOptions, CheckedPublish, Route};
+use super::batches::{RecordPosition, size_at_most, unfit};
+use super::check::{AppendOptions, CheckedPublish, PublishRoute};
 
 const RECORD_BYTES_MAX: usize = 8 * 1024;
 const BATCH_BYTES_MAX: usize = 64 * 1024;
@@ -28,14 +29,14 @@ const BATCH_BYTES_MAX: usize = 64 * 1024;
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// The partition, and whether the receipts wait for all in-sync replicas.
-type Key = (PartitionId, bool);
+type MergeKey = (PartitionId, bool);
 
 /// The partitions that have a batch in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes(Mutex<SortedMap<Key, Lane>>);
+pub(crate) struct MergeLanes(Mutex<SortedMap<MergeKey, MergeLane>>);
 
 #[derive(Debug)]
-struct Lane {
+struct MergeLane {
     in_flight: usize,
     /// The batch that still takes messages, with the channel to the task that will append it.
     next: Option<(MergedBatch, oneshot::Sender<MergedBatch>)>,
@@ -48,10 +49,10 @@ struct MergedBatch {
 }
 
 /// Counts a batch as in flight until it is dropped.
-struct Flight<'a>(&'a Lanes, Key);
+struct LaneGuard<'a>(&'a MergeLanes, MergeKey);
 
 enum Admission<'a> {
-    Alone(Flight<'a>),
+    Alone(LaneGuard<'a>),
     Merged {
         index: u32,
         outcome: oneshot::Receiver<AppendOutcome>,
@@ -70,7 +71,7 @@ pub(super) fn mergeable<'a>(
     };
     let is_small =
         size_at_most(record) + HEADER_BYTES <= RECORD_BYTES_MAX.min(bytes_max(checked.topic));
-    let is_forwarded_whole = matches!(checked.route, Route::OtherNode(_));
+    let is_forwarded_whole = matches!(checked.route, PublishRoute::OtherNode(_));
     (is_small && checked.acks != Acks::None && !is_forwarded_whole && id_of(record).is_none())
         .then_some(record)
 }
@@ -81,9 +82,10 @@ impl PublishService {
         &self,
         topic: &Arc<Topic>,
         checked: &CheckedPublish<'_>,
-        (publish, record): (&Publish, &Record),
+        publish: &Publish,
+        record: &Record,
         now: Timestamp,
-    ) -> Result<(AppendOutcome, Entry), PublishError> {
+    ) -> Result<(AppendOutcome, RecordPosition), PublishError> {
         let index = checked.choose(publish.partition, record, &mut topic.spread())?;
         let key = (topic.partition_id(index), checked.options.acks == Acks::All);
         let timestamp = record.timestamp.unwrap_or(now);
@@ -92,6 +94,7 @@ impl PublishService {
             timestamp: Some(timestamp),
             ..record.clone()
         };
+
         let (outcome, index) = match self.lanes.admit(key, &record, max)? {
             Admission::Alone(_flight) => {
                 let builder = builder_with(&record, max)?;
@@ -111,13 +114,14 @@ impl PublishService {
                 (outcome.await.unwrap_or_else(stopping), index)
             }
         };
-        Ok((outcome, Entry::only(index, timestamp)))
+
+        Ok((outcome, RecordPosition::only(index, timestamp)))
     }
 
     async fn append_when_due(
         self: Arc<Self>,
         topic: Arc<Topic>,
-        key: Key,
+        key: MergeKey,
         mut due: oneshot::Receiver<MergedBatch>,
         options: AppendOptions,
     ) {
@@ -127,7 +131,8 @@ impl PublishService {
         };
         let Some(merged) = merged else { return };
         let mut publishers = merged.publishers;
-        let flight = Flight(&self.lanes, key);
+        let flight = LaneGuard(&self.lanes, key);
+
         // Cancel the append once all publishers have cancelled, so that batches do not pile up on a stalled partition.
         let cancelled = async {
             for publisher in &mut publishers {
@@ -140,11 +145,13 @@ impl PublishService {
             outcome = self.append_built(&topic, key, merged.builder, options) => outcome,
         };
         drop(flight);
+
         if !matches!(outcome, Ok(_) | Err(PublishError::Superseded)) {
-            // The append has counted one failure.
+            // The append has already counted one failure, so count only the other publishers.
             let others = publishers.len().saturating_sub(1);
             self.node.counts.publishes_failed.add(others as u64);
         }
+
         for publisher in publishers {
             let _ = publisher.send(outcome.clone());
         }
@@ -153,7 +160,7 @@ impl PublishService {
     async fn append_built(
         &self,
         topic: &Topic,
-        (id, _): Key,
+        (id, _): MergeKey,
         builder: BatchBuilder,
         options: AppendOptions,
     ) -> AppendOutcome {
@@ -166,19 +173,25 @@ impl PublishService {
     }
 }
 
-impl Lanes {
-    fn admit(&self, key: Key, record: &Record, max: usize) -> Result<Admission<'_>, PublishError> {
+impl MergeLanes {
+    fn admit(
+        &self,
+        key: MergeKey,
+        record: &Record,
+        max: usize,
+    ) -> Result<Admission<'_>, PublishError> {
         let mut lanes = self.0.lock();
         let lane = match lanes.entry(key) {
             MapEntry::Occupied(lane) => lane.into_mut(),
             MapEntry::Vacant(place) => {
-                place.insert(Lane {
+                place.insert(MergeLane {
                     in_flight: 1,
                     next: None,
                 });
-                return Ok(Admission::Alone(Flight(self, key)));
+                return Ok(Admission::Alone(LaneGuard(self, key)));
             }
         };
+
         let (publisher, outcome) = oneshot::channel();
         let (index, due) = match &mut lane.next {
             Some((next, _)) if next.builder.size() + size_at_most(record) <= max => {
@@ -198,6 +211,7 @@ impl Lanes {
                 (0, Some(due))
             }
         };
+
         Ok(Admission::Merged {
             index,
             outcome,
@@ -207,7 +221,7 @@ impl Lanes {
 
     fn take_overdue(
         &self,
-        key: Key,
+        key: MergeKey,
         due: &mut oneshot::Receiver<MergedBatch>,
     ) -> Option<MergedBatch> {
         let mut lanes = self.0.lock();
@@ -219,7 +233,7 @@ impl Lanes {
     }
 }
 
-impl Lane {
+impl MergeLane {
     fn send_next(&mut self) {
         if let Some((merged, task)) = self.next.take() {
             self.in_flight += usize::from(task.send(merged).is_ok());
@@ -227,7 +241,7 @@ impl Lane {
     }
 }
 
-impl Drop for Flight<'_> {
+impl Drop for LaneGuard<'_> {
     fn drop(&mut self) {
         let Self(lanes, key) = self;
         if let MapEntry::Occupied(mut lane) = lanes.0.lock().entry(*key) {

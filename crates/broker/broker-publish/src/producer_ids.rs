@@ -18,7 +18,7 @@ use super::PublishService;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The time that the cluster has to reserve a block, where a random id would do too.
+/// The timeout for reserving a block, for callers that can fall back to a random id.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The low-water mark at which the next block is reserved.
 const IDS_MIN: u64 = PRODUCER_IDS_PER_BLOCK as u64 / 2;

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 
 use super::PublishService;
 use super::batches::{PartitionBatch, build};
-use super::check::{CheckedPublish, Route};
+use super::check::{CheckedPublish, PublishRoute};
 use super::gossiped::is_drained;
 use super::merge::mergeable;
 
@@ -83,14 +83,16 @@ impl PublishService {
             bytes_max,
             ..self.check(topic, acks).await?
         };
+
         let now = checked.time(self.node.time());
         if checked.may_have_later(now) {
             Box::pin(self.date_records(topic, &mut publish.records, now)).await;
         }
+
         // Keep the records for a retry: a remote leader may report that the topic changed its mode.
         let keeps_records = topic.has_copies();
         let (outcomes, entries, publish) = if let Some(record) = mergeable(checked, &publish) {
-            let appended = self.append_merged(topic, checked, (&publish, record), now);
+            let appended = self.append_merged(topic, checked, &publish, record, now);
             let (outcome, entry) = appended.await.inspect_err(|_| self.count_refusal())?;
             (vec![outcome], vec![entry], keeps_records.then_some(publish))
         } else {
@@ -100,6 +102,7 @@ impl PublishService {
             let outcomes = Box::pin(self.append_all(checked, batches)).await;
             (outcomes, entries, publish)
         };
+
         let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
         // Report the first error, but prefer one that says that records may have been written.
         let refusal = refusals.min_by_key(|it| match it {
@@ -113,12 +116,14 @@ impl PublishService {
             let refusal = refusal.cloned();
             return Ok(PublishOutcome { receipts, refusal });
         }
+
         let uses_append_time = topic.timestamp_rules().uses_append_time;
         let mut receipts: Vec<_> = entries
             .iter()
             .map(|it| it.receipt(&outcomes, uses_append_time))
             .collect();
         self.until_all_spread(checked, &mut receipts).await?;
+
         let refusal = match (refusal, publish) {
             (Some(cause), Some(rest))
                 if *cause == PublishError::Superseded || is_drained(cause) =>
@@ -142,9 +147,10 @@ impl PublishService {
         let CheckedPublish { topic, options, .. } = *checked;
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
+
         let accepting = async {
             for (index, batch) in batches {
-                if let Route::OtherNode(topic) = &checked.route {
+                if let PublishRoute::OtherNode(topic) = &checked.route {
                     let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
                     outcomes.push(match taken.await {
                         Err(PublishError::IdReused) => Err(PublishError::IdReused),
@@ -159,11 +165,13 @@ impl PublishService {
             Ok(())
         };
         let refusal = accepting.await.err();
+
         if options.acks != Acks::None {
             for (partition, accepted) in accepted {
                 outcomes.push(self.outcome(topic, partition, accepted, options).await);
             }
         }
+
         outcomes.extend(refusal.map(Err));
         let named = |it: AppendOutcome| it.map_err(|error| self.or_unknown_topic(error, topic));
         outcomes.into_iter().map(named).collect()

@@ -1,8 +1,8 @@
 //! Republishes the records of an origin log to another topic.
 //!
-//! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
-//! a crash therefore sends the same batches, and the target stores them once. The exceptions are the values for a
-//! `compacted` topic, and the last messages `with_ids`.
+//! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or a
+//! crash therefore sends the same batches, and the target stores them once. There are two exceptions, each with its own module:
+//! the values for a compacted topic (`compacted`), and the last messages that have ids (`with_ids`).
 
 mod compacted;
 mod newest;
@@ -51,7 +51,7 @@ impl PublishService {
     ) -> Result<u64, PublishError> {
         let catalog = self.node.catalog();
         let source = range.log.topic;
-        // After a change by an earlier release, the successor cannot be read before the source has republished.
+        // If an earlier release made the change, the successor cannot be read until the source has republished its records.
         let can_read = catalog.succession(source).is_none() || catalog.is_continued(source);
         let compares_values = catalog.is_compacted(target.id) && can_read;
         let mut count = if compares_values {

@@ -20,7 +20,7 @@ use super::PublishService;
 use super::rpc::{Request, Response};
 use super::successor::derived_id;
 
-/// The base sequence and the offset of each producer's last batches. Only those can have been without a response.
+/// The base sequence and the offset of each producer's last batches. Only those batches can have gone unacknowledged.
 type LastBatches = SortedMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Offset)>>;
 
 /// The producers of an origin log whose batches a successor may have.
@@ -56,6 +56,8 @@ impl PublishService {
         let Some(after) = self.topics.succession(topic).filter(|_| !last.is_empty()) else {
             return Ok(SortedSet::new());
         };
+
+        // Look in the topic's other origin logs first.
         let is_in_other_log = |at: &Offset| {
             let others = topic.gossip.duplicates.other_copies((log.index, *at));
             others.iter().any(|it| {
@@ -65,10 +67,13 @@ impl PublishService {
         };
         let offsets = last.values().flatten().map(|(_, at)| *at);
         let mut retried = SortedSet::from_iter(offsets.filter(is_in_other_log));
+
+        // Then ask the successor, if it is in leader mode.
         let next = self.topics.by_id(after.next);
         let Some(next) = next.filter(|it| it.needs_leaders()) else {
             return Ok(retried);
         };
+
         let ids = last.keys().map(|(id, _)| *id).collect();
         for run in self.stored_runs(&next, LateProducers { log, ids }).await? {
             let batches = last.get(&run.producer).into_iter().flatten();
@@ -114,7 +119,7 @@ pub(crate) fn local_runs(
     late: &LateProducers,
 ) -> Vec<StoredRun> {
     let in_origin = |index| PartitionId { index, ..late.log };
-    // The id of a client that has addressed the predecessor is derived in the successor.
+    // A client that addressed the predecessor has its own producer id in the origin log, and a derived one in the successor.
     let addressed = [PartitionIndex(0), late.log.index].map(in_origin);
     let derived = late
         .ids
@@ -124,7 +129,7 @@ pub(crate) fn local_runs(
     let mut runs = Vec::new();
     for replica in partitions.iter().filter_map(|it| next.led(*it)) {
         for run in replica.sequence_runs() {
-            // The id of a Kafka client is derived in the origin log.
+            // For a Kafka client it is the reverse: the origin log has the derived producer id.
             let of_kafka = Some(derived_id(in_origin(replica.id.index), run.id));
             let of_kafka = of_kafka.filter(|id| late.ids.binary_search(id).is_ok());
             let id = of_kafka.or_else(|| derived.get(&run.id).copied());

@@ -1,8 +1,8 @@
 //! Recognises the retry of a batch that a predecessor of the topic has stored.
 //!
-//! A closed partition gives a retry its original receipt, and refuses every other batch. So a predecessor is asked by
-//! appending to it, which nodes of all releases understand. This happens once per producer and partition: a batch that
-//! follows another one in the current topic cannot be in an earlier topic.
+//! A closed partition responds to a retry with the original receipt, and rejects every other batch. A predecessor is therefore
+//! queried by appending to it, which nodes of all releases understand. This happens once per producer and partition: a batch
+//! that follows another one in the current topic cannot be in an earlier topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +31,12 @@ const RETRY_PERIOD: Duration = Duration::from_secs(15 * 60);
 const LOOKUP_PERIOD: Duration = Duration::from_secs(24 * 3600);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) type Lookup = Result<Option<Receipt>, PublishError>;
+pub(super) type ReceiptLookup = Result<Option<Receipt>, PublishError>;
 pub(super) type Placement<'a> = dyn Fn(&Topic) -> Option<(PartitionIndex, Batch)> + Sync + 'a;
 
 impl PublishService {
-    /// `index` and `batch` are the partition and the form in which `topic` would store the batch.
+    /// Returns true if a batch may be the retry of one that a predecessor has stored. `index` and `batch` are the partition and
+    /// the form in which `topic` would store it.
     pub(super) fn may_be_in_predecessor(
         &self,
         topic: &Arc<Topic>,
@@ -51,8 +52,8 @@ impl PublishService {
         !is_next && !self.node.catalog().before(topic.id).is_empty()
     }
 
-    /// Returns true if a node that has missed the change to leader mode may still acknowledge batches. A producer that goes
-    /// there in between leaves a gap in its sequence numbers here, and would give up if that were refused.
+    /// Returns true if a node that has missed the change to leader mode may still acknowledge batches. A producer that sends
+    /// some batches to that node leaves a gap in its sequence numbers here, and would give up if the gap were rejected.
     pub(super) fn may_have_late_batches(&self, topic: &Topic) -> bool {
         let catalog = self.node.catalog();
         let is_gossip =
@@ -72,18 +73,20 @@ impl PublishService {
         &self,
         topic: &Topic,
         place: &Placement<'_>,
-    ) -> Lookup {
+    ) -> ReceiptLookup {
         self.topics.until_open(topic).await;
         let catalog = self.node.catalog();
         let now = self.node.time();
+
         for id in catalog.before(topic.id).into_iter().rev() {
             let succession = catalog.succession(id);
             let Some(succession) = succession.filter(|it| now < it.since.after(LOOKUP_PERIOD))
             else {
                 break;
             };
+
             let is_recent = now < succession.since.after(RETRY_PERIOD);
-            // A gossip topic accepts records whichever nodes are unreachable.
+            // A gossip topic must accept records even while other nodes are unreachable, so there the lookup is optional.
             let is_required = is_recent && topic.needs_leaders();
             let link = match self.topics.by_id(id) {
                 Some(link) => link,
@@ -95,6 +98,7 @@ impl PublishService {
             let Some((index, batch)) = place(&link) else {
                 break;
             };
+
             let found = match link.as_gossip() {
                 Some(link) if !is_recent => Ok(self.receipt_in_logs(&link, &batch)),
                 _ => {
@@ -108,6 +112,7 @@ impl PublishService {
                 found => return found,
             }
         }
+
         Ok(None)
     }
 
@@ -119,7 +124,7 @@ impl PublishService {
         index: PartitionIndex,
         batch: Batch,
         is_required: bool,
-    ) -> Lookup {
+    ) -> ReceiptLookup {
         let Some(link) = link.as_gossip() else {
             return self.ask_leader(link, index, batch, is_required).await;
         };
@@ -141,7 +146,7 @@ impl PublishService {
         index: PartitionIndex,
         batch: Batch,
         is_required: bool,
-    ) -> Lookup {
+    ) -> ReceiptLookup {
         let Some(partition) = link.partition(index) else {
             return Ok(None);
         };
@@ -172,7 +177,7 @@ impl PublishService {
         link: &GossipTopic,
         succession: &SuccessorLink,
         batch: &Batch,
-    ) -> Lookup {
+    ) -> ReceiptLookup {
         let catalog = self.node.cluster.catalog();
         for index in (0..succession.partitions).map(PartitionIndex) {
             let local_end = link.replica(index).map_or(Offset::ZERO, |log| log.end());
@@ -187,8 +192,14 @@ impl PublishService {
             let budget = &self.node.budget;
             let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
             let revision = catalog.revision();
-            let append = (batch.clone(), Acks::Usual);
-            let asked = self.append_at(node, revision, link.id, append, LOOKUP_TIMEOUT);
+            let asked = self.append_at(
+                node,
+                revision,
+                link.id,
+                batch.clone(),
+                Acks::Usual,
+                LOOKUP_TIMEOUT,
+            );
             if let Some(original) = found(asked.await)? {
                 return Ok(Some(original));
             }
@@ -206,7 +217,7 @@ pub(super) fn written_partition(topic: &Arc<Topic>, index: PartitionIndex) -> Op
 }
 
 /// Interprets the response of a closed partition. An outage, or an incomplete table of ids, leaves open whether it has the batch.
-fn found(outcome: AppendOutcome) -> Lookup {
+fn found(outcome: AppendOutcome) -> ReceiptLookup {
     use PublishError::{IdReused, LeaderUnavailable, OutcomeUnknown, Stopped, TooManyIds};
     match outcome {
         Ok(receipt) => Ok(Some(receipt)),

@@ -98,7 +98,7 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// The caller repeats an append itself, and only under a producer id or a message id.
+    /// The transport must not resend an append. The caller retries it, and only with a producer id or a message id.
     fn is_repeatable(&self) -> bool {
         matches!(
             self,
@@ -214,7 +214,8 @@ impl PublishService {
         node: NodeId,
         revision: u64,
         topic: TopicId,
-        (batch, acks): (Batch, Acks),
+        batch: Batch,
+        acks: Acks,
         limit: Duration,
     ) -> AppendOutcome {
         let request = Request::AppendForDrained { topic, batch, acks };

@@ -53,23 +53,25 @@ impl PublisherEntry {
 
 impl Publishers {
     pub fn note(&self, topic: TopicId, source: &PublishSource<'_>, records: u64, now: Instant) {
-        let mut known = self.0.lock();
-        let PublisherTable { topics, count } = &mut *known;
-        let heard = topics.entry(topic).or_default();
-        if let Some(known) = heard.iter_mut().find(|heard| heard.is(source)) {
-            known.last = now;
-            known.records = known.records.saturating_add(records);
-            known.producer = source.producer.or(known.producer);
+        let mut table = self.0.lock();
+        let PublisherTable { topics, count } = &mut *table;
+        let publishers = topics.entry(topic).or_default();
+        if let Some(entry) = publishers.iter_mut().find(|entry| entry.is(source)) {
+            entry.last = now;
+            entry.records = entry.records.saturating_add(records);
+            entry.producer = source.producer.or(entry.producer);
             return;
         }
-        if heard.len() >= PUBLISHERS_PER_TOPIC_MAX {
-            let longest_silent = heard.iter().enumerate().min_by_key(|(_, it)| it.last);
+
+        if publishers.len() >= PUBLISHERS_PER_TOPIC_MAX {
+            let longest_silent = publishers.iter().enumerate().min_by_key(|(_, it)| it.last);
             if let Some((place, _)) = longest_silent {
-                heard.swap_remove(place);
+                publishers.swap_remove(place);
                 *count -= 1;
             }
         }
-        heard.push(PublisherEntry {
+
+        publishers.push(PublisherEntry {
             client: source.client,
             agent: shortened(source.agent.unwrap_or_default()).into(),
             producer: source.producer,
@@ -77,12 +79,14 @@ impl Publishers {
             records,
         });
         *count += 1;
+
+        // Evict many of the oldest entries at once, because finding them takes a pass over all topics.
         if *count > PUBLISHERS_REMEMBERED_MAX {
             let mut times: Vec<Instant> = topics.values().flatten().map(|it| it.last).collect();
             let (_, limit, _) =
                 times.select_nth_unstable(PUBLISHERS_REMEMBERED_MAX / FORGOTTEN_SHARE);
             let limit = *limit;
-            known.keep(|heard| heard.last > limit);
+            table.keep(|entry| entry.last > limit);
         }
     }
 

@@ -12,7 +12,7 @@ use wire::{Batch, BatchBuilder, Compression, PUBLISHER_HEADER};
 use super::PublishService;
 use super::batches::unfit;
 
-/// The verified publisher of records: a user's name, or none for a client that is no user.
+/// The verified publisher of records: a user's name, or `None` for a client that is not logged in as a user.
 #[derive(Debug)]
 struct Stamp(Option<Bytes>);
 
@@ -59,7 +59,7 @@ impl PublishService {
         if self.topics.stamps_publisher(topic) {
             return Some(Stamp(user.map(|it| Bytes::copy_from_slice(it.as_bytes()))));
         }
-        // Its records may be merged into a topic that stamps, which this node does not know yet.
+        // The records of a provisional topic may later be merged into a topic that stamps, so remove any claimed publisher.
         self.topics.is_provisional(topic.id).then_some(Stamp(None))
     }
 }
@@ -77,13 +77,15 @@ impl Stamp {
         self.0.is_some() || record.headers.len() != count
     }
 
-    /// Keeps the producer, its sequence and the number of records, so that a retry is still recognised.
+    /// Rebuilds a batch with stamped records. Keeps the producer, its sequence and the number of records, so that a retry is
+    /// still recognised.
     fn rebuild(&self, batch: Batch, bytes_max: usize) -> Result<Batch, PublishError> {
         let header = batch.header();
         // Readers skip control records, and a client's signed batch is refused later.
         if header.is_control || header.is_signed {
             return Ok(batch);
         }
+
         let undecodable = |why: String| PublishError::Undecodable { why };
         let mut builder = BatchBuilder::new(header.max_timestamp);
         let mut is_changed = false;
@@ -97,14 +99,17 @@ impl Stamp {
         if !is_changed {
             return Ok(batch);
         }
+
         if let Some(producer) = header.producer {
             builder = builder.producer(producer);
         }
         let compression = match header.compression {
-            // The client has filled its batch without knowing about the stamps, which compress well.
+            // The client filled its batch without allowing for the stamps. They compress well, so compression can make the
+            // batch fit.
             Compression::None if builder.size() > bytes_max => Compression::Lz4,
             compression => compression,
         };
+
         let mut stamped = compress::build(builder, compression).ok_or(PublishError::Empty)?;
         if header.is_transactional {
             stamped = stamped.in_transaction();

@@ -37,7 +37,7 @@ impl PublishService {
         }
     }
 
-    /// Retries the records that have no receipt yet: on the successor of `former` if that is given, otherwise through
+    /// Retries the records that have no receipt yet: on the successor of `predecessor` if that is given, otherwise through
     /// another node.
     pub(super) async fn publish_rest(
         &self,
@@ -91,11 +91,13 @@ impl PublishService {
         };
         let header = batch.header();
         let sequencer = written_partition(first, from).map(|it| &it.sequencer);
+
         let mut topic = Arc::clone(first);
         loop {
             while topic.id == first.id || topic.is_closed() {
                 topic = self.topics.successor_of(&topic).await?;
             }
+
             let index = index_in(&topic, keyed, &derived);
             let is_ordered = written_partition(&topic, index)
                 .is_some_and(|it| it.sequencer.knows(&derived.header()));
@@ -103,6 +105,7 @@ impl PublishService {
             if let Some(sequencer) = sequencer.filter(|_| !is_ordered) {
                 sequencer.wait(&header).await;
             }
+
             let mut appended = Ok(None);
             if acks != Acks::None && self.may_be_in_predecessor(&topic, index, &derived) {
                 appended = self.find_in_predecessors(&topic, &place).await;
@@ -111,6 +114,7 @@ impl PublishService {
                 appended =
                     Box::pin(self.append_in(&topic, index, derived.clone(), acks, None)).await;
             }
+
             if appended != Err(PublishError::Superseded) {
                 sequencer.inspect(|it| it.pass(&header));
                 return appended;

@@ -4,7 +4,8 @@
 //! ones and record each partition's final offset in the catalog. The successor's partitions start there. Publishers switch
 //! to the successor at once; consumers switch automatically when they reach the predecessor's end.
 //!
-//! The controller acts for nodes that are `absent`, and the messages that those nodes accept while absent are `late`.
+//! If a node is unreachable, the controller acts in its place (see `absent`). The messages that the node accepts in the
+//! meantime are republished later (see `late`).
 
 mod absent;
 mod late;
@@ -119,6 +120,7 @@ impl TopicSwitcher {
             .registration
             .check()
             .map_err(|_| WaitingFor::ThisNode)?;
+
         let log = self.gossip.open_log(topic, index).await;
         let log = log.map_err(|_| WaitingFor::ThisNode)?;
         // If the log was not opened for writing since startup, other nodes may have more of it.
@@ -126,13 +128,15 @@ impl TopicSwitcher {
             None => Some(self.gossip.recover_own_log(topic, &log).await),
             Some(_) => None,
         };
-        // The hubs accept no end of a log that they do not take, so the controller closes it.
+
+        // The hubs accept no final offset for a log that they do not replicate, so the controller closes this one.
         if log.end() > Offset::ZERO && !self.gossip.may_exchange(self.node.id(), topic.id) {
             return Err(WaitingFor::Others);
         }
         if !log.is_drained() {
             return Err(WaitingFor::ThisNode);
         }
+
         self.move_late_before_close(topic, &log).await?;
         let limit = self.topics.span(topic, index).limit();
         let elsewhere = recovery.map(|it| it.end).filter(|end| *end <= limit);
@@ -183,7 +187,7 @@ impl TopicSwitcher {
                 "offsets jump at the change of mode or partitions, because a node that is absent, or has lost records, may have used later ones"
             );
         }
-        // The catalog skips the report of a leader that was replaced, and may elect this node again.
+        // Check again later: the catalog ignores the report of a leader that was replaced, and this node may be elected again.
         WaitingFor::Others
     }
 }

@@ -1,7 +1,8 @@
-//! Uploads the part of an origin log that a cluster has lost, once, however many edge nodes have a replica of it.
+//! Uploads the part of an origin log that a cluster has lost. It is stored once, even if many edge nodes have a replica of it.
 //!
-//! All of them send their records to the same hub. It stores each run of offsets as an idempotent producer, whose id has the
-//! run's first offset, and whose sequence numbers count from there. So its producer table shows which offsets it has.
+//! All edge nodes send their records to the same hub. The hub stores each run of offsets under an idempotent producer whose id
+//! encodes the run's first offset, and whose sequence numbers count from there. The hub's producer table therefore shows which
+//! offsets it has.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -45,10 +46,15 @@ impl PublishService {
         if let Some(older) = catalog.nodes_older_than(VERSION_OF_UPLOADS).next() {
             return Err(TopicError::Unavailable(Outage::OlderRelease(older.id)).into());
         }
-        // Not one of the topic's replicas, which a change of mode chooses anew.
-        let hubs = catalog.hubs().filter(|it| it.state == NodeState::Active);
-        let hub = hubs.map(|it| it.id).min();
-        let hub = hub.ok_or(PublishError::LeaderUnavailable(Outage::Isolated))?;
+
+        // Choose the hub independently of the topic's replicas, because a change of mode reassigns those.
+        let hub = catalog
+            .hubs()
+            .filter(|it| it.state == NodeState::Active)
+            .map(|it| it.id)
+            .min()
+            .ok_or(PublishError::LeaderUnavailable(Outage::Isolated))?;
+
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
         // The offsets that the hub has last reported.
         let mut stored = Range::<Offset>::default();
@@ -68,8 +74,8 @@ impl PublishService {
         Ok(())
     }
 
-    /// Appends a part to this node's origin log, and returns its offsets. If it overlaps earlier uploads, appends nothing and
-    /// returns the first of those.
+    /// Appends a part to this node's origin log, and returns its offsets. If the part overlaps earlier uploads, appends nothing
+    /// and returns the offsets of the first upload that it overlaps.
     pub(crate) async fn store_upload(
         &self,
         topic: TopicId,
@@ -80,7 +86,7 @@ impl PublishService {
         let own = target.replica(self.gossip.begin_own_log(&target).await?);
         let own = own.ok_or_else(PublishError::stopping)?;
         let _upload_lock = self.upload_lock.lock().await;
-        // The caller of an earlier upload may have stopped waiting for the disk.
+        // Wait for writes in flight, because the caller of an earlier upload may have stopped waiting for the disk.
         let written = own.next_offset();
         own.until(|| own.synced_end() >= written).await;
 
@@ -117,7 +123,8 @@ impl PublishService {
     }
 }
 
-/// Removes the leading records that are `stored`, and returns a batch of the next ones. It ends before those offsets.
+/// Drops the leading records whose offsets are in `stored`, and returns a batch of the following ones. A batch that begins
+/// before `stored` also ends before it.
 fn next_part(
     log: PartitionId,
     records: &mut &[Delivered],
@@ -133,19 +140,21 @@ fn next_part(
     let Some(first) = records.first().map(|it| it.offset) else {
         return Ok(None);
     };
+
     let mut builder = BatchBuilder::new(Timestamp::default());
     let mut end = first;
     for Delivered { offset, record, .. } in *records {
         let is_full = builder.record_count() > 0 && builder.size() + record.size() > bytes_max;
-        if is_full
-            || (first < stored.start && *offset >= stored.start)
-            || block_of(*offset) != block_of(first)
-        {
+        let reaches_stored = first < stored.start && *offset >= stored.start;
+        let leaves_block = block_of(*offset) != block_of(first);
+        if is_full || reaches_stored || leaves_block {
             break;
         }
+
         builder.push(record)?;
         end = offset.saturating_add(1);
     }
+
     Ok(builder.build().map(|batch| UploadedPart {
         log,
         first,

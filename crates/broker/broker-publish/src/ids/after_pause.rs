@@ -1,7 +1,8 @@
-//! Asks other nodes for the ids that reach a node just after a pause.
+//! Looks up message ids on other nodes if they arrive just after this node was paused.
 //!
-//! A request that has waited out the pause in a socket was probably retried elsewhere, and its publisher has continued since. A
-//! second copy would get the current time, and so replace the later values of its key.
+//! A request that sat in a socket buffer during the pause was probably retried on another node, and its publisher has sent
+//! further messages since. A second copy would get the current time as its timestamp, and so replace the later values of its
+//! key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,9 @@ use crate::PublishService;
 use crate::batches::with_id;
 use crate::rpc::{Request, Response};
 
-/// The time after a pause in which a node asks. It has read its sockets by then.
+/// The period after a pause during which a node queries the others. By its end, the node has read all buffered requests.
 const QUERY_PERIOD: Duration = Duration::from_secs(2);
-/// Allows for new connections, which a node needs after a long pause.
+/// The timeout of a query. It includes the time to reconnect, which a node must do after a long pause.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl PublishService {
@@ -79,7 +80,7 @@ impl PublishService {
         join_all(repeats).await;
     }
 
-    /// Returns whether a node has each message, or nothing if it does not respond.
+    /// Returns, for each message, whether `node` has it. Returns an empty list if the node does not respond.
     async fn find_messages_on(
         &self,
         node: NodeId,
@@ -100,7 +101,7 @@ impl PublishService {
         }
     }
 
-    /// Repeats a message at a node that has it, which responds with the first receipt.
+    /// Resends a message to a node that already has it, to obtain the original receipt.
     async fn repeat_at(
         &self,
         node: NodeId,
@@ -117,7 +118,7 @@ impl PublishService {
             acks => acks,
         };
         let revision = topic.agreed().changed;
-        let repeated = self.append_at(node, revision, topic.id, (batch, acks), RESPONSE_TIMEOUT);
+        let repeated = self.append_at(node, revision, topic.id, batch, acks, RESPONSE_TIMEOUT);
         repeated.await.ok()
     }
 }

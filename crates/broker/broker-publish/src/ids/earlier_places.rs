@@ -1,5 +1,5 @@
-//! Looks for repeats where a topic stored them before its mode or partition count changed. Predecessors are asked as for the
-//! [`retries`](crate::retries) of a producer.
+//! Looks for duplicates in the places where a topic stored records before its mode or partition count changed. Predecessors are
+//! queried in the same way as for the [`retries`](crate::retries) of a producer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +20,11 @@ use crate::PublishService;
 use crate::batches::with_id;
 use crate::check::AppendOptions;
 
-/// The time after a change in which the predecessor is asked. It allows for partitions that close late.
+/// The period after a change during which the predecessor is queried. It allows for partitions that close late.
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 
 impl PublishService {
-    /// Adds the receipts of the repeats whose keys or ids have belonged to other partitions, before some were added in place.
+    /// Adds the receipts of duplicates whose key or id mapped to another partition before partitions were added in place.
     pub(super) async fn find_ids_before_growth(
         &self,
         topic: &Topic,
@@ -50,7 +50,7 @@ impl PublishService {
             };
             let repeats = self.find_records(topic, &publish.records, &place).await;
 
-            // The former partition answers a repeat with its receipt.
+            // Append each duplicate to its former partition, which responds with the original receipt.
             for (at, index) in repeats {
                 if let Some((record, found @ None)) = publish.records.get(at).zip(found.get_mut(at))
                     && let Some(partition) = topic.partition(index)
@@ -74,15 +74,17 @@ impl PublishService {
         let mut found = vec![None; publish.records.len()];
         let catalog = self.node.catalog();
         let now = self.node.time();
+
         for id in catalog.before(topic.id).into_iter().rev() {
             let since = catalog.succession(id).map(|it| it.since);
             let is_recent = since.is_some_and(|since| now < since.after(LOOKUP_PERIOD));
-            // The monotonic clock covers a wall clock that is wrong.
+            // Check the monotonic clock too, in case the wall clock is wrong.
             if !is_recent && topic.opened.elapsed() >= LOOKUP_PERIOD {
                 break;
             }
+
             self.topics.until_open(topic).await;
-            // A gossip topic accepts records whichever nodes are unreachable.
+            // A gossip topic must accept records even while other nodes are unreachable, so there the lookup is optional.
             let is_required = is_recent && topic.needs_leaders();
             let link = self.topics.by_id(id).filter(|link| link.is_closed());
             match link.zip(catalog.succession(id)) {
@@ -96,6 +98,7 @@ impl PublishService {
                 None => {}
             }
         }
+
         Ok(found)
     }
 

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use wire::Batch;
 
 use crate::PublishService;
-use crate::retries::Lookup;
+use crate::retries::ReceiptLookup;
 
-/// The longest wait for the local write of a message that is repeated.
+/// The longest wait for the local write of the original message, when a duplicate of it arrives.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PublishService {
@@ -36,7 +36,7 @@ impl PublishService {
             return Ok(None);
         };
         match self.find_id_in(others, message).await {
-            // An error of the publish would also stop its later batches.
+            // Return this as the outcome of one batch. Failing the whole publish would also stop its later batches.
             Err(PublishError::IdReused) => {
                 self.count_refusal();
                 Ok(Some(Err(PublishError::IdReused)))
@@ -50,7 +50,7 @@ impl PublishService {
         &self,
         topic: &GossipTopic,
         message: Fingerprint,
-    ) -> Lookup {
+    ) -> ReceiptLookup {
         let is_late = |log: &Replica| {
             log.offset_of_message(message) >= Some(self.topics.span(topic, log.id.index).limit())
         };
@@ -58,9 +58,9 @@ impl PublishService {
         self.find_id_in(logs.collect(), message).await
     }
 
-    /// Returns the message's receipt from the first log that has it. Nodes that could not know of each other may have given its
-    /// id to several messages, so a log's refusal counts only if no log has this one.
-    async fn find_id_in(&self, logs: Vec<Arc<Replica>>, message: Fingerprint) -> Lookup {
+    /// Returns the message's receipt from the first log that has it. Nodes that were disconnected from each other may have
+    /// accepted different messages under the same id, so one log's rejection counts only if no log has this message.
+    async fn find_id_in(&self, logs: Vec<Arc<Replica>>, message: Fingerprint) -> ReceiptLookup {
         let mut refusal = None;
         for log in logs {
             if let Some(offset) = log.offset_of_message(message) {

@@ -1,5 +1,6 @@
-//! Republishes to a compacted topic only the newest value of each key, and only if the topic has no newer one. In one log a later
-//! record wins whatever its timestamp, so any other would bring back a value that a client has replaced.
+//! Republishes to a compacted topic only the newest value of each key, and only if the topic has no newer one. Within one log,
+//! a later record wins regardless of its timestamp, so republishing any other record would bring back a value that a client has
+//! replaced.
 //!
 //! A repeated attempt finds the values of the earlier one in the topic, and leaves them out too.
 
@@ -18,12 +19,12 @@ use crate::PublishService;
 
 /// The time that a read waits for other nodes.
 const READ_WAIT: Duration = Duration::from_secs(2);
-/// The keys of a pass, even if the budget for indexes has no room.
+/// The minimum number of keys per pass, which applies even if the memory budget for key indexes is exhausted.
 const KEYS_MIN: usize = 10_000;
 
 impl PublishService {
-    /// Returns the number of records that it has republished. The ranges are of different logs of one topic. Leaves out records
-    /// without a key.
+    /// Republishes the newest value of each key, and returns the number of republished records. The ranges belong to different
+    /// logs of one topic. Records without a key are skipped.
     pub async fn republish_values(
         &self,
         ranges: &[StoredRange],
@@ -53,26 +54,29 @@ impl PublishService {
         newest: &mut NewestRecords<'_>,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        // The links before that of the ranges have only older values.
+        // Start comparing at the link that holds the ranges, because earlier links have only older values.
         let links = self.node.catalog().ids_of(target.id);
         let link = newest.ranges.first().map(|it| it.log.topic);
         let link = link.filter(|it| links.contains(it));
         let mut unread = link.map_or(ReadStart::Earliest, |it| {
             ReadStart::Cursor(Cursor::new(it, []))
         });
-        // Each attempt has other batches.
+
+        // Use a random producer id, because each attempt may send different batches.
         let id = ProducerId::drawn(u64::from_be_bytes(self.node.random_bytes()));
         let mut batcher = self.batcher(target, id).await?;
+
         let mut count = 0;
         for mut range in newest.ranges.iter().cloned() {
             while newest.len() > 0
                 && let Some(mut records) = self.read_next(&mut range).await?
             {
-                // Clients publish meanwhile.
+                // Compare again for each chunk, because clients keep publishing to the target.
                 let compared = self.compare_with_topic(newest, target, &mut unread);
                 compared.await.map_err(PublishError::store_failed)?;
                 records.retain(|it| newest.take(it));
                 count += records.len() as u64;
+
                 let mut batches = Vec::new();
                 for it in &records {
                     batches.extend(batcher.push(it.offset, &it.record)?);
@@ -83,6 +87,7 @@ impl PublishService {
                 }
             }
         }
+
         Ok(count)
     }
 

@@ -9,7 +9,7 @@ use wire::RecordVersion;
 
 use super::StoredRange;
 
-/// The memory of a key, while its hash table grows.
+/// The peak memory per key, which is reached while its hash table grows.
 pub(super) const KEY_BYTES: usize = 336;
 
 /// Two independent hashes of a key.
@@ -22,7 +22,7 @@ pub(super) struct NewestRecords<'a> {
     last_in_log: HashMap<KeyHash, RecordVersion>,
     candidates: HashMap<KeyHash, Candidate>,
     hashers: (RandomState, RandomState),
-    /// The first hashes of the keys in this pass. Keys that do not fit the memory take further passes.
+    /// The range that a key's first hash must lie in for this pass. Keys that do not fit in memory are left to later passes.
     hashes: RangeInclusive<u64>,
 }
 
@@ -30,7 +30,7 @@ struct Candidate {
     version: RecordVersion,
     /// The latest link of the topic that has the key.
     link: Option<TopicId>,
-    /// The logs of that link whose last record of the key is not older.
+    /// The logs of that link whose last record of the key is at least as new as the candidate.
     beaten_in: Vec<PartitionIndex>,
 }
 
@@ -86,7 +86,8 @@ impl<'a> NewestRecords<'a> {
         };
         let own = candidate.version;
 
-        // This node's readers may still get the records of the ranges, and those before them in their log.
+        // Reading the topic on this node may still return the records that are being republished, and the earlier records of
+        // their log. Those must not count against the candidate.
         let is_earlier = stored.partition == own.partition && stored.offset < own.offset;
         let is_own = self.ranges.iter().any(|it| {
             (it.log.topic, it.log.index) == (link, stored.partition)
@@ -96,7 +97,8 @@ impl<'a> NewestRecords<'a> {
             return;
         }
 
-        // Only the topic's value counts, because compaction may or may not have removed the other records.
+        // Only the last record of each log in the latest link counts, because compaction may or may not have removed the other
+        // records.
         if candidate.link.replace(link) != Some(link) {
             candidate.beaten_in.clear();
         }

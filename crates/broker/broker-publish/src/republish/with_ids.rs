@@ -1,7 +1,8 @@
 //! Republishes messages under their ids, so that the target stores one copy if their publishers have repeated them elsewhere.
 //!
-//! Only the last messages of a log take this way. They include all that a failing node has left without a response. The others
-//! keep the sequence numbers that make a long republishing safe to repeat, which an id does for only five minutes.
+//! Only the last messages of a log are republished in this way. They include every message that a failing node has left without
+//! a response. The earlier messages are republished with sequence numbers, which make it safe to repeat a long republishing. A
+//! message id gives that guarantee for only five minutes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::batches::with_id;
 const MESSAGES_MAX: usize = 1_000;
 /// Limits the memory of the messages that are published together.
 const BYTES_MAX: usize = 16 << 20;
-/// The time before a message at which the search for its repeat begins. It allows for the difference between two clocks.
+/// The margin before a message's timestamp at which the search for its duplicate begins. It allows for clock skew.
 const SEARCH_MARGIN: Duration = Duration::from_secs(10);
 const SEARCH_BYTES_MAX: usize = 64 << 20;
 const READ_WAIT: Duration = Duration::from_millis(500);
@@ -104,7 +105,8 @@ impl PublishService {
         Ok(count)
     }
 
-    /// Stores an acknowledged message whose id has been used again, for other contents or after its window. It follows the rest of its publish.
+    /// Stores an acknowledged message whose id was reused, for different contents or after the id had expired. The message is
+    /// stored without its id, after the other messages of its publish.
     async fn republish_reused_id(
         &self,
         record: &Record,
@@ -122,7 +124,7 @@ impl PublishService {
         appended.await.map(drop)
     }
 
-    /// Returns the offsets of the messages whose repeats the target has stored, but too long ago to remember their ids.
+    /// Returns the offsets of the messages whose duplicates the target stored so long ago that it has forgotten their ids.
     pub(super) async fn forgotten_repeats(
         &self,
         messages: &[LateMessage],
@@ -177,7 +179,7 @@ impl PublishService {
                 break;
             };
 
-            // A late message of another node may be dropped in favour of this one.
+            // Ignore the late messages of other nodes, because those may be dropped in favour of this node's copy.
             records.retain(|it| it.offset < self.topics.span(&link, it.partition).limit());
             for stored in records {
                 repeated.extend(remove_original(&mut wanted, &stored.record));

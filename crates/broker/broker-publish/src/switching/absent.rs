@@ -15,13 +15,14 @@ use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 
 use super::{PROPOSE_TIMEOUT, TopicSwitcher};
 
-/// The time that a node which is down has to return. Shorter than the time for which the successor holds back publishes.
+/// The time to wait for a node that is down. It is shorter than the time for which the successor holds back publishes.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that a node which seems to be up has to close its partition. Long enough for a failover.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl TopicSwitcher {
-    /// `waited` is the time for which this node has waited for the superseded `topic` to close.
+    /// Acts in place of the nodes that have not closed their partitions of the superseded `topic`. `waited` is the time for
+    /// which this node has waited for the topic to close.
     pub(super) async fn act_for_absent(&self, topic: &Arc<Topic>, waited: Duration) {
         let Some(after) = self.topics.succession(topic) else {
             return;
@@ -42,7 +43,7 @@ impl TopicSwitcher {
     ) {
         let catalog = self.node.catalog();
         open.retain(|index| match origin_of(&catalog, *index) {
-            // An earlier release would not republish its records after that end.
+            // A node of an earlier release would not republish its records beyond the end that is chosen here.
             Some(origin) => {
                 let can_close =
                     self.node.is_up(origin) && self.gossip.may_exchange(origin, topic.id);
@@ -53,6 +54,7 @@ impl TopicSwitcher {
         if open.is_empty() {
             return;
         }
+
         let logs = self.gossip.logs_everywhere(topic).await;
         let mut ends = Vec::new();
         for index in open {
@@ -61,10 +63,13 @@ impl TopicSwitcher {
             {
                 continue;
             }
+
             let limit = self.topics.span(topic, index).limit();
             let replicas = logs.iter().filter(|log| log.index == index);
-            let end = replicas.map(|log| end_before_late(log.extent.end, &log.skipped, limit));
-            let end = end.max().unwrap_or_default();
+            let end = replicas
+                .map(|log| end_before_late(log.extent.end, &log.skipped, limit))
+                .max()
+                .unwrap_or_default();
             ends.push(FinalOffset {
                 partition: index,
                 leader_epoch: LeaderEpoch(0),
@@ -73,11 +78,13 @@ impl TopicSwitcher {
                 is_proven: end == Offset::ZERO && origin_of(&catalog, index).is_none(),
             });
         }
+
         self.record_ends(topic, ends).await;
     }
 
-    /// Starts the partitions of successors in leader mode that wait for a partition without a leader. That partition stays
-    /// open, because it may have acknowledged records. An origin log decides about its start itself.
+    /// Starts the partitions of leader-mode successors that are waiting for a predecessor's partition without a leader. The
+    /// predecessor's partition stays open, because it may have acknowledged records. Gossip successors are skipped, because an
+    /// origin log chooses its own start.
     async fn start_without_leaders(
         &self,
         topic: &Topic,
@@ -86,6 +93,7 @@ impl TopicSwitcher {
     ) {
         let has_leader = |index| topic.partition(index).is_some_and(|it| it.has_leader());
         open.retain(|index| is_overdue(has_leader(*index), waited));
+
         for id in self.node.catalog().after(topic.id) {
             let catalog = self.node.catalog();
             let is_waiting = |index: &PartitionIndex| {
@@ -99,6 +107,7 @@ impl TopicSwitcher {
             if partitions.is_empty() {
                 continue;
             }
+
             let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string));
             let command = Command::JumpOffsets {
                 topic: id,

@@ -40,8 +40,8 @@ impl PublishService {
 }
 
 impl TopicSwitcher {
-    /// Republishes a log's late messages where earlier releases expect that to happen before it is closed. A successor that
-    /// continues the log's offsets cannot take them yet.
+    /// Republishes a log's late messages before the log is closed, as earlier releases expect. Does nothing if the successor
+    /// continues the log's offsets, because it cannot accept the messages until the log is closed.
     pub(super) async fn move_late_before_close(
         &self,
         topic: &GossipTopic,
@@ -89,11 +89,13 @@ impl TopicSwitcher {
         if may_be_lost && origin.is_some_and(|it| !self.node.catalog().is_edge(it)) {
             return Err(WaitingFor::Others);
         }
+
         // Until the truncation, a reader would get a republished message from both logs.
         log.hide_from(end);
         if !log.is_written() {
             return Err(WaitingFor::ThisNode);
         }
+
         let catalog = self.node.catalog();
         let must_republish = match origin {
             _ if !catalog.is_continued(topic.id) => false,
@@ -109,6 +111,7 @@ impl TopicSwitcher {
             }
             _ => true,
         };
+
         // Replicas of a removed node may differ in length, and then in their last batch. They must not share a producer id.
         let seed = log.synced_end().get();
         let settled = if must_republish {
@@ -129,7 +132,7 @@ impl TopicSwitcher {
         // Without a successor the topic was deleted, so the messages are dropped.
         if let Some(next) = self.topics.by_name(&topic.name) {
             let offsets = end.max(log.start())..log.synced_end();
-            // A leader of an earlier release cannot be asked.
+            // A leader that runs an earlier release does not support the query for retried batches.
             let retried = if self.node.catalog().is_continued(topic.id) {
                 Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?
             } else {
