@@ -1,7 +1,7 @@
-//! Reads and verifies the next batches of a reader that works through a backlog, while it processes the previous ones.
+//! Read-ahead: while a reader that works through a backlog processes its batches, reads and verifies the next ones.
 //!
-//! A partition has one such read at a time. Only committed records are kept, and only briefly. A reader that finds all its
-//! batches here needs no blocking thread.
+//! Each partition has at most one read-ahead at a time. Only committed records are kept, and only briefly. A reader that finds
+//! all its batches here needs no blocking thread.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use wire::Batch;
 
 use crate::output::OutputPolicy;
 
-/// A reader that takes less at a time gains little.
+/// The minimum size of a read that triggers a read-ahead. Smaller reads gain little from it.
 const READ_BYTES_MIN: usize = 256 * 1024;
 const KEPT_FOR: Duration = Duration::from_millis(500);
 
@@ -37,7 +37,8 @@ pub(super) struct NextRead {
     batches: OnceLock<Vec<Batch>>,
 }
 
-/// The stored batches for one pass of a scan: those that were read ahead, and on a blocking thread all others.
+/// The source of stored batches for one pass of a scan. It returns the batches that were read ahead and, on a blocking thread,
+/// reads all others from the store.
 pub(super) struct AheadReader<'a> {
     pub(super) ahead: &'a ReadAhead,
     /// `None` if the pass must not block.
@@ -47,7 +48,7 @@ pub(super) struct AheadReader<'a> {
 }
 
 impl AheadReader<'_> {
-    /// Works like [`Reader::read`]. Returns `None` if that needs a blocking thread, and this is none.
+    /// Works like [`Reader::read`]. Returns `None` if the read needs the store, but the pass must not block.
     pub(super) fn read(
         &mut self,
         replica: &Replica,
@@ -59,6 +60,7 @@ impl AheadReader<'_> {
         if policy.decompresses {
             return Some(self.store?.read(replica.id, from, bytes_max));
         }
+
         let batches = match self.take(replica, from, bytes_max) {
             Some(batches) => batches,
             None => match self.store?.read(replica.id, from, bytes_max) {
@@ -66,6 +68,8 @@ impl AheadReader<'_> {
                 failed => return Some(failed),
             },
         };
+
+        // A large read that stops before the end of the log suggests a backlog, so plan to read the next batches ahead.
         let next = batches.last().map(Batch::next_offset);
         if let Some(from) = next.filter(|next| *next < replica.end())
             && bytes_of(&batches) >= READ_BYTES_MIN
@@ -79,10 +83,12 @@ impl AheadReader<'_> {
                 batches: OnceLock::new(),
             });
         }
+
         Some(Ok(batches))
     }
 
-    /// Returns what was read ahead from `from`, and forgets it. On a blocking thread, waits for a read that still runs.
+    /// Removes and returns the batches that were read ahead from `from`. On a blocking thread, waits for a read-ahead that is
+    /// still running.
     fn take(&self, replica: &Replica, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
         let read = self.ahead.0.lock().get(&replica.id).cloned();
         let read = read.filter(|it| it.from == from)?;
@@ -99,7 +105,8 @@ impl AheadReader<'_> {
 }
 
 impl ReadAhead {
-    /// Starts the reads, one after the other on one thread. Leaves out those whose partition has one, or that find no memory.
+    /// Starts the read-aheads, which run in sequence on one thread. Skips a read-ahead if its partition already has one, or if
+    /// no memory is available for it.
     pub(super) fn start(self: &Arc<Self>, node: &Arc<Node>, next: Vec<NextRead>) {
         let reads = Vec::from_iter(next.into_iter().filter_map(|it| self.admit(it)));
         if reads.is_empty() {
@@ -143,7 +150,8 @@ impl ReadAhead {
 }
 
 impl NextRead {
-    /// Reads the batches, unless another thread has begun to. Returns none after an error, which is left for the reader to find.
+    /// Reads the batches, unless another thread has begun to. Returns an empty list after an error, which the reader then hits
+    /// in its own read.
     fn run(&self, store: &dyn Reader) -> &Vec<Batch> {
         self.batches.get_or_init(|| {
             let read = store.read(self.id, self.from, self.bytes_max);

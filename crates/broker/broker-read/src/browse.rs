@@ -69,11 +69,13 @@ impl ReadService {
         if !self.is_stored(request) {
             return Ok(not_stored(request, &current));
         }
-        // The head and the page share their surveys, so that following continues exactly where the page begins.
+
+        // The head and the page share their surveys, so that following the topic continues exactly where the page begins.
         let (head, mut surveys) = self.first_head(request, &current, &chain).await;
         if cursor.kind == BrowseKind::Newest {
             chain.reverse();
         }
+
         let mut page = Page::new(request);
         let mut visits = Vec::new();
         let mut is_stopped = false;
@@ -82,6 +84,7 @@ impl ReadService {
                 visits.extend(before.cloned().map(Visit::postponed));
                 continue;
             }
+
             let survey = match surveys.remove(&topic.id) {
                 Some(survey) if topic.id == current.id || topic.needs_leaders() => survey,
                 _ => self.subscribe_and_survey(request, topic).await,
@@ -90,6 +93,7 @@ impl ReadService {
             is_stopped = visit.has_unread;
             visits.push(visit);
         }
+
         Ok(BrowsePage {
             next: next_cursor(cursor, &current, visits),
             ..page.into_browsed(head)
@@ -127,9 +131,14 @@ impl ReadService {
     ) -> Result<Visit, FetchError> {
         let BrowseCursor { kind, from, .. } = page.request.cursor;
         let saved = |index| before.and_then(|it| it.position(index));
-        let new = survey.logs.keys().copied();
-        let new = new.filter(|index| saved(*index).is_none()).collect();
+        let new = survey
+            .logs
+            .keys()
+            .copied()
+            .filter(|index| saved(*index).is_none())
+            .collect();
         let starts = self.starts(topic, &mut survey, new, kind, from).await?;
+
         let mut lanes = Vec::new();
         for (index, log) in survey.logs {
             let saved = saved(index);
@@ -137,6 +146,7 @@ impl ReadService {
             let Some(at) = at.or_else(|| starts.get(&index).copied()) else {
                 continue;
             };
+
             let unread = match kind {
                 BrowseKind::Oldest => page.retained(index, at, &log),
                 BrowseKind::Newest | BrowseKind::Head => log.start..at.min(log.end),
@@ -144,9 +154,11 @@ impl ReadService {
             let time = saved.and_then(|it| it.time);
             lanes.push(Lane::new(index, kind, unread, log.holes, time));
         }
+
         let has_unavailable = !survey.unavailable.is_empty();
         page.add_unavailable(survey.unavailable);
         self.merge(page, topic, &mut lanes).await?;
+
         let generation = updated(topic, before, lanes.iter().map(Lane::position));
         Ok(Visit {
             has_unread: lanes.iter().any(|it| !it.has_failed && it.has_unread()),
@@ -175,12 +187,14 @@ impl ReadService {
             }
             _ => SortedMap::new(),
         };
+
         let is_first = self.topics.predecessors_of(topic).is_empty();
         let mut starts = SortedMap::new();
         for index in partitions {
             let Some(log) = survey.logs.get(&index) else {
                 continue;
             };
+
             let at = match (from, found.remove(&index)) {
                 (_, Some(Ok(at))) => at,
                 (_, Some(Err(error))) => {
@@ -194,6 +208,7 @@ impl ReadService {
             };
             starts.insert(index, at.min(log.end).max(log.start));
         }
+
         Ok(starts)
     }
 

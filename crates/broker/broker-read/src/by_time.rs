@@ -37,10 +37,11 @@ pub(super) struct Amount {
 /// Records that were read and not yet delivered, by partition.
 type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 
-/// Returns the partition whose unread records keep a merge from delivering half of `max`, and how much more to read of it.
+/// Returns the partition whose unread records keep a merge from delivering half of `max`, and how much more to read from it.
 ///
-/// Partitions are read in equal shares. If they were written at different times, a merge would deliver one share and discard all
-/// others. Doubling the earliest share, until twice `max` is read, keeps the cost of a record independent of their number.
+/// Partitions are read in equal shares. If they were written at different times, a merge would deliver one share and discard
+/// all others. So the share of the partition with the earliest records is doubled, until twice `max` has been read. This keeps
+/// the cost per record independent of the number of partitions.
 pub(super) fn next_refill(
     found: &DecodedRecords,
     unfinished: &[PartitionIndex],
@@ -49,6 +50,7 @@ pub(super) fn next_refill(
     if unfinished.is_empty() {
         return None;
     }
+
     // The last timestamp and the number of records of each partition.
     let mut tails = SortedMap::<_, (Option<Timestamp>, usize)>::new();
     for run in found.records.chunk_by(|a, b| a.partition == b.partition) {
@@ -56,11 +58,13 @@ pub(super) fn next_refill(
         let tail = tails.entry(last.partition).or_default();
         *tail = (last.record.timestamp, tail.1 + run.len());
     }
+
     let tail_of = |partition: &PartitionIndex| {
         let (time, count) = tails.get(partition).copied().unwrap_or_default();
         (time, *partition, count)
     };
     let (time, partition, count) = unfinished.iter().map(tail_of).min()?;
+
     let due = (found.records.iter())
         .filter(|it| (it.record.timestamp, it.partition) <= (time, partition));
     let due_bytes: usize = due.clone().map(|it| it.record.size()).sum();
@@ -80,14 +84,15 @@ pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],
     max: Amount,
-    (now, hold): (Timestamp, Duration),
+    now: Timestamp,
+    hold: Duration,
 ) -> Option<Duration> {
     let mut queues = Queues::new();
     for record in found.records.drain(..) {
         let queue = queues.entry(record.partition).or_default();
         queue.push_back(record);
     }
-    let held = release(&mut queues, positions, (now, hold), &mut found.records, max);
+    let held = release(&mut queues, positions, now, hold, &mut found.records, max);
     for position in &mut *positions {
         let next = queues.get(&position.partition).and_then(VecDeque::front);
         position.next = next.map_or(position.next, |next| next.offset);
@@ -103,7 +108,8 @@ pub(super) fn sort(
 fn release(
     queues: &mut Queues,
     positions: &[Position],
-    (now, hold): (Timestamp, Duration),
+    now: Timestamp,
+    hold: Duration,
     released: &mut Vec<Delivered>,
     max: Amount,
 ) -> Option<Duration> {
@@ -117,26 +123,31 @@ fn release(
         Some(Reverse((time(first), *partition)))
     });
     let mut heads: BinaryHeap<_> = heads.collect();
+
     let is_unread = |position: &&Position| !queues.contains_key(&position.partition);
     let mut has_ended = positions.iter().any(|position| is_unread(&position));
     // Stop when a partition has unread records, because they may be earlier. One record is always released, so that the
     // read advances even if the next records of all partitions do not fit in one scan.
     let mut is_next_unknown = positions.iter().filter(is_unread).any(|it| it.has_more);
     let mut bytes = 0;
+
     while (!is_next_unknown && bytes < max.bytes || released.is_empty())
         && released.len() < max.records
         && let Some(Reverse((due, partition))) = heads.pop()
     {
         let until = due.after(hold);
-        if has_ended && !hold.is_zero() && until > now {
+        let must_hold = has_ended && !hold.is_zero() && until > now;
+        if must_hold {
             let millis = until.as_millis().saturating_sub(now.as_millis());
             return u64::try_from(millis).ok().map(Duration::from_millis);
         }
+
         let Some(queue) = queues.get_mut(&partition) else {
             continue;
         };
         bytes += queue.front().map_or(0, |it| it.record.size());
         released.extend(queue.pop_front());
+
         match queue.front() {
             Some(next) => heads.push(Reverse((time(next), partition))),
             None => {
@@ -145,6 +156,7 @@ fn release(
             }
         }
     }
+
     None
 }
 
@@ -205,7 +217,8 @@ mod tests {
                 &mut found,
                 &mut positions,
                 amount(records_max),
-                (time(NOW), HOLD),
+                time(NOW),
+                HOLD,
             );
             assert!(found.records.len() <= records_max);
             let of = |record: &Delivered| (record.partition.0, record.offset.get());
@@ -268,7 +281,7 @@ mod tests {
             next: Offset::new(1).unwrap(),
             has_more: logs[log as usize].len() > 1,
         });
-        let held = sort(&mut found, &mut positions, amount(9), (time(NOW), HOLD));
+        let held = sort(&mut found, &mut positions, amount(9), time(NOW), HOLD);
         assert_eq!(found.records, [record(0, 0, NOW - 100)]);
         assert_eq!(held, None);
         assert_eq!(positions.map(|it| it.next.get()), [1, 0]);
@@ -312,7 +325,7 @@ mod tests {
                     read(&mut found, &mut positions[log.0 as usize], more.records);
                 }
                 cost += found.records.len();
-                sort(&mut found, &mut positions, max, (time(NOW), Duration::ZERO));
+                sort(&mut found, &mut positions, max, time(NOW), Duration::ZERO);
                 delivered.extend(found.records.iter().map(|it| it.record.timestamp));
             }
             assert!(delivered.is_sorted());

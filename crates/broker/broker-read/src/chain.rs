@@ -21,19 +21,19 @@ use sorted::{Order as _, SortedMap};
 use tokio::time::Instant;
 
 use self::bounds::Bounds;
-use self::collect::{Limits, ResponseSize, Slot};
+use self::collect::{PartitionSlot, ResponseLimits, ResponseSize};
 use self::links::LinkRead;
 use self::reader::PartitionReader;
 use super::ReadService;
 
-/// The bytes that a read may hold while it waits. No pool counts them, so a read that waits for more only counts the
-/// batches, and reads them again at the end.
+/// The maximum bytes that a read may hold while it waits. No memory pool accounts for them, so a read that waits for more than
+/// this only counts the batches, and reads them again at the end.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
 struct Round<'a> {
     request: &'a ChainReadRequest,
     mode: ReadMode,
-    limits: Limits,
+    limits: ResponseLimits,
     until: Instant,
 }
 
@@ -52,8 +52,9 @@ impl ReadService {
                 readers.extend(positions.iter().map(|it| PartitionReader::new(chain, *it)));
             }
         }
+
         let may_wait = !readers.is_empty() && chains.iter().all(Result::is_ok);
-        let limits = Limits {
+        let limits = ResponseLimits {
             min_bytes: if may_wait { request.min_bytes } else { 0 },
             max_bytes: request.max_bytes,
             reports_skips: request.reports_skips,
@@ -65,9 +66,11 @@ impl ReadService {
             limits,
             until: deadline(wait),
         };
+
         let mut is_confirmed = false;
         loop {
             self.read_enough(&mut readers, &round).await;
+
             let mut repeats = Box::pin(self.skip_deleted(&mut readers)).await;
             for reader in &mut readers {
                 repeats |= reader.move_on();
@@ -76,10 +79,12 @@ impl ReadService {
                 is_confirmed = Box::pin(self.confirm_ends(&mut readers)).await;
                 repeats |= is_confirmed;
             }
+
             if !repeats {
                 break;
             }
         }
+
         let mut parts = Box::pin(self.finish(readers, request)).await.into_iter();
         let mut all = Vec::new();
         for ((_, positions), chain) in request.topics.iter().zip(chains) {
@@ -101,7 +106,7 @@ impl ReadService {
         if self.read_round(readers, &at_once).await || until >= round.until {
             return;
         }
-        let limits = Limits {
+        let limits = ResponseLimits {
             keeps_batches: false,
             ..round.limits
         };
@@ -141,8 +146,9 @@ impl ReadService {
         size.is_enough()
     }
 
-    /// Moves readers over the deleted start of a link while an earlier link still has records. Their offsets are within
-    /// the partition, and a reset to its start would bring them to the same place again. Returns true if any moved.
+    /// Moves readers past the deleted records at the start of a link, if an earlier link still has records. Such a reader's
+    /// offset is within the partition's bounds, so a reset to the partition's start would only lead it to the same place again.
+    /// Returns true if any reader moved.
     async fn skip_deleted(&self, readers: &mut [PartitionReader]) -> bool {
         let missed = readers.iter().filter(|it| it.missed_start().is_some());
         let logs = missed.flat_map(PartitionReader::earlier_logs).collect();
@@ -207,9 +213,13 @@ impl ReadService {
                 );
             }
         }
-        let logs = readers.iter().filter_map(PartitionReader::last_open_log);
-        let logs = logs.collect();
+
+        let logs = readers
+            .iter()
+            .filter_map(PartitionReader::last_open_log)
+            .collect();
         self.find_bounds(logs, &mut bounds).await;
+
         let into_counted_part = |reader: PartitionReader| {
             let topic = reader.log().map(|log| Arc::clone(&log.topic));
             let part = reader.into_part(&bounds)?;
@@ -226,8 +236,8 @@ impl ReadService {
 
 /// Groups the readers that have a log to read by its link.
 ///
-/// Clients take turns between partitions by reordering their requests (KIP-74). So the partitions that have records on this
-/// node keep their order, and share a group only with their neighbours.
+/// Clients rotate between partitions by reordering their requests (KIP-74). So the partitions that have records on this node
+/// keep the order of the request, and are grouped only with adjacent ones.
 fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
     let mut groups: SortedMap<(TopicId, Option<usize>), (usize, Vec<_>)> = SortedMap::new();
     let mut run = None;
@@ -257,7 +267,7 @@ fn open_link(
     let topic = Arc::clone(&group.first()?.log()?.topic);
     let slots = group.iter().filter_map(|reader| {
         let log = reader.log()?;
-        let slot = Slot::new(reader.requested.max_bytes, log.span.limit());
+        let slot = PartitionSlot::new(reader.requested.max_bytes, log.span.limit());
         Some(((log.index, reader.position), slot))
     });
     Some(LinkRead::new(
@@ -265,7 +275,8 @@ fn open_link(
         slots.collect(),
         size,
         &round.request.share,
-        (round.request.reads_followers, round.request.isolation),
+        round.request.reads_followers,
+        round.request.isolation,
         round.until,
     ))
 }

@@ -31,7 +31,8 @@ impl ReadService {
             else {
                 return error;
             };
-            let known = before.topic(topic).and_then(|topic| {
+
+            let leadership = before.topic(topic).and_then(|topic| {
                 let state = topic.partition(index)?;
                 let id = PartitionId {
                     topic: topic.id,
@@ -39,7 +40,8 @@ impl ReadService {
                 };
                 Some((id, state.leader_epoch, state.replicas.len()))
             });
-            match known {
+
+            match leadership {
                 Some((id, epoch, 2..))
                     if wanted > end && !self.node.is_epoch_now(id, epoch).await =>
                 {

@@ -27,7 +27,8 @@ const RECORD_BYTES_GUESS: usize = 1024;
 const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The memory that a response may pin beyond its records before they are copied out.
 const HELD_BYTES_FREE: usize = 4 * 1024;
-/// Clients read the records of smaller batches faster from one new batch.
+/// The minimum number of records in a batch that is passed on whole. Clients read the records of smaller batches faster if they
+/// are combined into one new batch.
 const WHOLE_RECORDS_MIN: usize = 32;
 /// The size of the largest batch that is read whole, without compression.
 const WHOLE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -38,7 +39,7 @@ pub struct Decoder {
     pub(super) max_records: usize,
     order: ReadOrder,
     prefers_runs: bool,
-    /// The records of the largest batch that is read whole.
+    /// The maximum number of records in a batch that is read whole.
     batch_records_max: usize,
     pub(super) whole: Vec<WholeBatch>,
     /// The remaining share of the current partition.
@@ -127,14 +128,14 @@ impl ScanOutput for Decoder {
             held += header.size;
         }
         self.detach_few(before, held);
-        // If the share would end inside the next large batch, leave all of it to the next read. Its rest would have to be copied.
+
+        // If the partition's share would end inside the next large batch, leave that whole batch to the next read. Otherwise
+        // the remainder of the batch would have to be copied.
         let last = batches.last().map(|it| it.borrow().batch().header());
-        if matches!(source, BatchSource::Store(..))
-            && self.size() != before
-            && last.is_some_and(|it| {
-                it.record_count > 1 && it.size >= READ_BYTES_MIN && it.size > self.bytes_left
-            })
-        {
+        let exceeds_share = last.is_some_and(|it| {
+            it.record_count > 1 && it.size >= READ_BYTES_MIN && it.size > self.bytes_left
+        });
+        if matches!(source, BatchSource::Store(..)) && self.size() != before && exceeds_share {
             self.bytes_left = 0;
             self.is_full |= self.prefers_runs;
         }
@@ -218,7 +219,7 @@ impl ScanOutput for Decoder {
             bytes: (scan.output.refilled_at.take()).map_or(usize::MAX, |_| scan.max_bytes.bytes()),
         };
         let output = &mut scan.output;
-        output.held = by_time::sort(&mut output.found, &mut positions, max, (now(), hold));
+        output.held = by_time::sort(&mut output.found, &mut positions, max, now(), hold);
         scan.positions = positions.iter().map(|it| (it.partition, it.next)).collect();
     }
 
@@ -288,6 +289,7 @@ impl Decoder {
             }
         };
         let expanded = decoded.bytes_beside(&records);
+
         let first = self.found.records.len();
         let count = header.record_count as usize;
         let is_whole = span.next <= header.base_offset
@@ -297,6 +299,7 @@ impl Decoder {
             self.is_full = true;
             return 0;
         }
+
         records.skip_to(span.next);
         let gaps = self.found.gaps.len();
         let partial_batch = PartialBatch {
@@ -307,8 +310,11 @@ impl Decoder {
             records,
         };
         self.decode_records(span, partial_batch, source, is_whole);
-        // A batch with a record that cannot be decoded stays on the node.
-        if is_whole && self.found.records.len() == first + count && self.found.gaps.len() == gaps {
+
+        // A batch with a record that cannot be decoded is not passed on whole.
+        let is_fully_decoded =
+            self.found.records.len() == first + count && self.found.gaps.len() == gaps;
+        if is_whole && is_fully_decoded {
             // This copies the batch, because its buffer is shared.
             let batch =
                 (decoded.batch().clone()).placed_at(header.base_offset, header.leader_epoch);
@@ -318,6 +324,7 @@ impl Decoder {
                 batch: batch.without_signature(),
             });
         }
+
         self.is_full |= expanded > EXPANDED_BYTES_MAX;
         expanded
     }
@@ -335,6 +342,7 @@ impl Decoder {
         let unread = records.size_hint().1.unwrap_or(0).saturating_sub(1);
         let share = if is_whole { unread } else { self.records_left };
         self.found.records.reserve(unread.min(share));
+
         while is_whole || self.has_share() {
             let (offset, record) = match records.next() {
                 Some(Ok(next)) => next,
@@ -343,6 +351,7 @@ impl Decoder {
                 }
                 None => return span.pass(partial_batch.last),
             };
+
             let size = record.size();
             self.records_left -= usize::from(!is_whole);
             self.bytes_left = self.bytes_left.saturating_sub(size);
@@ -354,6 +363,7 @@ impl Decoder {
             });
             span.pass(offset);
         }
+
         if let BatchSource::Store(replica, version) = source
             && span.next <= partial_batch.last
             && span.isolation == Isolation::Committed

@@ -37,8 +37,8 @@ impl ReadService {
         logs
     }
 
-    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself. The latest position lies before the
-    /// oldest open transaction.
+    /// Returns the predecessor in which `start` lies, or `None` if it lies in `topic` itself. The latest position is the one
+    /// before the oldest open transaction, so it may lie in a predecessor too.
     pub(crate) async fn predecessor_at(
         &self,
         topic: &Topic,
@@ -58,7 +58,8 @@ impl ReadService {
         None
     }
 
-    /// An offset lies in the first predecessor that has it in one of `partitions`, or in any partition.
+    /// Finds the predecessor in which `start` lies. An offset lies in the first predecessor that has it in one of `partitions`,
+    /// or in any partition if none are given.
     fn predecessor_with(
         &self,
         topic: &Topic,
@@ -113,7 +114,7 @@ impl ReadService {
         held.any(|log| partitions.is_none_or(|it| it.contains(&log.index)))
     }
 
-    /// `offsets` is sorted.
+    /// Describes local replicas, with exact counts from `offsets`, which must be sorted.
     pub(crate) async fn local_extents(
         &self,
         replicas: Vec<Arc<Replica>>,

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::shared::{FetchResult, LeaderFetch, SharedCalls};
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// The pause after an empty response for a superseded topic, at whose end a leader does not wait.
+/// The pause after an empty response for a superseded topic. A leader does not long-poll at the end of such a topic.
 const SUPERSEDED_PAUSE: Duration = Duration::from_millis(20);
 /// The time that fetches may keep failing before the reader gets an error.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,8 +55,8 @@ pub struct FetchSize {
 }
 
 impl FetchSize {
-    /// Returns the limits for a leader of `led` out of `of` partitions, so that all responses together stay near the
-    /// read's limit.
+    /// Returns the limits for a leader that leads `led` of the read's `of` partitions, so that all responses together stay near
+    /// the read's limit.
     fn share(self, led: usize, of: usize) -> Self {
         let share = self.max_bytes.saturating_mul(led) / of.max(1);
         Self {
@@ -97,8 +97,8 @@ impl Fetches {
         !self.in_flight.is_empty()
     }
 
-    /// Returns true if a response may be crossing a slow link. The read must not end before it: the next read would
-    /// request the same bytes, and be too short for them as well. The call itself ends if it makes no progress.
+    /// Returns true if a response may be crossing a slow link. The read must then wait for it, because the next read would
+    /// request the same bytes and time out as well. The call itself fails if it makes no progress.
     pub(crate) fn awaits_slow_link(&self) -> bool {
         let pending = self.partitions.iter().filter(|it| !self.idle.contains(it));
         let pending = pending.filter(|it| !self.failed.contains_key(it));
@@ -247,10 +247,12 @@ async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
     let topic = fetch.topic;
     let size = fetch.size;
     let mut positions = Vec::from_iter(fetch.positions.iter().map(|(it, at)| (it.index, *at)));
+
     match calls.fetch(fetch).await {
         Err(RpcError::Moved(_)) => calls.remote.refresh().await,
         answer => return answer,
     }
+
     positions.order();
     let leaders = calls
         .remote
@@ -258,6 +260,7 @@ async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
     if !leaders.no_leader.is_empty() {
         return Err(no_leader());
     }
+
     let fetches = leaders.others.into_iter().map(|(leader, led)| {
         calls.fetch(LeaderFetch {
             isolation,
@@ -266,7 +269,7 @@ async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
             topic,
             positions: lowest_positions(led, &positions),
             size,
-            // A leader without records would delay the records of another.
+            // Do not long-poll, because a leader without records would delay the records of another.
             wait: Duration::ZERO,
         })
     });

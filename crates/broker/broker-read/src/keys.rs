@@ -27,13 +27,14 @@ pub(crate) use self::hashed::KeyLookup;
 pub use self::index::{Freshness, IndexState, IndexedRead, KeyIndex, KeyTable};
 use crate::ReadService;
 
-/// The time that a request spends on an index at least, before it does without. The next request continues the work.
+/// The minimum time that a request spends on building an index before it proceeds without one. The next request continues the
+/// work.
 pub(crate) const INDEXING_TIME: Duration = Duration::from_secs(3);
-/// An index that was not used for this long gives way when memory is short.
+/// An index that was not used for this long is evicted when memory is short.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The indexes that clients of this node have caused, by topic.
+/// The indexes that were built for clients of this node, by topic.
 #[derive(Debug, Default)]
 pub struct KeyIndexes(Mutex<Registry>);
 
@@ -78,7 +79,7 @@ impl ReadService {
     }
 }
 
-/// The index counts towards the user who needs it first.
+/// Creates an index. Its memory is charged to the user who needs it first.
 fn new_index(node: &Node, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
     let tenant = current_tenant();
     let holder = node.budget.keys.holder(tenant.name().unwrap_or_default());

@@ -40,6 +40,7 @@ impl ReadService {
             {
                 return Ok(indexed.found);
             }
+
             // The record may predate a change of mode.
             let predecessors = self.topics.predecessors_of(&current);
             let needs_all = current.needs_leaders();
@@ -56,11 +57,13 @@ impl ReadService {
                     found => return found,
                 }
             }
+
             Ok(None)
         })
     }
 
-    /// Returns `None` if the index cannot tell. The search then also decides what an unavailable partition means.
+    /// Looks up a key in the topic's index. Returns `None` if the index cannot tell. The caller then searches the logs, which
+    /// also decides how to treat an unavailable partition.
     async fn last_by_index(
         &self,
         topic: &Arc<Topic>,
@@ -79,7 +82,8 @@ impl ReadService {
             };
             versions.retain(|it| !removed.contains(it));
             let Some(version) = RecordVersion::newest(versions) else {
-                // The index has dropped the key's records in earlier links.
+                // The index does not keep the key's records in earlier links, so its answer is final only if there are no such
+                // links.
                 let is_only_link = self.topics.predecessors_of(topic).is_empty();
                 return is_only_link.then(SearchResult::default);
             };
@@ -161,8 +165,8 @@ impl ReadService {
         Ok(newest(found.into_iter().flatten()))
     }
 
-    /// Returns `known`, unless one of these partitions has a newer record of its key. Reads only their records since then, and
-    /// skips those that are unavailable.
+    /// Returns `known`, unless one of these partitions has a newer record of its key. Reads only the records since the time of
+    /// `known`, and skips unavailable partitions.
     async fn seek_newer(
         &self,
         topic: &Arc<Topic>,

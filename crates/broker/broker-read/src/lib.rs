@@ -89,7 +89,7 @@ pub struct ReadService {
     pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
-    /// The byte limit that the reads of group members share, because their requests bring none from a door.
+    /// The byte limit that the reads of group members share, because their requests get no such limit from a door.
     pub members: ReadAllowance,
     pub keys: KeyIndexes,
     pub topics: Arc<Topics>,
@@ -176,6 +176,7 @@ impl ReadService {
                 let polled = Box::pin(self.poll_snapshot(request, cursor)).await?;
                 return Ok((polled, Vec::new()));
             }
+
             let until = deadline(request.wait);
             // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
             if let Some(node) = request
@@ -185,6 +186,7 @@ impl ReadService {
             {
                 return Ok((polled, Vec::new()));
             }
+
             let output = |request: &ReadRequest| {
                 Decoder::new(request.max_records, request.order)
                     .preferring_runs(request.prefers_runs, batch_records_max)
@@ -193,6 +195,7 @@ impl ReadService {
             let Some(mut read) = self.run(&mut request, output, until, never).await? else {
                 return Ok((PollResponse::before_topic(), Vec::new()));
             };
+
             if !request.is_repeated {
                 self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
             }
@@ -241,7 +244,8 @@ impl ReadService {
                     return Ok(None);
                 }
             }
-            let known = self.node.catalog();
+
+            let catalog_before = self.node.catalog();
             let read = async {
                 let read =
                     Box::pin(self.open_read(request, successor.take(), output(request), until))
@@ -249,6 +253,7 @@ impl ReadService {
                 self.wait(read, &mut ResponseMemory::default(), interrupt.as_mut())
                     .await
             };
+
             match read.await {
                 Ok(read) => {
                     let may_move_on =
@@ -259,6 +264,7 @@ impl ReadService {
                     let Some(next) = next.filter(|_| may_move_on) else {
                         return Ok(Some(read));
                     };
+
                     successor = Some(
                         Box::pin(self.enter_successor(request, &read.scan.topic, next)).await?,
                     );
@@ -270,7 +276,9 @@ impl ReadService {
                     request.positions.rewind();
                 }
                 Err(error) => {
-                    return Err(self.confirm_range(&known, &request.topic, error).await);
+                    return Err(self
+                        .confirm_range(&catalog_before, &request.topic, error)
+                        .await);
                 }
             }
         }
@@ -289,14 +297,17 @@ impl ReadService {
             if read.scan.purpose == ReadPurpose::Peer && !remote.is_empty() {
                 return Ok(read);
             }
+
             if read.follow_leaders(&self.calls, remote) {
                 let began = self.node.time();
                 Box::pin(read.receive_first_responses()).await;
                 self.date_ends(&mut read.scan, began);
             }
+
             if read.scan.has_past_ends() {
                 Box::pin(self.resolve_past_ends(&mut read.scan)).await?;
             }
+
             if read.scan.has_updates() {
                 if memory.is_missing() {
                     let bytes = read.scan.response_bytes_max();
@@ -311,12 +322,14 @@ impl ReadService {
                     memory.release();
                 }
             }
+
             if read.is_skipping()
                 && !self.node.is_closed()
                 && Box::pin(read.has_more_to_skip()).await
             {
                 continue;
             }
+
             let Some(until) = self
                 .next_scan(&read)?
                 .filter(|_| !interrupt.is_terminated())
@@ -328,6 +341,7 @@ impl ReadService {
                 read.waiter = Some(read.scan.waiter());
                 continue;
             };
+
             let wait = read.deadline.saturating_duration_since(Instant::now());
             if let Some(fetches) = read.fetches.as_mut().filter(|_| !wait.is_zero()) {
                 fetches.send(&read.scan.positions, wait);
@@ -348,12 +362,14 @@ impl ReadService {
         read: &ActiveRead<O>,
     ) -> Result<Option<Instant>, FetchError> {
         let ActiveRead { scan, deadline, .. } = read;
-        if scan.output.is_enough() || O::POLICY.reports_positions && scan.positions.is_empty() {
+        let has_nothing_to_report = O::POLICY.reports_positions && scan.positions.is_empty();
+        if scan.output.is_enough() || has_nothing_to_report {
             return Ok(None);
         }
         if scan.topic.is_deleted() {
             return Err(FetchError::UnknownTopic(TopicRef::from(&scan.topic.name)));
         }
+
         let now = Instant::now();
         let until = match &read.fetches {
             Some(fetches)
@@ -367,15 +383,19 @@ impl ReadService {
             }
             _ => *deadline,
         };
+
         // A group member stays in a superseded topic until the other members have finished it too.
         let is_finished = scan.purpose != ReadPurpose::Group
             && self
                 .topics
                 .next_after(&scan.topic, &scan.positions)
                 .is_some();
-        if self.node.is_closed() || now >= until || is_finished || read.lacks_partitions() {
+        let is_over =
+            self.node.is_closed() || now >= until || is_finished || read.lacks_partitions();
+        if is_over {
             return Ok(None);
         }
+
         let held = scan.output.held();
         Ok(Some(held.map_or(until, |held| until.min(now + held))))
     }
@@ -418,19 +438,25 @@ impl ReadService {
         &self,
         mut read: Box<ActiveRead<O>>,
     ) -> Result<Box<ActiveRead<O>>, FetchError> {
-        // No pool counts the batches until this task runs again, so the read shrinks those of others from its wait until then.
+        // No memory pool accounts for the batches until this task runs again. So the read counts as active from now until then,
+        // which shrinks the allowance of other reads.
         let _reading = read.scan.max_bytes.reading();
         let member = (read.scan.purpose == ReadPurpose::Group).then(|| self.members.reading());
+
         loop {
             let turn = self.node.budget.begin_scan().await;
-            // A share of each partition would load a batch of each. The cache cannot keep the rests of so many readers.
-            if read.scan.max_bytes.is_crowded() || member.is_some() && self.members.is_crowded() {
+            // With many readers, let one partition fill the response. Taking a share from each partition would load a batch of
+            // each, and the cache cannot keep the unread remainders for so many readers.
+            let is_crowded =
+                read.scan.max_bytes.is_crowded() || (member.is_some() && self.members.is_crowded());
+            if is_crowded {
                 read.scan.output.prefer_runs();
             }
             if member.is_some() {
                 let bytes = read.scan.max_bytes.bytes().min(self.members.bytes());
                 read.scan.max_bytes = ReadAllowance::new(bytes);
             }
+
             let node = Arc::clone(&self.node);
             let ahead = Arc::clone(&self.ahead);
             let scan = self.node.on_disk(move |store| {
@@ -445,6 +471,7 @@ impl ReadService {
             let (scanned, next);
             (scanned, next, read) = scan.await?;
             self.ahead.start(&self.node, next);
+
             let ScanOutcome::Damaged(damaged) = scanned? else {
                 return Ok(read);
             };

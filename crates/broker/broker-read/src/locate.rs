@@ -125,6 +125,7 @@ impl ReadService {
             if let ReadStart::Cursor(cursor) = start {
                 check_cursor(topic, cursor)?;
             }
+
             let mut found = SortedMap::new();
             let mut local = Vec::new();
             let mut remote = Vec::new();
@@ -143,6 +144,7 @@ impl ReadService {
                     (None, _) => remote.push(*index),
                 }
             }
+
             let remote_start = match start {
                 ReadStart::Cursor(_) => &ReadStart::Earliest,
                 other => other,
@@ -152,6 +154,7 @@ impl ReadService {
                 rpc::resolve(&self.remote, topic.id, remote, remote_start),
             )
             .await;
+
             found.extend(local?);
             found.extend(remote);
             Ok(found)

@@ -38,7 +38,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RESOLVES_AT_ONCE: usize = 256;
 
-type Located = (Arc<Topic>, Result<Cursor, FetchError>);
+type ResolvedStart = (Arc<Topic>, Result<Cursor, FetchError>);
 
 impl ReadService {
     pub fn poll_topics<'a>(
@@ -55,15 +55,18 @@ impl ReadService {
                 (MultiReadStart::At(ReadStart::Earliest), 0) => ReadMode::Passive,
                 _ => mode,
             };
+
             let mut is_first = matches!(start, MultiReadStart::At(_));
             let mut cursor = self.first_cursor(&poll.topics, start).await?;
             let mut backoff = TopicBackoff::default();
+
             loop {
                 let mut matches = self.topics.matches(&poll.topics, may_read);
                 let is_first = std::mem::take(&mut is_first);
                 let planned =
                     self.lanes(&poll.topics, &matches.topics, &mut cursor, mode, is_first);
                 let (lanes, mut outages) = Box::pin(planned).await?;
+
                 let mut topics = Vec::new();
                 if poll.max_records > 0 {
                     let until = if outages.is_empty() {
@@ -72,16 +75,25 @@ impl ReadService {
                         until.min(Instant::now() + RESOLVE_RETRY_INTERVAL)
                     };
                     let changed = matches.changed();
-                    let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
-                    let found = found.await;
+                    let found = self
+                        .until_ready(&lanes, poll.prefer, &mut backoff, until, changed)
+                        .await;
+
                     let limits = (poll.max_records, poll.max_bytes.bytes());
                     let mut round = ReadRound::new(&lanes, &found.ready, limits);
-                    let state = (&mut cursor, &mut backoff);
-                    Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read)))
-                        .await;
+                    Box::pin(self.read_ready(
+                        &poll,
+                        &lanes,
+                        &mut round,
+                        &mut cursor,
+                        &mut backoff,
+                        (mode, may_read),
+                    ))
+                    .await;
                     topics = round.found;
                     outages = outages.merged(found.outages);
                 }
+
                 let is_over =
                     poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
                 if is_over || !topics.is_empty() {
@@ -100,7 +112,10 @@ impl ReadService {
     }
 
     /// Resolves a start position in each of several topics concurrently. Returns the results in no particular order.
-    fn locate_all(&self, starts: Vec<(Arc<Topic>, ReadStart)>) -> BoxFuture<'_, Vec<Located>> {
+    fn locate_all(
+        &self,
+        starts: Vec<(Arc<Topic>, ReadStart)>,
+    ) -> BoxFuture<'_, Vec<ResolvedStart>> {
         Box::pin(async move {
             let until = Instant::now() + RESOLVE_TIMEOUT;
             let mut calls = Vec::with_capacity(starts.len());
@@ -148,8 +163,8 @@ impl ReadService {
             MultiReadStart::At(start) => {
                 let start = start.position().ok_or(FetchError::ForeignCursor)?;
                 if start != StartAt::Earliest && self.node.cluster.has_majority() {
-                    // A topic that this node does not know yet would count as new. That skips nothing, so the read
-                    // continues after a failure.
+                    // Refresh the catalog, because a topic that this node does not know yet would count as new. A new topic is
+                    // read from its start, which skips nothing, so the read continues even if the refresh fails.
                     let _ = self.topics.refresh().await;
                 }
                 Box::pin(self.topics.check_named(set)).await?;
@@ -158,8 +173,8 @@ impl ReadService {
         }
     }
 
-    /// Brings the cursor's entries in line with the `matched` topics, and returns their lanes. A topic whose start is
-    /// unknown has an outage instead. The entry of a topic that the caller may not read now is kept.
+    /// Updates the cursor's entries to match the `matched` topics, and returns their lanes. A topic whose start is unknown gets
+    /// an outage instead of a lane. The cursor keeps the entry of a topic that the caller currently may not read.
     async fn lanes(
         &self,
         set: &TopicSet,
@@ -219,7 +234,7 @@ impl ReadService {
         match ReadStart::from(cursor.start) {
             start if is_first => start,
             _ if !self.topics.existed_at(topic, cursor.origin) => ReadStart::Earliest,
-            // The end has moved since the reader began.
+            // The topic's end has moved since the reader began, so start at the time at which it began.
             ReadStart::Latest => ReadStart::Time(cursor.origin.time),
             start => start,
         }
@@ -230,7 +245,8 @@ impl ReadService {
         poll: &MultiPollRequest,
         lanes: &[TopicPositions],
         round: &mut ReadRound,
-        (cursor, backoff): (&mut MultiCursor, &mut TopicBackoff),
+        cursor: &mut MultiCursor,
+        backoff: &mut TopicBackoff,
         (mode, may_read): (ReadMode, ReadAuthorizer<'_>),
     ) {
         let _reading = poll.max_bytes.reading();
@@ -251,6 +267,7 @@ impl ReadService {
             if poll.order != ReadOrder::Time {
                 request.max_bytes = max_bytes;
             }
+
             let mut polled = match self.poll(request).await {
                 // The right may have been revoked since the topic was matched.
                 _ if !may_read(&topic.name) => continue,
@@ -260,12 +277,14 @@ impl ReadService {
                     continue;
                 }
             };
+
             backoff
                 .outages
                 .extend(&topic.name, polled.unavailable.drain(..));
             if !round.take(&topic.name, &mut polled) && polled.cursor == before {
                 backoff.pause(topic.id);
             }
+
             if polled.cursor.topic() != topic.id {
                 cursor.topics.remove(&topic.id.into());
                 cursor.revision = self.node.catalog().revision();

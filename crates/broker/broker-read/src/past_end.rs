@@ -1,7 +1,8 @@
 //! Lets a reader start at the end of a partition whose leader it cannot reach.
 //!
-//! The reader's position is then a [placeholder](past_end) with the time of its start. The leader resolves that to the end which
-//! the log had at that time, so the reader gets what is published between the leader's return and its own next attempt.
+//! The reader's position is then a [placeholder](past_end) that holds the time at which the reader started. The leader resolves
+//! it to the end that the log had at that time. So the reader also gets the records that are published between the leader's
+//! return and the reader's next attempt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +23,11 @@ impl ReadService {
     pub fn end_at(&self, time: Timestamp) -> Option<Offset> {
         let catalog = self.node.catalog();
         let has_older_nodes = catalog.nodes_older_than(VERSION_OF_PAST_ENDS).count() > 0;
-        // A message of the same millisecond was published before the leader failed.
+        // Add a millisecond, because a message with the same timestamp was published before the leader failed.
         (!has_older_nodes).then(|| past_end(time.after(Duration::from_millis(1))))
     }
 
-    /// Gives a time to the ends that a read's first fetches have left unresolved.
+    /// Replaces each end that a read's first fetches have left unresolved by the placeholder for the end at the time `began`.
     pub(crate) fn date_ends<O>(&self, scan: &mut Scan<O>, began: Timestamp) {
         for (_, at) in &mut scan.positions {
             if *at == UNRESOLVED_END {
@@ -70,7 +71,8 @@ impl ReadService {
             None => Offset::MAX,
         };
 
-        // An earlier leader may have continued after that time. The timestamps tell, within the limits that this node knows.
+        // An earlier leader may have appended records after that time. Search by timestamp, within the bounds that this node
+        // knows.
         let lowest = self.topics.older_than(&replica, age);
         let topic = Arc::clone(topic);
         let found = self.node.on_disk(move |store| {

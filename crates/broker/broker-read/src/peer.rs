@@ -32,7 +32,8 @@ impl ReadService {
         &self,
         topic: Arc<Topic>,
         mut positions: Vec<(PartitionIndex, Offset)>,
-        (size, isolation): (FetchSize, Isolation),
+        size: FetchSize,
+        isolation: Isolation,
         mut wait: Duration,
         memory: &mut ResponseMemory,
     ) -> Result<Vec<FetchedPartition>, FetchError> {
@@ -77,7 +78,8 @@ impl ReadService {
         let parts = parts.into_iter().map(move |part| FetchedPartition {
             index: part.index,
             start: part.start,
-            // The caller resolves a placeholder to the first batch, or else to the end. Other partitions may have filled the response.
+            // The caller resolves a placeholder to the first batch, or to `end` if there is none. A part may be empty only
+            // because other partitions have filled the response, so report the resolved position as its end.
             end: match &part.batches {
                 Ok(run) if run.is_empty() && past_ends.contains(&part.index) => part.from,
                 _ => part.end,

@@ -1,5 +1,5 @@
-//! The positions of groups, queues and sessions in a topic with a past. They keep offsets under the id of each link, and this
-//! module leads them from one link to the next.
+//! The positions of groups, queues and sessions in a topic that has predecessors. Such readers store their offsets under the id
+//! of each link, and this module moves them from one link to the next.
 
 mod lag;
 mod seek;
@@ -23,7 +23,7 @@ type Positions = Vec<(PartitionId, Offset)>;
 type Commits = SortedMap<PartitionId, Offset>;
 
 impl ReadService {
-    /// Returns the cursor at which a reader continues, if it has finished closed logs at `positions`.
+    /// Returns the cursor at the start of the next link, if a reader at `positions` has finished the closed link `topic`.
     pub fn advance(
         &self,
         topic: TopicId,
@@ -35,7 +35,7 @@ impl ReadService {
         Some(Cursor::new(self.topics.by_id(next)?.id, []))
     }
 
-    /// Returns the ids of the cursors that lie ahead of all cursors with this id.
+    /// Returns the ids of the links that follow this one. A cursor in any of them is ahead of every cursor in this one.
     pub fn ids_ahead_of(&self, topic: TopicId) -> Vec<TopicId> {
         self.node.catalog().after(topic).collect()
     }
@@ -46,14 +46,15 @@ impl ReadService {
         link.is_closed() && is_behind && !self.topics.span(link, index).is_finished_at(offset)
     }
 
-    /// Returns the id of the cursors that lie in the oldest part of a topic.
+    /// Returns the id of a topic's oldest link.
     pub fn oldest_link(&self, topic: TopicId) -> TopicId {
         let predecessors = self.node.catalog().before(topic);
         predecessors.first().copied().unwrap_or(topic)
     }
 
-    /// Returns the oldest link that a group has not finished, and the start in its partitions without a commit. So all members
-    /// commit one link to its end before any continues in the next. `commits` returns the group's commits in some logs.
+    /// Returns the oldest link that a group has not finished, and the start for its partitions that have no commit. As a
+    /// result, all members commit one link to its end before any of them continues in the next. `commits` returns the group's
+    /// commits in the given logs.
     pub async fn resume(
         &self,
         name: &TopicName,
@@ -65,6 +66,7 @@ impl ReadService {
         if chain.links().len() == 1 {
             return Ok((current, start));
         }
+
         let commits = commits(chain.log_ids());
         let has_commit = |link: &&Arc<Topic>| commits.keys().any(|id| id.topic == link.id);
         let first = match chain.links().iter().find(has_commit) {
@@ -74,6 +76,7 @@ impl ReadService {
                 first.map_or(current.id, |it| it.id)
             }
         };
+
         for link in chain.links().iter().skip_while(|it| it.id != first) {
             let position = |index| {
                 (
@@ -96,6 +99,7 @@ impl ReadService {
             }
             start = ReadStart::Earliest;
         }
+
         Ok((current, start))
     }
 
@@ -137,6 +141,7 @@ impl ReadService {
             let topic = name.to_string();
             return Err(FetchError::Partition { topic, partition });
         }
+
         let has_commit = |link: &Arc<Topic>| commits.keys().any(|id| id.topic == link.id);
         let passed = chain.links().iter().position(has_commit).unwrap_or(0);
         // Links before the one that contains `start` count as fully read, and later ones as unread.
@@ -148,14 +153,17 @@ impl ReadService {
                 start = &reset.start;
                 start_in_next = &ReadStart::Earliest;
             }
+
             let is_moved = |index: &PartitionIndex| reset.partition.is_none_or(|it| it == *index);
             let (moved, others): (Vec<_>, Vec<_>) = link.indexes().partition(is_moved);
             positions.extend(self.positions_at(link, &moved, start).await?);
-            // The group had begun after this link. A commit in it must not send the other partitions back.
+            // The group began reading after this link. A new commit in it must not rewind the other partitions, so commit those
+            // at their ends.
             if at < passed {
                 positions.extend(self.positions_at(link, &others, &ReadStart::Latest).await?);
             }
         }
+
         Ok(positions)
     }
 
@@ -176,7 +184,8 @@ impl ReadService {
     }
 }
 
-/// Skips the unused offsets at the start of an origin log. Descriptions hide a commit of 0 there, and so its lag.
+/// Returns the first offset after the unused ones at the start of an origin log. Descriptions of a group would hide a commit at
+/// offset 0 there, and with it the lag.
 fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
     let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
     let mut holes = holes.into_iter().flatten();

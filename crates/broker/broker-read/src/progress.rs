@@ -67,8 +67,8 @@ impl<O: ScanOutput> ActiveRead<O> {
             && topic.partition_count() > self.partitions
     }
 
-    /// Returns true if the read stands among markers and aborted batches, and must continue. An empty response would claim that
-    /// no message follows, so that holds even after the deadline.
+    /// Returns true if the read has stopped among transaction markers and aborted batches, and must continue. That applies even
+    /// after the deadline, because an empty response would claim that no message follows.
     pub fn is_skipping(&self) -> bool {
         let Scan {
             output,
@@ -84,8 +84,8 @@ impl<O: ScanOutput> ActiveRead<O> {
             }
     }
 
-    /// Returns true if a read that [is skipping](Self::is_skipping) has its next batches. Before the deadline, the usual
-    /// fetches bring those of other nodes.
+    /// Returns true if the next batches of a read that [is skipping](Self::is_skipping) are available. Before the deadline, the
+    /// regular fetches bring the batches of remote partitions.
     pub(super) async fn has_more_to_skip(&mut self) -> bool {
         if !self.scan.has_updates() && Instant::now() >= self.deadline {
             self.first_response_wait = self.first_response_wait.max(FIRST_RESPONSE_WAIT_MAX);
@@ -103,8 +103,8 @@ impl<O: ScanOutput> ActiveRead<O> {
 
     /// Sets the partitions to fetch remotely. Returns true if the leaders' first responses are due.
     ///
-    /// A read that can join other reads' long polls defers them until there are records, or a leader is down. All those reads
-    /// then share them.
+    /// A read that can join the long polls of other reads defers the first responses until there are records, or a leader is
+    /// down. All the joined reads then share those responses.
     pub(super) fn follow_leaders(
         &mut self,
         calls: &Arc<SharedCalls>,
@@ -133,6 +133,7 @@ impl<O: ScanOutput> ActiveRead<O> {
                 }
             }
         }
+
         self.has_only_joined
             && (self.scan.has_updates()
                 || self.fetches.as_ref().is_some_and(|it| it.has_leader_down()))
@@ -149,28 +150,30 @@ impl<O: ScanOutput> ActiveRead<O> {
             fetches.restart();
         }
         fetches.send(&self.scan.positions, Duration::ZERO);
+
         let mut limit = Instant::now() + self.first_response_wait;
         let mut until = limit;
         while fetches.is_in_flight() {
-            if !O::POLICY.reports_positions
-                && !self.scan.output.needs_all_leaders()
-                && until == limit
-                && self.scan.has_updates()
-            {
+            let may_skip_slow_leaders =
+                !O::POLICY.reports_positions && !self.scan.output.needs_all_leaders();
+            if may_skip_slow_leaders && until == limit && self.scan.has_updates() {
                 until = limit.min(Instant::now() + SLOW_LEADER_WAIT);
             }
+
             match timeout_at(until, fetches.next()).await {
                 Ok(parts) => self.scan.receive(parts),
                 Err(_) if until < limit => return,
                 Err(_) => {
                     let is_overdue = Instant::now() >= self.deadline;
-                    if !((is_overdue || O::POLICY.reports_positions) && fetches.awaits_slow_link())
-                    {
+                    let waits_for_slow_link =
+                        (is_overdue || O::POLICY.reports_positions) && fetches.awaits_slow_link();
+                    if !waits_for_slow_link {
                         if is_overdue {
                             fetches.time_out();
                         }
                         return;
                     }
+
                     limit += SLOW_LINK_CHECK_INTERVAL;
                     until = limit;
                 }

@@ -56,6 +56,7 @@ impl ReadService {
         if !scan.topic.needs_leaders() || scan.positions.is_empty() {
             return Ok(false);
         }
+
         let poll = PollRequest {
             topic: scan.topic.name.clone(),
             partitions: Some(scan.positions.iter().map(|(index, _)| *index).collect()),
@@ -68,6 +69,7 @@ impl ReadService {
         let Some(polled) = polled.filter(|polled| polled.cursor.topic() == scan.topic.id) else {
             return Ok(false);
         };
+
         for (index, next) in &mut scan.positions {
             *next = polled.cursor.position(*index).unwrap_or(*next);
         }
@@ -91,7 +93,8 @@ impl ReadService {
         let Some(topic) = self.expect(&request.topic, start, until, pending()).await? else {
             return Ok(None);
         };
-        let known = self.node.catalog();
+
+        let catalog_before = self.node.catalog();
         let poll = PollRequest {
             topic: request.topic.clone(),
             partitions: partitions.clone(),
@@ -99,6 +102,7 @@ impl ReadService {
             max_records: request.max_records,
             wait: until.saturating_duration_since(Instant::now()),
         };
+
         match rpc::poll(&self.remote, node, poll).await {
             None => Ok(None),
             Some(Ok(polled)) => Ok(Some(self.with_unavailable_on(
@@ -110,7 +114,9 @@ impl ReadService {
                 *start = ReadStart::Earliest;
                 Ok(None)
             }
-            Some(Err(error)) => Err(self.confirm_range(&known, &request.topic, error).await),
+            Some(Err(error)) => Err(self
+                .confirm_range(&catalog_before, &request.topic, error)
+                .await),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::ReadService;
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 impl ReadService {
-    /// Passes the records to `note`. Until the topic's next change, it reads only the partitions that `since` names.
+    /// Passes the records to `note`. In the link that `since` belongs to, only the partitions that `since` names are read.
     pub async fn replay(
         &self,
         topic: &Arc<Topic>,
@@ -52,7 +52,7 @@ impl ReadService {
         } else {
             link.indexes().collect()
         };
-        // A message that waits behind an open transaction is published too.
+        // Read up to the high watermarks, because a message that waits behind an open transaction also counts as published.
         let ends = self.high_watermarks(link, &partitions).await?;
         let mut cursor = Cursor::new(link.id, from.iter().copied());
         loop {

@@ -305,13 +305,15 @@ impl ReadService {
             max_bytes: fetch.max_bytes as usize,
             max_records: fetch.max_records.map(|count| count as usize),
         };
+
         let led: Vec<PartitionEpoch> = positions.iter().map(|(led, _)| *led).collect();
         let led_topic = || self.topics.led_topic(topic, &led);
         let positions = positions.into_iter().map(|(led, at)| (led.index, at));
         let parts = self.read_for_peer(
             led_topic()?,
             positions.collect(),
-            (size, isolation),
+            size,
+            isolation,
             wait,
             memory,
         );
@@ -319,6 +321,7 @@ impl ReadService {
             Ok(parts) => parts,
             Err(error) => return Ok(Response::FetchFailed(error)),
         };
+
         if self.node.is_closed() {
             // Fail during shutdown: after an empty response, the caller would fetch again in a tight loop.
             return Err(Rejection::stopping());

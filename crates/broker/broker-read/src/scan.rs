@@ -158,6 +158,7 @@ impl<O: ScanOutput> Scan<O> {
         if self.output.is_empty() && self.topic.duplicates().is_some() {
             self.received.clone_from(&before);
         }
+
         for served in 0_usize.. {
             let (slot, position) = if let Some(&next) = ready.get(served) {
                 self.output
@@ -171,6 +172,7 @@ impl<O: ScanOutput> Scan<O> {
             } else {
                 break;
             };
+
             match self.read_partition(slot, position, reader, node) {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
@@ -181,10 +183,12 @@ impl<O: ScanOutput> Scan<O> {
                 }
             }
         }
+
         if !damaged.is_empty() {
             O::abort(self, before);
             return Ok(ScanOutcome::Damaged(damaged));
         }
+
         O::complete(self, &|| node.time());
         self.ended_in_skipped &= self.output.held().is_none();
         self.fetched.clear();
@@ -216,13 +220,13 @@ impl<O: ScanOutput> Scan<O> {
         }
     }
 
-    /// Returns whether a replica may lag behind a position that the reader has reached on another node, or has from a receipt
-    /// that did not wait for the followers.
+    /// Returns true if a valid position may lie beyond a replica's end. The reader may have reached it on another node, or
+    /// taken it from a receipt that did not wait for the followers.
     fn may_lag(&self, replica: &Replica, position: Offset) -> bool {
         if position <= replica.synced_end() {
             return true;
         }
-        // Readers of chains must learn that a position is out of range. An in-sync follower has all valid ones on disk.
+        // Readers of chains must be told that a position is out of range. An in-sync follower has every valid position on disk.
         let is_exact = self.purpose == ReadPurpose::Chain && self.topic.needs_leaders();
         self.reads_followers && !is_exact
     }
@@ -371,7 +375,8 @@ impl<O: ScanOutput> Scan<O> {
 }
 
 impl ScanRange<'_> {
-    /// Returns the end of the lost records that a batch marks, if the reader has not had them and gets gaps.
+    /// If a batch marks lost records that the reader has not passed, returns their end. Exact reads get no gaps, and so always
+    /// get `None`.
     pub(super) fn lost_before(&mut self, batch: &Batch) -> Option<Offset> {
         if !batch.header().is_control || self.purpose.is_exact() {
             return None;
@@ -381,7 +386,8 @@ impl ScanRange<'_> {
         (self.next < end).then_some(end)
     }
 
-    /// Moves towards `until` over the offsets of the topic's predecessors. A position among them means that nothing was read here.
+    /// Skips the offsets that belong to the topic's predecessors, but not beyond `until`. A position among those offsets means
+    /// that nothing has been read from this log yet.
     fn skip_predecessors(&mut self, until: Offset) {
         if self.next < until {
             let log = self.topic.partition_id(self.partition);
@@ -389,7 +395,7 @@ impl ScanRange<'_> {
         }
     }
 
-    /// Returns the gap that moves another node past a batch, if the batch is aborted.
+    /// Returns the gap that replaces an aborted batch in a response to another node, so that the node can advance past it.
     pub(super) fn gap_for_peer(&mut self, header: &BatchHeader) -> Option<Batch> {
         let is_filtered =
             self.purpose == ReadPurpose::Peer && self.isolation == Isolation::Committed;
@@ -431,6 +437,7 @@ impl ScanRange<'_> {
             if must_be_ready && !tail.iter().all(|it| it.is_ready()) {
                 return Err(Stop::NeedsStore);
             }
+
             if !tail.is_empty() {
                 output.take(self, &tail, BatchSource::TailCache);
             } else if !output.resume(self, replica) {
@@ -447,6 +454,7 @@ impl ScanRange<'_> {
                     Err(error) => self.skip_missing(output, self.store_error(error, replica))?,
                 }
             }
+
             if self.next == before || self.skipped >= SKIPPED_BYTES_MAX {
                 break;
             }

@@ -66,7 +66,7 @@ impl SharedCalls {
     pub(crate) fn fetch(self: &Arc<Self>, fetch: LeaderFetch) -> BoxFuture<'static, FetchResult> {
         let key = fetch.key();
         let wait = fetch.wait;
-        // An earlier call may resolve "latest" to an earlier offset.
+        // Do not join an earlier long poll with an unresolved position, because it may resolve "latest" to an earlier offset.
         let is_own = !wait.is_zero() && fetch.positions.iter().any(|(_, at)| is_unresolved(*at));
         let call = || Arc::clone(self).fetch_after_recent(fetch).boxed();
         if is_own {
@@ -112,25 +112,28 @@ impl SharedCalls {
             isolation,
             may_be_trimmed: size.max_records.is_some(),
         };
+
         let mut asked = Vec::with_capacity(fetch.positions.len());
         let mut room = size.max_bytes;
         for (partition, at) in &mut fetch.positions {
-            let known = self.recent.lock().read(log(*partition), at, &mut room);
-            if !known.is_empty() {
+            let recent = self.recent.lock().read(log(*partition), at, &mut room);
+            if !recent.is_empty() {
                 fetch.wait = Duration::ZERO;
             }
-            asked.push((*partition, *at, known));
+            asked.push((*partition, *at, recent));
         }
+
         fetch.size.max_bytes = room.max(1);
         let mut parts = rpc::fetch(&self.remote, fetch).await?;
-        for (part, (partition, at, mut known)) in parts.iter_mut().zip(asked) {
+        for (part, (partition, at, mut recent)) in parts.iter_mut().zip(asked) {
             self.recent.lock().add(log(partition), at, part);
-            if !known.is_empty() {
-                // An error concerns the later batches, and the next fetch gets it again.
-                known.extend(part.batches.iter().flatten().cloned());
-                part.batches = Ok(known);
+            if !recent.is_empty() {
+                // Drop any error: it concerns the batches after the recent ones, so the next fetch hits it again.
+                recent.extend(part.batches.iter().flatten().cloned());
+                part.batches = Ok(recent);
             }
         }
+
         Ok(parts)
     }
 }

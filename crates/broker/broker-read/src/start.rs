@@ -36,6 +36,7 @@ impl ReadService {
                             .await?
                     }
                 };
+
                 let partitions = partitions_asked(&topic, partitions.as_deref())?;
                 let mut positions = if O::POLICY.reports_positions {
                     self.located(&topic, &partitions, start).await?
@@ -55,6 +56,7 @@ impl ReadService {
                         output.fail(slot, error)?;
                     }
                 }
+
                 if O::POLICY.reports_positions {
                     (topic, positions.clone(), ReadPurpose::Exact)
                 } else {
@@ -62,6 +64,7 @@ impl ReadService {
                 }
             }
         };
+
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
         scan.reads_followers |= request.copy == Some(self.node.id());
         scan.isolation = request.isolation;
@@ -69,7 +72,7 @@ impl ReadService {
         Ok(ActiveRead::new(scan, until))
     }
 
-    /// Resolves a start to a cursor. The replicas of the node to `prefer` need no leader.
+    /// Resolves a start to a cursor. Partitions that have an in-sync replica on the node `prefer` do not need their leader.
     pub async fn resolve(
         &self,
         name: &TopicName,
@@ -85,6 +88,7 @@ impl ReadService {
         {
             return Ok(Cursor::awaiting());
         }
+
         let topic = self.link_to_read(name, &start, None, mode).await?;
         let partitions: Vec<_> = topic.indexes().collect();
         let is_in_sync = |index: &PartitionIndex| {
@@ -100,6 +104,7 @@ impl ReadService {
             }
             located => located?,
         };
+
         let snapshot = match &start {
             ReadStart::Cursor(cursor) => cursor.snapshot().cloned(),
             _ => None,
@@ -188,7 +193,7 @@ impl ReadService {
             return Ok(topic);
         };
         let mut link = self.with_subscription(before, mode).await;
-        // A change is dated a little ahead, so the time may lie in a later link.
+        // A change of mode or partitions is dated slightly in the future, so the requested time may lie in a later link.
         while matches!(start, ReadStart::Time(_))
             && let Some(next) = Box::pin(self.next_unless_found(&link, start)).await
         {

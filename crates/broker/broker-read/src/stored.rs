@@ -93,12 +93,14 @@ impl ScanOutput for BatchCollector {
         let from = span.next;
         let end = span.end;
         let left = self.bytes_left();
+
         let batches = batches.iter().map(|it| it.borrow().batch());
         let mut read = 0;
         for batch in batches.take_while(|it| it.header().base_offset < end) {
             if let Some(end) = span.lost_before(batch) {
                 return self.gap(span, end, GapReason::Damaged);
             }
+
             let gap = span.gap_for_peer(&batch.header());
             let batch = gap.as_ref().unwrap_or(batch);
             let header = batch.header();
@@ -110,10 +112,12 @@ impl ScanOutput for BatchCollector {
                 self.is_full = true;
                 return;
             }
+
             let (_, run) = self.runs.entry(span.slot).or_insert((from, Vec::new()));
             run.push(batch.clone());
             span.pass(header.last_offset);
         }
+
         // Stop reading this partition if this read took half of the remaining bytes: the next would probably not fit.
         let has_more = span.next < end && !matches!(source, BatchSource::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
@@ -165,12 +169,19 @@ impl ActiveRead<BatchCollector> {
                 .local(index)
                 .map(|it| (it.start(), it.visible_end(scan.isolation)));
             let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
+
             // Unknown bounds must not look like those of an empty partition.
             let is_unknown = bounds.is_none() && !scan.topic.is_local(index);
-            let silence = failed.get(&index).cloned();
-            let silence = silence.or_else(|| is_unknown.then(|| unanswered(&scan.topic, index)));
-            let error = scan.output.errors.remove(&slot);
-            let error = error.or_else(|| silence.map(FetchError::LeaderUnavailable));
+            let silence = failed
+                .get(&index)
+                .cloned()
+                .or_else(|| is_unknown.then(|| unanswered(&scan.topic, index)));
+            let error = scan
+                .output
+                .errors
+                .remove(&slot)
+                .or_else(|| silence.map(FetchError::LeaderUnavailable));
+
             let (from, batches) = match scan.output.runs.remove(&slot) {
                 Some((from, run)) => (from, Ok(run)),
                 None => (next, error.map_or(Ok(Vec::new()), Err)),
@@ -184,6 +195,7 @@ impl ActiveRead<BatchCollector> {
                 batches,
             });
         }
+
         parts
     }
 

@@ -84,7 +84,7 @@ impl ReadService {
 
                 let has_moved = polled.cursor != *position;
                 position.clone_from(&polled.cursor);
-                // In leader mode the order of the links holds, so a successor waits until this one is finished.
+                // In leader mode the links are read in order, so the successor is not read until this link is finished.
                 let must_wait =
                     topic.needs_leaders() && !self.has_finished_link(link, &partitions, position);
                 if has_moved || must_wait {

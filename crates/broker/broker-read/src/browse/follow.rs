@@ -68,8 +68,10 @@ impl ReadService {
         for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
             let survey = self.survey(request, topic).await;
             let known = survey.logs.iter().map(|(index, log)| (*index, log.end));
-            let unknown = survey.unavailable.iter();
-            let unknown = unknown.map(|it| (it.partition, UNRESOLVED_END));
+            let unknown = survey
+                .unavailable
+                .iter()
+                .map(|it| (it.partition, UNRESOLVED_END));
             let generation = updated(topic, None, known.chain(unknown).map(position));
             if topic.id == current.id || !self.is_finished(request, topic, &generation) {
                 generations.push(generation);
@@ -133,11 +135,13 @@ impl ReadService {
             ends.push((start, lane.position().offset, log.end.max(start)));
             lanes.push(lane);
         }
+
         page.add_unavailable(survey.unavailable);
         self.merge(page, topic, &mut lanes).await?;
+
         let mut positions = Vec::new();
         for (lane, (start, top, end)) in lanes.iter_mut().zip(ends) {
-            // A partition that failed before it gave any record keeps its place.
+            // A partition that failed before it returned any record keeps its position.
             if lane.has_failed && lane.position().offset == top {
                 positions.push(position((lane.index, start)));
             } else {
@@ -145,6 +149,7 @@ impl ReadService {
                 positions.push(position((lane.index, end)));
             }
         }
+
         Ok(updated(topic, before, positions))
     }
 
@@ -164,9 +169,12 @@ impl ReadService {
                 .binary_search_by_key(index, |it| it.partition);
             found.is_err()
         };
-        let positions = selected(request, &current).into_iter().filter(is_available);
-        let positions = positions.map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)));
-        let positions = positions.collect();
+        let positions = selected(request, &current)
+            .into_iter()
+            .filter(is_available)
+            .map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)))
+            .collect();
+
         let output = Decoder::new(1, ReadOrder::Partition);
         let scan = Scan::new(
             current,
@@ -175,6 +183,7 @@ impl ReadService {
             ReadAllowance::new(1),
             output,
         );
+
         let mut memory = ResponseMemory::default();
         let never = pin!(pending().fuse());
         // The next survey finds the record, or reports the failure.

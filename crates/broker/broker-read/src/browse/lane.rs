@@ -6,7 +6,7 @@ use std::ops::Range;
 use model::{Offset, PartitionIndex, Timestamp};
 use wire::cursor::{BrowseKind, BrowsePosition};
 
-use super::window::{Entry, Window};
+use super::window::{Window, WindowEntry};
 
 /// The factor by which a window grows after each read.
 const GROWTH: u64 = 4;
@@ -21,13 +21,13 @@ pub(super) struct Lane {
     unread: Range<Offset>,
     holes: Vec<Range<Offset>>,
     /// Matches and gaps, in reading order.
-    queue: VecDeque<Queued>,
+    queue: VecDeque<QueuedEntry>,
     /// The timestamp of the record that was examined last.
     time: Option<Timestamp>,
     /// The number of offsets in the next window; `None` before the first.
     window: Option<u64>,
-    /// The offset of a recent record, and a time that it has reached. The records after it arrived later, so they count as
-    /// at least that recent, whatever their timestamps.
+    /// The offset of a recent record, and a lower bound on its timestamp. The records after it arrived later, so they count as
+    /// at least that recent, regardless of their own timestamps.
     floor: Option<(Offset, Timestamp)>,
     /// The memory that the queue holds.
     pub(super) bytes: usize,
@@ -35,8 +35,8 @@ pub(super) struct Lane {
 }
 
 #[derive(Debug)]
-struct Queued {
-    entry: Entry,
+struct QueuedEntry {
+    entry: WindowEntry,
     /// The number of records that the page passes with this entry: itself, and the non-matching ones after it.
     records: u64,
 }
@@ -76,7 +76,7 @@ impl Lane {
     /// Returns the position before the first entry that the page has not taken.
     pub(super) fn position(&self) -> BrowsePosition {
         let (offsets, time) = match self.queue.front() {
-            Some(Queued { entry, .. }) => (&entry.offsets, entry.time),
+            Some(QueuedEntry { entry, .. }) => (&entry.offsets, entry.time),
             None => (&self.unread, self.time),
         };
         let floor = self.floor.filter(|(from, _)| offsets.end > *from);
@@ -92,7 +92,8 @@ impl Lane {
         }
     }
 
-    /// Returns the lane's place in the merge, lowest first. A lane of unknown time precedes all others.
+    /// Returns the lane's rank in the merge, where the lowest goes first. A lane whose timestamp is unknown precedes all
+    /// others.
     pub(super) fn rank(&self) -> i64 {
         match self.position().time.map(Timestamp::as_millis) {
             None => i64::MIN,
@@ -123,11 +124,13 @@ impl Lane {
     pub(super) fn receive(&mut self, mut window: Window, window_max: u64) -> u64 {
         let size = window.offsets.end.since(window.offsets.start);
         let records = window.entries.len() as u64;
+
         // Scaling by the share of offsets that have records crosses the holes of a compacted log quickly.
         let by_bytes = WINDOW_BYTES.saturating_mul(size) / (window.bytes as u64).max(1);
         let by_records = window_max.saturating_mul(size) / records.max(1);
         let next = size.saturating_mul(GROWTH).min(by_bytes).min(by_records);
         self.window = Some(next.max(1));
+
         if self.is_forward {
             self.unread.start = window.offsets.end;
         } else {
@@ -135,6 +138,7 @@ impl Lane {
             window.entries.reverse();
         }
         self.skip_holes();
+
         let mut passed = 0;
         for mut entry in window.entries {
             let records = u64::from(entry.is_record());
@@ -142,18 +146,19 @@ impl Lane {
             self.time = entry.time;
             if entry.is_shown() {
                 self.bytes += entry.bytes();
-                self.queue.push_back(Queued { entry, records });
+                self.queue.push_back(QueuedEntry { entry, records });
             } else {
                 let last = self.queue.back_mut();
                 *last.map_or(&mut passed, |it| &mut it.records) += records;
             }
         }
+
         passed
     }
 
     /// Takes the next entry, with the number of records that the page passes with it.
-    pub(super) fn pop(&mut self) -> Option<(Entry, u64)> {
-        let Queued { entry, records } = self.queue.pop_front()?;
+    pub(super) fn pop(&mut self) -> Option<(WindowEntry, u64)> {
+        let QueuedEntry { entry, records } = self.queue.pop_front()?;
         self.bytes -= entry.bytes();
         Some((entry, records))
     }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use wire::cursor::{BrowseCursor, BrowseKind};
 
 use super::lane::Lane;
-use super::window::{Content, Entry};
+use super::window::{EntryContent, WindowEntry};
 use crate::ReadService;
 
 /// The limits of one request's search, after which it starts no further read.
@@ -70,6 +70,7 @@ impl ReadService {
         if merge.order.is_empty() || page.is_full() {
             return Ok(());
         }
+
         let _permit = self.node.budget.browses.acquire().await;
         let _reading = page.request.max_bytes.reading();
         let mut may_hide = page.request.cursor.kind == BrowseKind::Newest;
@@ -84,6 +85,7 @@ impl ReadService {
                 .await;
                 continue;
             }
+
             match merge
                 .change(slot, |lane| Some((lane.index, lane.pop()?)))
                 .flatten()
@@ -93,11 +95,13 @@ impl ReadService {
                 None => break,
             }
         }
+
         lanes.iter_mut().for_each(Lane::rewind);
         Ok(())
     }
 
-    /// Finds the lanes that have a record newer than `newest` behind old ones, as after a replay, and moves them to the front.
+    /// Finds the lanes in which a record newer than `newest` is hidden behind records with old timestamps, as happens after a
+    /// replay. Moves those lanes to the front of the merge.
     async fn raise_hidden_lanes(
         &self,
         topic: &Arc<Topic>,
@@ -111,6 +115,7 @@ impl ReadService {
             .iter()
             .filter_map(|(_, slot)| Some((*slot, merge.lanes.get(*slot)?.position())));
         let lanes = SortedMap::from_iter(lanes.map(|(slot, it)| (it.partition, (slot, it.offset))));
+
         let unread_from = async |indexes: Vec<PartitionIndex>, time| {
             let mut found = self
                 .located(topic, &indexes, &ReadStart::Time(time))
@@ -119,21 +124,24 @@ impl ReadService {
             found.retain(|(index, at)| lanes.get(index).is_some_and(|(_, end)| at < end));
             Some(SortedMap::from_iter(found))
         };
+
         let hidden = unread_from(lanes.keys().copied().collect(), time)
             .await
             .filter(|it| !it.is_empty())?;
-        // One timestamp in the future would keep its whole lane in front.
+        // Exclude lanes with a timestamp in the future, because one such record would keep its whole lane in front.
         let future = unread_from(
             hidden.keys().copied().collect(),
             self.node.time().after(CLOCK_SKEW_MAX),
         )
         .await?;
+
         for (index, from) in hidden
             .into_iter()
             .filter(|(index, _)| !future.contains_key(index))
         {
             merge.change(lanes.get(&index)?.0, |lane| lane.set_floor(from, time));
         }
+
         Some(())
     }
 
@@ -148,13 +156,17 @@ impl ReadService {
         let (first, window_max) = page.window_sizes(merge.order.len());
         let count = CONCURRENT_BYTES_MAX / topic.max_message_bytes().max(1);
         let leader = |index| topic.partition(index)?.agreed().leader;
-        let lanes = merge.order.iter();
-        let lanes = lanes.filter_map(|(_, slot)| Some((*slot, merge.lanes.get(*slot)?)));
+        let lanes = merge
+            .order
+            .iter()
+            .filter_map(|(_, slot)| Some((*slot, merge.lanes.get(*slot)?)));
+
         let mut reads = FuturesUnordered::new();
         for (slot, lane) in lanes.take(count.clamp(1, CONCURRENT_READS_MAX)) {
             if lane.has_queued() {
                 continue;
             }
+
             let index = lane.index;
             let offsets = lane.next_window(first);
             let outage = leader(index).and_then(|node| page.failed_leaders.get(&node).cloned());
@@ -166,6 +178,7 @@ impl ReadService {
                 (slot, index, window)
             });
         }
+
         while let Some((slot, index, window)) = reads.next().await {
             match window {
                 Ok(window) => {
@@ -189,6 +202,7 @@ impl ReadService {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -216,7 +230,8 @@ impl<'a> Merge<'a> {
         Some(result)
     }
 
-    /// Drops the queues whose turn is furthest away. The nearest one always stays, so that the merge advances.
+    /// Drops the queues of the lanes that are last in the merge order. The first lane always keeps its queue, so that the merge
+    /// advances.
     fn shrink_to(&mut self, bytes_max: usize) {
         for (_, slot) in self.order.iter().rev() {
             let lane = self.lanes.get_mut(*slot);
@@ -292,15 +307,15 @@ impl<'a> Page<'a> {
         }
     }
 
-    fn add(&mut self, index: PartitionIndex, entry: Entry, records: u64) {
+    fn add(&mut self, index: PartitionIndex, entry: WindowEntry, records: u64) {
         self.scanned += records;
         match entry.content {
-            Content::Match(record) => {
+            EntryContent::Match(record) => {
                 self.bytes += record.delivered.record.size();
                 self.records.push(*record);
             }
-            Content::Gap(reason) => self.add_gap(index, entry.offsets, reason),
-            Content::Mismatch => {}
+            EntryContent::Gap(reason) => self.add_gap(index, entry.offsets, reason),
+            EntryContent::Mismatch => {}
         }
     }
 

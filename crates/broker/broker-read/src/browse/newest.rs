@@ -59,7 +59,7 @@ impl ReadService {
         let mut start = None;
         loop {
             let page = self.page(&request).await?;
-            // The newest records may be in that partition.
+            // Fail if a partition is unavailable, because it may have the newest records.
             if let Some(outage) = page.unavailable.first() {
                 return Err(FetchError::LeaderUnavailable(match outage.node {
                     Some(_) => Outage::LeaderTimeout,
@@ -74,7 +74,7 @@ impl ReadService {
                 .filter(|start| page.records.iter().all(|it| it.topic == start.topic()))
                 .map(|start| start.before(found.map(|it| (it.partition, it.offset))));
 
-            // The reader gets one copy of a retried message.
+            // Count a retried message only once, because the reader gets only one copy of it.
             let counted = page.records.iter().filter(|it| !self.is_second_copy(it));
             request.max_records = request.max_records.saturating_sub(counted.count());
             let is_late = request.search.is_some() && Instant::now() >= until;

@@ -12,7 +12,8 @@ use sorted::{Order as _, SortedMap, SortedSet};
 use super::selected;
 use crate::{ReadService, rpc};
 
-/// An origin log that has not reached this node is in neither list.
+/// The log bounds of a topic's partitions, and the partitions that are unavailable. An origin log that has not reached this
+/// node is in neither list.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) logs: SortedMap<PartitionIndex, LogBounds>,
@@ -55,10 +56,12 @@ impl ReadService {
                 remote.insert(index);
             }
         }
+
         survey.unavailable = self.away(topic, remote.iter().copied());
         for away in &survey.unavailable {
             remote.remove(&away.partition);
         }
+
         let asked = remote.iter().copied().collect();
         let mut extents = rpc::visible_offsets(
             &self.remote,
@@ -82,6 +85,7 @@ impl ReadService {
                 None => survey.fail(topic, index, &Outage::NoLeader),
             }
         }
+
         survey
     }
 }

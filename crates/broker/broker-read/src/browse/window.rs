@@ -30,20 +30,20 @@ const SHRINK_FACTOR: u64 = 4;
 pub(super) struct Window {
     pub(super) offsets: Range<Offset>,
     /// In offset order.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<WindowEntry>,
     /// The size of the records that were read.
     pub(super) bytes: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct WindowEntry {
     pub(super) offsets: Range<Offset>,
     pub(super) time: Option<Timestamp>,
-    pub(super) content: Content,
+    pub(super) content: EntryContent,
 }
 
 #[derive(Debug)]
-pub(super) enum Content {
+pub(super) enum EntryContent {
     Match(Box<BrowsedRecord>),
     Mismatch,
     Gap(GapReason),
@@ -67,7 +67,7 @@ impl ReadService {
             if window.offsets.end == offsets.end {
                 // Going backwards, deleted records are simply the end of the partition.
                 let is_deleted =
-                    |it: &Entry| matches!(it.content, Content::Gap(GapReason::Deleted));
+                    |it: &WindowEntry| matches!(it.content, EntryContent::Gap(GapReason::Deleted));
                 window.entries.retain(|it| !is_deleted(it));
                 return Ok(window);
             }
@@ -101,7 +101,7 @@ impl ReadService {
                 .map(|it| it.record.size())
                 .sum::<usize>();
             let gaps = polled.gaps.iter().filter(|gap| gap.from < end);
-            entries.extend(gaps.map(|gap| Entry::gap(gap, end)));
+            entries.extend(gaps.map(|gap| WindowEntry::gap(gap, end)));
             entries.extend(examine(request, topic.id, polled.records).await?);
         }
         entries.order_by_key(|it| it.offsets.start);
@@ -135,26 +135,26 @@ impl ReadService {
     }
 }
 
-impl Entry {
+impl WindowEntry {
     fn gap(gap: &Gap, end: Offset) -> Self {
         Self {
             offsets: gap.from..gap.to.min(end),
             time: None,
-            content: Content::Gap(gap.reason),
+            content: EntryContent::Gap(gap.reason),
         }
     }
 
     pub(super) const fn is_record(&self) -> bool {
-        !matches!(self.content, Content::Gap(_))
+        !matches!(self.content, EntryContent::Gap(_))
     }
 
     pub(super) const fn is_shown(&self) -> bool {
-        !matches!(self.content, Content::Mismatch)
+        !matches!(self.content, EntryContent::Mismatch)
     }
 
     /// Returns the approximate memory of the entry.
     pub(super) fn bytes(&self) -> usize {
-        let Content::Match(found) = &self.content else {
+        let EntryContent::Match(found) = &self.content else {
             return size_of::<Self>();
         };
         let record = &found.delivered.record;
@@ -168,17 +168,17 @@ async fn examine(
     request: &BrowseRequest,
     topic: TopicId,
     records: Vec<Delivered>,
-) -> Result<Vec<Entry>, FetchError> {
+) -> Result<Vec<WindowEntry>, FetchError> {
     const INLINE_BYTES_MAX: usize = 64 * 1024;
     let bytes: usize = records.iter().map(|it| it.record.size()).sum();
     let search = request.search.clone();
     let truncate = request.truncate;
-    let entry = move |it: &Delivered| Entry {
+    let entry = move |it: &Delivered| WindowEntry {
         offsets: it.offset..it.offset.saturating_add(1),
         time: Some(it.record.timestamp.unwrap_or_default()),
         content: match &search {
-            Some(search) if !search.matches(&it.record) => Content::Mismatch,
-            _ => Content::Match(Box::new(BrowsedRecord::new(topic, it, truncate))),
+            Some(search) if !search.matches(&it.record) => EntryContent::Mismatch,
+            _ => EntryContent::Match(Box::new(BrowsedRecord::new(topic, it, truncate))),
         },
     };
     let work = move || records.iter().map(entry).collect();

@@ -22,12 +22,12 @@ const CALLS_AT_ONCE_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Bounds {
     logs: SortedMap<PartitionId, Result<Range<Offset>, FetchError>>,
-    /// As remote leaders have reported them.
+    /// The watermarks that remote leaders have reported.
     pub(super) watermarks: SortedMap<PartitionId, Watermarks>,
     pub(super) isolation: Isolation,
 }
 
-type Found = Vec<(
+type RemoteBounds = Vec<(
     PartitionId,
     Result<(Range<Offset>, Option<Watermarks>), FetchError>,
 )>;
@@ -47,7 +47,7 @@ impl Bounds {
         logs: &[ChainLog],
     ) -> Result<Option<Offset>, FetchError> {
         for log in logs {
-            // Only a transaction keeps a leader's log from reaching its final end.
+            // In leader mode, only an open transaction keeps the readable end of a log below its final end.
             if log.topic.needs_leaders()
                 && let Some(Ok(known)) = self.logs.get(&log.id())
                 && log
@@ -122,11 +122,13 @@ impl ReadService {
             let (_, partitions) = link.or_insert_with(|| (&log.topic, SortedSet::new()));
             partitions.insert(log.index);
         }
-        let calls = remote.into_values();
+
         let isolation = bounds.isolation;
-        let calls: Vec<_> = calls
+        let calls: Vec<_> = remote
+            .into_values()
             .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions, isolation)))
             .collect();
+
         let mut responses = stream::iter(calls).run_unordered(CALLS_AT_ONCE_MAX);
         while let Some(found) = responses.next().await {
             for (log, found) in found {
@@ -143,7 +145,7 @@ impl ReadService {
         topic: &Topic,
         partitions: SortedSet<PartitionIndex>,
         isolation: Isolation,
-    ) -> Found {
+    ) -> RemoteBounds {
         let partitions = Vec::from_iter(partitions);
         let extents =
             rpc::visible_offsets(&self.remote, topic.id, partitions.clone(), isolation).await;
@@ -159,8 +161,9 @@ impl ReadService {
 
     /// Subscribes this node to the gossip links among these logs, each with the position of its reader.
     ///
-    /// Clients read each origin log on the node that writes it, so such a read does not subscribe: every node would
-    /// store every log. A position beyond the local end shows that the node has lost records, and must pull them.
+    /// Clients read each origin log on the node that writes it, so such a read does not subscribe; otherwise every node would
+    /// store every log. The exception is a position beyond the local end, which shows that the node has lost records and must
+    /// pull them.
     pub(super) async fn subscribe_for(&self, logs: Vec<(&ChainLog, Offset)>, mode: ReadMode) {
         let mut links = SortedMap::new();
         for (log, position) in logs {

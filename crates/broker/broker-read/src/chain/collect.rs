@@ -18,7 +18,7 @@ use crate::output::{BatchSource, OutputPolicy, ScanOutput};
 use crate::scan::ScanRange;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ResponseLimits {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) reports_skips: bool,
@@ -29,7 +29,7 @@ pub(super) struct Limits {
 /// The size of a response, shared by the collectors of all its links.
 #[derive(Debug)]
 pub(super) struct ResponseSize {
-    limits: Limits,
+    limits: ResponseLimits,
     bytes: AtomicUsize,
     /// The bytes that were read from the store but did not fit their partition's limit.
     discarded: AtomicUsize,
@@ -43,13 +43,13 @@ pub(super) struct Collector {
     /// The smaller of the request's limit and the current share.
     max_bytes: usize,
     /// One for each of the scan's positions.
-    pub(super) slots: Vec<Slot>,
+    pub(super) slots: Vec<PartitionSlot>,
     /// The log bounds that remote leaders have reported.
     pub(super) bounds: SortedMap<PartitionIndex, (Range<Offset>, Option<Watermarks>)>,
 }
 
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(super) struct PartitionSlot {
     bytes_left: usize,
     /// The offset at which this link's part of the partition ends.
     stop: Offset,
@@ -59,7 +59,7 @@ pub(super) struct Slot {
 }
 
 impl ResponseSize {
-    pub(super) fn new(limits: Limits) -> Arc<Self> {
+    pub(super) fn new(limits: ResponseLimits) -> Arc<Self> {
         Arc::new(Self {
             limits,
             bytes: AtomicUsize::new(0),
@@ -104,15 +104,17 @@ impl ResponseSize {
         false
     }
 
-    /// Ends a response that has used seven eighths of the node's share. A read for the rest would seldom fit, and would spoil
-    /// what was read ahead. The request's own limit is filled to the end, as in Kafka.
+    /// Ends a response that has used seven eighths of the share of memory that the node allows it. A read for the remainder
+    /// would seldom fit, and would waste the batches that were read ahead. If the request's own limit is the tighter one, the
+    /// response is filled completely, as in Kafka.
     fn end_near_share(&self, share: usize) {
         if share < self.limits.max_bytes && self.bytes.load(Relaxed) > share - share / 8 {
             self.is_full.store(true, Relaxed);
         }
     }
 
-    /// Limits the reads that yield nothing. Otherwise a request with small limits would load one batch of each partition.
+    /// Counts a batch that was read but did not fit, and ends the response once those add up to `max_bytes`. Otherwise a
+    /// request with small limits would load one batch of each partition.
     fn discard(&self, size: usize, max_bytes: usize) {
         if self.discarded.fetch_add(size, Relaxed) + size >= max_bytes {
             self.is_full.store(true, Relaxed);
@@ -120,7 +122,7 @@ impl ResponseSize {
     }
 }
 
-impl Slot {
+impl PartitionSlot {
     pub(super) const fn new(max_bytes: usize, stop: Offset) -> Self {
         Self {
             bytes_left: max_bytes,
@@ -133,7 +135,7 @@ impl Slot {
 }
 
 impl Collector {
-    pub(super) fn new(size: &Arc<ResponseSize>, slots: Vec<Slot>) -> Self {
+    pub(super) fn new(size: &Arc<ResponseSize>, slots: Vec<PartitionSlot>) -> Self {
         Self {
             size: Arc::clone(size),
             max_bytes: size.limits.max_bytes,
@@ -166,6 +168,7 @@ impl ScanOutput for Collector {
         let Some(slot) = self.slots.get_mut(span.slot) else {
             return;
         };
+
         let end = span.end.min(slot.stop);
         let mut taken = 0;
         let is_from_store = matches!(source, BatchSource::Store(..));
@@ -186,6 +189,7 @@ impl ScanOutput for Collector {
                 slot.is_closed = true;
                 break;
             }
+
             if self.size.limits.keeps_batches {
                 slot.batches.push(batch.clone());
             }
@@ -193,6 +197,7 @@ impl ScanOutput for Collector {
             taken += header.size;
             span.pass(header.last_offset);
         }
+
         // After a read that took over half of the remaining bytes, the next batch would probably not fit.
         let is_nearly_full = is_from_store && span.next < end && taken > wanted / 2;
         slot.is_closed |= is_nearly_full || span.next >= slot.stop;

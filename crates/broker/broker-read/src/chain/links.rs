@@ -21,13 +21,13 @@ use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep_until};
 use wire::Batch;
 
-use super::collect::{Collector, ResponseSize, Slot};
+use super::collect::{Collector, PartitionSlot, ResponseSize};
 use crate::stored::unanswered;
 use crate::{ActiveRead, Interrupt, ReadPurpose, ReadService, Scan};
 
 /// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
 const FORWARDED_AT_ONCE_MAX: usize = 8;
-/// The minimum wait for a remote leader's first response, in addition to the failure grace. A partition without one is
+/// The minimum wait for a remote leader's first response, in addition to the failure grace. A partition without a response is
 /// reported as unavailable, and some Kafka consumers then rejoin their group.
 const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
 
@@ -53,10 +53,11 @@ pub(super) struct LinkPart {
 impl LinkRead {
     pub(super) fn new(
         topic: Arc<Topic>,
-        slots: Vec<((PartitionIndex, Offset), Slot)>,
+        slots: Vec<((PartitionIndex, Offset), PartitionSlot)>,
         size: &Arc<ResponseSize>,
         share: &ReadAllowance,
-        (reads_followers, isolation): (bool, Isolation),
+        reads_followers: bool,
+        isolation: Isolation,
         until: Instant,
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
@@ -86,6 +87,7 @@ impl LinkRead {
                 return vec![part; self.partitions];
             }
         };
+
         let failed = read.stop();
         let remote = read.scan.remote_partitions();
         let Scan {
@@ -94,15 +96,19 @@ impl LinkRead {
             output,
             ..
         } = read.scan;
+
         let slots = positions.into_iter().zip(output.slots);
         let parts = slots.map(|((index, next), slot)| {
             let bounds = output.bounds.get(&index).cloned();
             let is_silent =
                 self.has_run && bounds.is_none() && remote.binary_search(&index).is_ok();
-            let outage = failed.get(&index).cloned();
-            let outage = outage.or_else(|| is_silent.then(|| unanswered(&topic, index)));
-            let outage = outage.map(FetchError::LeaderUnavailable);
+            let outage = failed
+                .get(&index)
+                .cloned()
+                .or_else(|| is_silent.then(|| unanswered(&topic, index)))
+                .map(FetchError::LeaderUnavailable);
             let error = slot.error.or(outage);
+
             LinkPart {
                 // Batches come first; the next read meets the error again.
                 error: error.filter(|_| slot.batches.is_empty()),

@@ -1,7 +1,7 @@
 //! Finds offsets in the partitions of a chain: their bounds, and records by timestamp.
 //!
-//! The time index only gives a search its start. It also covers control batches, duplicates and uncommitted or deleted
-//! records, so the result comes from the batches that a reader would get.
+//! The time index only provides the offset at which a search starts. The index also covers control batches, duplicates and
+//! uncommitted or deleted records, so the result comes from the batches that a reader would get.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use super::bounds::Bounds;
-use super::collect::{Limits, ResponseSize, Slot};
+use super::collect::{PartitionSlot, ResponseLimits, ResponseSize};
 use super::links::LinkRead;
 use crate::{ReadService, rpc};
 
@@ -24,7 +24,7 @@ const SEARCHES_AT_ONCE_MAX: usize = 4;
 const ONE_BATCH: usize = 1;
 const READ_BYTES: usize = 1024 * 1024;
 
-type Found = Result<Option<FoundOffset>, FetchError>;
+type OffsetLookup = Result<Option<FoundOffset>, FetchError>;
 /// A partition of a chain, or the reason why the caller cannot see the chain.
 type Query = (Result<Arc<Chain>, FetchError>, PartitionIndex, OffsetQuery);
 
@@ -35,7 +35,7 @@ impl ReadService {
         queries: Vec<Query>,
         mode: ReadMode,
         isolation: Isolation,
-    ) -> Vec<Found> {
+    ) -> Vec<OffsetLookup> {
         // A transaction may still be open in a closed link.
         let may_end_early =
             isolation == Isolation::Committed && rpc::has_transactions(&self.remote);
@@ -48,7 +48,7 @@ impl ReadService {
         });
         let queries: Vec<Result<_, FetchError>> = queries.collect();
         let logs = queries.iter().flatten().flat_map(|(logs, query)| {
-            // A final end is in the catalog.
+            // The latest offset of a log with a final end needs no lookup, because the catalog has it.
             let is_needed = |log: &&ChainLog| {
                 *query != OffsetQuery::Latest
                     || !log.span.is_final()
@@ -74,7 +74,7 @@ impl ReadService {
         &self,
         query: &Result<(Vec<ChainLog>, OffsetQuery), FetchError>,
         bounds: &Bounds,
-    ) -> Found {
+    ) -> OffsetLookup {
         let (logs, query) = query.as_ref().map_err(Clone::clone)?;
         let bound = |offset| FoundOffset {
             offset,
@@ -102,7 +102,12 @@ impl ReadService {
     }
 
     /// Returns the first record in `offsets` whose timestamp is at least `time`.
-    async fn first_at(&self, log: &ChainLog, offsets: Range<Offset>, time: Timestamp) -> Found {
+    async fn first_at(
+        &self,
+        log: &ChainLog,
+        offsets: Range<Offset>,
+        time: Timestamp,
+    ) -> OffsetLookup {
         let Some(from) = self.indexed(log, &offsets, time).await? else {
             return Ok(None);
         };
@@ -127,7 +132,7 @@ impl ReadService {
     }
 
     /// Returns the first record in `offsets` that has the largest timestamp.
-    async fn newest(&self, log: &ChainLog, offsets: Range<Offset>) -> Found {
+    async fn newest(&self, log: &ChainLog, offsets: Range<Offset>) -> OffsetLookup {
         if offsets.is_empty() {
             return Ok(None);
         }
@@ -183,7 +188,7 @@ impl ReadService {
         offsets: &Range<Offset>,
         time: Timestamp,
     ) -> Result<Option<Offset>, FetchError> {
-        // Without a match the lookup returns the end of the replica, and that of an origin log may be behind.
+        // Without a match, the lookup returns the end of the replica, and the local replica of an origin log may lag behind.
         let end = match log.topic.replica(log.index) {
             _ if log.topic.needs_leaders() => offsets.end,
             replica => replica.map_or(Offset::ZERO, |it| it.end().min(offsets.end)),
@@ -205,13 +210,16 @@ impl ReadService {
         rest: &mut Range<Offset>,
         max_bytes: usize,
     ) -> Result<Vec<Batch>, FetchError> {
-        let size = ResponseSize::new(Limits {
+        let size = ResponseSize::new(ResponseLimits {
             min_bytes: 0,
             max_bytes,
             reports_skips: true,
             keeps_batches: true,
         });
-        let slots = vec![((log.index, rest.start), Slot::new(max_bytes, rest.end))];
+        let slots = vec![(
+            (log.index, rest.start),
+            PartitionSlot::new(max_bytes, rest.end),
+        )];
         let topic = Arc::clone(&log.topic);
         let share = ReadAllowance::default();
         let mut link = LinkRead::new(
@@ -219,11 +227,14 @@ impl ReadService {
             slots,
             &size,
             &share,
-            (false, Isolation::Uncommitted),
+            false,
+            Isolation::Uncommitted,
             Instant::now(),
         );
+
         Box::pin(self.read_link(&mut link)).await;
         let part = link.into_parts().pop().unwrap_or_default();
+
         let next = match part.error {
             None => part.next,
             Some(FetchError::OutOfRange { wanted, start, .. }) if wanted < start => start,

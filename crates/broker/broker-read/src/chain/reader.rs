@@ -137,19 +137,21 @@ impl PartitionReader {
             Some((_, Err(error))) => Err(error),
             None => Ok(start),
         };
+
         let watermarks_of = |log: &ChainLog| {
             let reported = bounds.watermarks.get(&log.id()).copied();
             reported.or_else(|| log.topic.in_sync_replica(log.index)?.watermarks())
         };
         let watermarks = self.logs.last().and_then(watermarks_of);
+
         // A transaction that is open in a predecessor holds back the later links too.
         let held_from = self
             .log()
             .filter(|it| it.span.is_final())
-            .and_then(watermarks_of);
-        let held_from = held_from
+            .and_then(watermarks_of)
             .filter(|it| it.stable < it.high)
             .map(|it| it.stable);
+
         let LinkPart { batches, next, .. } = self.part;
         match self.part.error {
             None => {
@@ -166,6 +168,7 @@ impl PartitionReader {
                     Some(at) if bounds.isolation == Isolation::Committed => at.max(next),
                     held_from => held_from.unwrap_or(stable_end),
                 };
+
                 Ok(ChainReadResult {
                     batches: batches.into_iter().map(Batch::without_signature).collect(),
                     next,
@@ -185,8 +188,8 @@ impl PartitionReader {
     }
 }
 
-/// Returns the offset that no valid position exceeds, unless only a read from the log's leader can tell. Of an open
-/// origin log, only its writer knows the end.
+/// Returns the highest valid position in a log, or `None` if only a read from the log's leader can tell. The end of an open
+/// origin log is known only on the node that writes it.
 fn final_end(log: &ChainLog) -> Option<Offset> {
     log.span.end().or_else(|| {
         let own = log.topic.as_gossip()?.own_log()?;

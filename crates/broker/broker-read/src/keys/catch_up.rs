@@ -1,7 +1,8 @@
-//! Handles a snapshot's reader that comes from a node with more records of a gossip topic than this one has.
+//! Handles a snapshot reader that has moved here from a node with more records of a gossip topic than this node has.
 //!
-//! This node cannot tell whether a record loses against those that it lacks. It waits while they arrive. If they do not, it
-//! answers with what it has, and moves the cursor back, so that the reader passes them again later.
+//! This node cannot tell whether a record is superseded by one that it lacks. It waits as long as the missing records keep
+//! arriving. If they stop, it responds with what it has, and moves the cursor back so that the reader reads those offsets again
+//! later.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use wire::cursor::{Cursor, Snapshot};
 
 use crate::ReadService;
 
-/// The time without progress after which a node does without the records that it lacks.
+/// The time without progress after which a node stops waiting for the records that it lacks.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -62,7 +63,7 @@ impl ReadService {
         let (before_cursor, before_end) = lacking;
         polled.cursor = polled.cursor.clone().before(before_cursor.iter().copied());
         from = from.before(before_cursor.into_iter());
-        // Skipping relies on an index with all records below the end.
+        // Stop skipping superseded records, because that needs an index with all records below the snapshot's end.
         if !before_end.is_empty() {
             from = from.with_snapshot(end.map(Snapshot::Completing));
         }

@@ -1,7 +1,8 @@
-//! Filters the records of a snapshot's reader, so that the last one that it gets of each key is the key's value.
+//! Filters the records for a snapshot reader, so that the last record that it gets for each key is the key's current value.
 //!
-//! A record that arrives after a newer one from another log is left out. But it may have replaced the value in its own log with
-//! an earlier timestamp. The key's value is then in a log that the reader has passed, and is repeated in the record's place.
+//! A record that arrives after a newer one from another log is left out. However, such a record may have replaced the key's
+//! value in its own log while having an earlier timestamp. The key's value is then in another log, at an offset that the reader
+//! has passed, so that value is delivered again in place of the record.
 
 use std::sync::Arc;
 
@@ -110,7 +111,7 @@ impl ReadService {
                 );
                 break;
             }
-            // If the value is gone, this record is the best one left, or a later one follows.
+            // If the value has been removed, keep this record: either it is the best one left, or a later one follows.
             if let Some(replaced) = polled.records.get_mut(at)
                 && let Some(key) = &replaced.record.key
                 && let Some(found) = self.record_at(link, key, value).await?
@@ -141,7 +142,8 @@ impl RecordFilter<'_> {
             return deliver_unless(is_skipping);
         }
 
-        // The reader has had the value, but an earlier record of this log may have won against it since.
+        // The reader has already had the value. It needs the value again if an earlier record of this log may have superseded
+        // it since.
         let is_backdated = own_last.is_some_and(|it| it.version == own && it.is_backdated);
         let may_be_backdated = !is_skipping && self.index.may_lack_earlier(self.link.id, own);
         if (is_backdated || may_be_backdated) && self.sent.insert((value.partition, value.offset)) {

@@ -16,7 +16,8 @@ use wire::RecordVersion;
 
 use super::{IndexState, IndexedRead, KeyTable};
 
-/// Many small buckets grow in small steps. One hash table would double its memory, and need three times as much to do so.
+/// The number of buckets. Many small buckets grow in small steps, whereas a single hash table would double its memory, and need
+/// three times as much while it does.
 const BUCKETS: u16 = 4096;
 /// A full bucket grows by this fraction (1/n).
 const GROWTH_DIVISOR: usize = 8;
@@ -25,14 +26,14 @@ const BUCKET_BYTES: usize = 96;
 const TABLE_BYTES: usize = 1024;
 /// A table is built again after this time, which drops the keys that retention or compaction has removed.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// The same for a table that cannot answer for all keys.
+/// Like [`AGE_MAX`], for a table that cannot answer for all keys.
 const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct HashedKeys {
     /// Each is sorted by hash. The entries of a key are all of one generation.
     buckets: SortedMap<u16, Vec<Entry>>,
-    /// Has a secret key, so that publishers cannot choose collisions.
+    /// Uses a secret key, so that publishers cannot cause collisions.
     hasher: RandomState,
     coverage: Coverage,
     memory: PoolShare,
@@ -60,13 +61,13 @@ pub(super) struct LastRecord {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Coverage {
     Complete,
-    /// A key was left out for lack of memory. No further one is added, because its newest record may have been left out too.
+    /// A key was left out for lack of memory. No further key is added, because its newest record may have been left out too.
     Partial,
     /// Some records were damaged, and any key may have its newest one among them.
     Unreliable,
 }
 
-/// 88 bits. Among ten million keys, two have the same with a probability below 10⁻¹².
+/// A hash of 88 bits. Among ten million keys, the probability of a collision is below 10⁻¹².
 type KeyHash = [u8; 11];
 
 #[derive(Debug, Clone, Copy)]
@@ -158,7 +159,8 @@ impl HashedKeys {
         }
     }
 
-    /// Adds an entry to the others of its key. Without memory the key is dropped, because it needs all of them.
+    /// Adds an entry to the other entries of its key. If there is no memory for it, the whole key is dropped, because a lookup
+    /// needs all of its entries.
     fn add(&mut self, entry: Entry, others: Range<usize>) {
         let mut cost = ENTRY_BYTES;
         if !self.buckets.contains_key(&bucket_of(entry.hash)) {
@@ -208,7 +210,8 @@ impl KeyTable for HashedKeys {
         let age = self.built_at.elapsed();
         match self.coverage {
             Coverage::Complete => age < AGE_MAX,
-            // Each attempt is half as large again as the last, so that all of them cost a few times the final one.
+            // Rebuild only if the table can grow by at least half, so that all attempts together cost only a few times as much
+            // as the final one.
             Coverage::Partial if self.memory.room() > self.memory.bytes() / 2 => false,
             Coverage::Partial | Coverage::Unreliable => age < INCOMPLETE_AGE_MAX,
         }

@@ -40,7 +40,7 @@ pub struct IndexedRead<'a> {
     pub cursor: &'a UnorderedCursor,
     /// True if an older record of the same key may still arrive.
     pub may_reorder: bool,
-    /// True if the records were as many as one read takes.
+    /// True if the read returned its maximum number of records.
     pub is_backlog: bool,
 }
 
@@ -56,7 +56,7 @@ pub enum Freshness {
 #[derive(Debug)]
 pub struct KeyIndex<T> {
     state: Arc<Mutex<IndexState<T>>>,
-    /// The number of callers so far. One read serves all that came before it began.
+    /// The number of callers so far. One read serves all callers that arrived before it began.
     requests: AtomicU64,
 }
 
@@ -64,19 +64,19 @@ pub struct KeyIndex<T> {
 #[derive(Debug)]
 pub struct IndexState<T> {
     table: T,
-    pub(super) progress: Progress,
+    pub(super) progress: IndexProgress,
     served: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Progress {
-    /// Another topic may take the name.
+pub(super) struct IndexProgress {
+    /// The id of the indexed topic, because another topic may take over its name.
     topic: TopicId,
     pub(super) cursor: UnorderedCursor,
     /// True if the last update had to stop in a predecessor, whose last records are out of reach.
     pub(super) is_in_predecessor: bool,
-    /// The topic's end when the index last passed offsets that compaction may have removed. The records that replaced them lie
-    /// before it.
+    /// The topic's end at the time when the index last skipped offsets that compaction may have removed. The records that
+    /// replaced the removed ones lie before this cursor.
     compacted_before: Option<Cursor>,
 }
 
@@ -84,7 +84,7 @@ impl<T: KeyTable> KeyIndex<T> {
     pub fn new(topic: TopicId, table: T) -> Self {
         let state = IndexState {
             table,
-            progress: Progress::new(topic),
+            progress: IndexProgress::new(topic),
             served: 0,
         };
         Self {
@@ -144,7 +144,7 @@ impl<T> DerefMut for IndexState<T> {
     }
 }
 
-impl Progress {
+impl IndexProgress {
     fn new(topic: TopicId) -> Self {
         Self {
             topic,
@@ -161,20 +161,20 @@ impl ReadService {
         topic: &'a Arc<Topic>,
         mode: ReadMode,
         table: &'a mut dyn KeyTable,
-        progress: &'a mut Progress,
+        progress: &'a mut IndexProgress,
     ) -> BoxFuture<'a, Result<(), FetchError>> {
         Box::pin(async move {
             let catalog = self.node.catalog();
             let is_same_topic = catalog.newest(progress.topic) == catalog.newest(topic.id);
             if !(table.prepare(&self.node) && is_same_topic) {
                 table.clear();
-                *progress = Progress::new(topic.id);
+                *progress = IndexProgress::new(topic.id);
             }
             let updated = self.read_into(topic, mode, table, progress).await;
             // The log has lost records that the table has.
             if let Err(FetchError::OutOfRange { .. } | FetchError::ForeignCursor) = updated {
                 table.clear();
-                *progress = Progress::new(topic.id);
+                *progress = IndexProgress::new(topic.id);
             }
             updated
         })
@@ -185,7 +185,7 @@ impl ReadService {
         topic: &Arc<Topic>,
         mode: ReadMode,
         table: &mut dyn KeyTable,
-        progress: &mut Progress,
+        progress: &mut IndexProgress,
     ) -> Result<(), FetchError> {
         let request = ReadRequest {
             max_records: READ_RECORDS_MAX,

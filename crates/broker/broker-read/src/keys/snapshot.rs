@@ -3,11 +3,12 @@
 //! The cursor carries the topic's end at the start of the read. Below that end, a poll leaves out the records that the index
 //! knows to be superseded. So any node can continue the read, and none keeps state for a reader.
 //!
-//! A record may be left out for one that was published during the read. So the snapshot is complete only at a second end,
-//! which is taken when the reader has passed the first.
+//! A record may be left out because a record that was published during the read supersedes it. So the snapshot is complete only
+//! at a second end, which is taken when the reader has passed the first.
 //!
-//! In a gossip topic a record can arrive after a newer one of its key from another origin log. So the [filter](super::filter)
-//! stays after the snapshot. In leader mode it is idle then, but the cursor keeps its mark for a later change of mode.
+//! In a gossip topic, a record can arrive after a newer one of its key from another origin log. So the [filter](super::filter)
+//! stays active after the snapshot. In leader mode it then has nothing to do, but the cursor stays marked in case the mode
+//! changes later.
 
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ impl ReadService {
         })
     }
 
-    /// Polls all partitions at a cursor with a snapshot. A response with records of the snapshot still has it in its cursor, so
-    /// that a client can move that back.
+    /// Polls all partitions at a cursor with a snapshot. If a response has records of the snapshot, its cursor still includes
+    /// the snapshot, so that a client can move the cursor back.
     pub(crate) async fn poll_snapshot(
         &self,
         request: ReadRequest,
@@ -77,6 +78,7 @@ impl ReadService {
         let until = deadline(request.wait.max(INDEXING_TIME));
         let mut max_records = request.max_records;
         let mut freshness = Freshness::Current;
+
         loop {
             let unchanged = PollResponse {
                 cursor: cursor.clone(),
@@ -84,6 +86,7 @@ impl ReadService {
             };
             let snapshot = self.snapshot_at(request, &cursor).await?;
             let next = cursor.with_snapshot(Some(snapshot));
+
             // Building the index may take long, so it must not begin while this read holds records.
             if let Some(Snapshot::Skipping(_)) = next.snapshot()
                 && let Some(topic) = self.topics.by_name(&request.topic)
@@ -94,7 +97,8 @@ impl ReadService {
             {
                 return Ok(unchanged);
             }
-            // The client learns of that at once.
+
+            // If the snapshot has just completed, respond without waiting, so that the client learns of it at once.
             let has_completed = unchanged.cursor.is_in_snapshot() && !next.is_in_snapshot();
             let step = ReadRequest {
                 positions: ReadStart::Cursor(next.clone().with_snapshot(None)).into(),
@@ -109,6 +113,7 @@ impl ReadService {
                 ..request.clone()
             };
             let mut polled = self.poll(step).await?;
+
             let Some(next) = self.catch_up(next, &mut polled, until).await else {
                 return Ok(unchanged);
             };
@@ -116,15 +121,17 @@ impl ReadService {
             if !filtered.await? {
                 return Ok(unchanged);
             }
+
             polled.cursor = polled.cursor.with_snapshot(next.snapshot().cloned());
             let has_items = !polled.records.is_empty() || !polled.gaps.is_empty();
-            if has_items
+            let must_respond = has_items
                 || has_completed
                 || polled.cursor == unchanged.cursor
-                || Instant::now() >= until
-            {
+                || Instant::now() >= until;
+            if must_respond {
                 return Ok(polled);
             }
+
             cursor = polled.cursor;
             // The first step has brought the index past the snapshot's end.
             freshness = Freshness::Known;
@@ -156,7 +163,7 @@ impl ReadService {
         Ok(Snapshot::Complete)
     }
 
-    /// Returns false also if `end` belongs to a topic that was deleted.
+    /// Returns true if `cursor` has not reached `end`. Returns false if `end` belongs to a topic that was deleted.
     pub(super) fn is_before(&self, cursor: &Cursor, end: &Cursor) -> bool {
         if cursor.topic() == end.topic() {
             !cursor.has_reached(end)

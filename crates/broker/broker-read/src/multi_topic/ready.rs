@@ -17,7 +17,7 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
-use super::watches::{Remote, Watches};
+use super::watches::{WatchedPositions, Watches};
 use super::{TopicBackoff, UnavailablePartitions};
 use crate::{ReadService, SLOW_LEADER_WAIT};
 
@@ -32,7 +32,7 @@ pub struct TopicPositions {
     pub topic: Arc<Topic>,
     /// Sorted by partition.
     pub positions: Vec<(PartitionIndex, Offset)>,
-    /// The partition count at which the lane covers the whole topic; `None` for a group member's lane.
+    /// The topic's partition count if the lane was created for all partitions; `None` for a group member's lane.
     pub(super) covers: Option<u32>,
 }
 
@@ -47,7 +47,7 @@ pub struct ReadyTopics {
 #[derive(Default)]
 struct Plan<'a> {
     local: Vec<(&'a TopicPositions, Vec<(PartitionIndex, Offset)>)>,
-    remote: Remote<'a>,
+    remote: WatchedPositions<'a>,
 }
 
 impl TopicPositions {
@@ -83,17 +83,20 @@ impl ReadService {
         let mut found = ReadyTopics::default();
         let reads_followers = prefer == Some(self.node.id());
         until = until.min(backoff.resume_at().unwrap_or(until));
+
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
         let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
         let mut watches =
             Watches::start(&self.calls, remote, until.saturating_duration_since(began));
+
         let mut waiter = None;
         let mut changes = self.topics.changes();
         let mut ready_at = None;
         let mut interrupt = pin!(interrupt);
         loop {
-            let ready = local.iter();
-            let ready = ready.filter(|(lane, at)| self.is_ready(lane, at, reads_followers));
+            let ready = local
+                .iter()
+                .filter(|(lane, at)| self.is_ready(lane, at, reads_followers));
             found.ready.extend(ready.map(|(lane, _)| lane.topic.id));
             if !found.ready.is_empty() {
                 watches.confirm();
@@ -101,6 +104,7 @@ impl ReadService {
             if !found.outages.is_empty() {
                 until = until.min(began + UNAVAILABLE_RETRY_INTERVAL);
             }
+
             let now = Instant::now();
             let limit = match (found.ready.is_empty(), watches.have_all_responded()) {
                 (true, true) => until,
@@ -111,6 +115,7 @@ impl ReadService {
             if now >= limit || self.node.is_closed() {
                 break;
             }
+
             let Some(registered) = &waiter else {
                 waiter = Some(Waiter::in_topics(lanes.iter().map(|it| &it.topic.waiters)));
                 continue;
@@ -124,6 +129,7 @@ impl ReadService {
                 () = sleep_until(limit) => {}
             }
         }
+
         if ready_at.is_none() {
             watches.report_silent(&mut found);
         }
@@ -140,7 +146,8 @@ impl ReadService {
             let is_ready = |(cursor, topic): &(&Cursor, &Option<Arc<Topic>>)| {
                 topic.as_ref().is_none_or(|topic| {
                     let mut positions = cursor.positions().iter();
-                    topic.is_deleted() || positions.any(|at| has_updates(topic, *at, false))
+                    topic.is_deleted()
+                        || positions.any(|&(index, next)| has_updates(topic, index, next, false))
                 })
             };
             let ready = cursors.iter().zip(&topics).filter(is_ready);
@@ -183,12 +190,14 @@ impl ReadService {
                     None => outages.add(topic, [index], &Outage::NoLeader),
                 }
             }
+
             plan.local.push((lane, local));
             for (node, positions) in remote {
                 let cursor = Cursor::new(topic.id, positions);
                 plan.remote.entry(node).or_default().push((lane, cursor));
             }
         }
+
         plan
     }
 
@@ -205,16 +214,14 @@ impl ReadService {
                 || self.topics.next_after(topic, &lane.positions).is_some()
         };
         lane.covers.is_some_and(is_outgrown)
-            || local.iter().any(|at| has_updates(topic, *at, followers))
+            || local
+                .iter()
+                .any(|&(index, next)| has_updates(topic, index, next, followers))
     }
 }
 
 /// Returns true if a read at this position would make progress, or would have to go to another node.
-fn has_updates(
-    topic: &Topic,
-    (index, next): (PartitionIndex, Offset),
-    reads_followers: bool,
-) -> bool {
+fn has_updates(topic: &Topic, index: PartitionIndex, next: Offset, reads_followers: bool) -> bool {
     let may_lag = reads_followers || !topic.needs_leaders();
     let replica = if may_lag {
         topic.in_sync_replica(index)

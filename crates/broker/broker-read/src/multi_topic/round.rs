@@ -16,9 +16,10 @@ use super::TopicPositions;
 use crate::SLOW_LEADER_WAIT;
 use crate::decode::detached;
 
-/// A topic's share is at least this fraction of a response. Smaller shares would read many batches for a record each.
+/// A topic's share is at least 1/N of a response. With smaller shares, many batches would be read for one record each.
 const SHARES_MAX: usize = 16;
-/// A response that has records reads further topics only for as long as this many slow leaders would delay it.
+/// Once a response has records, further topics are read only until the round has taken as long as this many slow leaders would
+/// delay it.
 const SLOW_READS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);

@@ -1,7 +1,7 @@
 //! One reader's `Watch` calls, one to each leader of its topics.
 //!
-//! All leaders first respond without waiting, so that the fastest one does not fill every response. A reader that can join the
-//! long polls of others defers that until a topic is ready.
+//! Each leader is first asked for an immediate response, so that the fastest one does not fill every response. A reader that
+//! can join the long polls of other readers defers that first call until a topic is ready.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ use crate::SharedCalls;
 use crate::progress::FIRST_RESPONSE_WAIT;
 
 /// The positions to watch at each leader.
-pub(super) type Remote<'a> = SortedMap<NodeId, Vec<(&'a TopicPositions, Cursor)>>;
+pub(super) type WatchedPositions<'a> = SortedMap<NodeId, Vec<(&'a TopicPositions, Cursor)>>;
 /// A leader, whether the call was a long poll, and the ready topics.
 type Response = (NodeId, bool, Result<Vec<TopicId>, Outage>);
 
 pub(super) struct Watches<'a> {
     shared: &'a SharedCalls,
-    remote: Remote<'a>,
+    remote: WatchedPositions<'a>,
     calls: FuturesUnordered<BoxFuture<'static, Response>>,
     /// The leaders whose first response is deferred, and those whose first response is awaited.
     joined: SortedSet<NodeId>,
@@ -33,7 +33,11 @@ pub(super) struct Watches<'a> {
 }
 
 impl<'a> Watches<'a> {
-    pub(super) fn start(shared: &'a SharedCalls, remote: Remote<'a>, wait: Duration) -> Self {
+    pub(super) fn start(
+        shared: &'a SharedCalls,
+        remote: WatchedPositions<'a>,
+        wait: Duration,
+    ) -> Self {
         let leaders = Vec::from_iter(remote.keys().copied());
         let mut this = Self {
             shared,
@@ -89,7 +93,8 @@ impl<'a> Watches<'a> {
         }
     }
 
-    /// Reports the leaders that have not responded. A joined long poll says nothing about its leader, so membership does.
+    /// Reports the leaders that have not responded. A joined long poll does not show whether its leader is up, so cluster
+    /// membership decides that.
     pub(super) fn report_silent(&self, found: &mut ReadyTopics) {
         for node in &self.silent {
             self.report(*node, &Outage::LeaderTimeout, found);

@@ -13,7 +13,8 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::ReadService;
 
-/// The number of partitions without a commit that one list of groups names. Those of further groups are summed up.
+/// The maximum number of partitions without a commit that one listing of groups names individually. For the remaining groups,
+/// such partitions are summed up.
 const UNCOMMITTED_MAX: usize = 50_000;
 
 /// A topic with the offset range of each partition, or the reason why that is unknown.
@@ -56,11 +57,13 @@ impl ReadService {
         for extents in &mut measured {
             self.count_from_commits(extents, groups).await;
         }
+
         let mut by_name = HashMap::<&TopicName, Vec<&TopicExtents>>::new();
         for extents in &measured {
             let name = &extents.topic.name;
             by_name.entry(name).or_default().push(extents);
         }
+
         let mut unread = HashMap::new();
         let mut room = UNCOMMITTED_MAX;
         for group in groups {
@@ -70,6 +73,7 @@ impl ReadService {
                 if only_lags {
                     continue;
                 }
+
                 // A group does not read the predecessors before the first one in which it has a commit.
                 let begun = links.get(first..).unwrap_or_default();
                 let unread = unread
@@ -78,6 +82,7 @@ impl ReadService {
                 let uncommitted = unread
                     .iter()
                     .filter(|it| !committed.contains(&it.partition));
+
                 match room.checked_sub(uncommitted.clone().count()) {
                     Some(left) => {
                         group.uncommitted.extend(uncommitted.cloned());
@@ -89,7 +94,8 @@ impl ReadService {
         }
     }
 
-    /// Describes those logs again in which a commit lies behind so many transactions that its lag would be an estimate.
+    /// Fetches exact counts for the logs in which so many transactions follow a commit that its lag would otherwise be an
+    /// estimate.
     async fn count_from_commits(&self, extents: &mut TopicExtents, groups: &[GroupDescription]) {
         let TopicExtents { topic, partitions } = extents;
         let is_summary = |log: &LogExtent| !log.is_exact_from(log.extent.start.saturating_add(1));
@@ -211,7 +217,7 @@ impl ReadService {
     }
 }
 
-/// Returns the first partition with the lag of all, or else one whose lag is unknown.
+/// Returns the first partition with the total lag of all partitions. If a partition's lag is unknown, returns that partition.
 fn summed<'a>(mut partitions: impl Iterator<Item = &'a GroupCommit>) -> Option<GroupCommit> {
     let mut first = partitions.next()?.clone();
     for partition in partitions {

@@ -37,6 +37,7 @@ impl ReadService {
                 Err(error) => return Err(error),
             }
         }
+
         let mut all = Vec::new();
         for link in chain.links() {
             let indexes = Vec::from_iter(link.indexes());
@@ -53,13 +54,14 @@ impl ReadService {
                 Some(BoundedLog { log, start, end })
             }));
         }
+
         Ok(ChainBounds { chain, logs: all })
     }
 }
 
 impl ChainBounds<'_> {
-    /// Puts the cursor into the oldest link that has a record at or after a target. A partition whose target lies in a later
-    /// link gets a floor there. One without a target is read from its start.
+    /// Plans a seek. The cursor goes into the oldest link that has a record at or after a target. A partition whose target lies
+    /// in a later link gets a floor in that link. A partition without a target is read from its start.
     pub fn plan_seek(
         &self,
         targets: &SortedMap<PartitionIndex, Offset>,
@@ -67,7 +69,8 @@ impl ChainBounds<'_> {
     ) -> SeekRequest {
         let Self { chain, logs } = self;
         let target = |it: &BoundedLog| targets.get(&it.log.index).copied().unwrap_or_default();
-        // A partition that stays keeps a position before the start, so that the queue still counts the loss.
+        // A partition that is not moved keeps its position even if that lies before the log's start, so that the queue still
+        // counts the lost records.
         let position = |it: &BoundedLog| {
             if moved.contains(&it.log.index) || target(it) <= it.log.first {
                 target(it).clamp(it.start, it.end)
@@ -75,15 +78,19 @@ impl ChainBounds<'_> {
                 it.log.span.clamp(target(it))
             }
         };
+
         let first = logs
             .iter()
             .position(|it| position(it) < it.end || !it.log.span.is_final());
         let link = first
             .and_then(|at| logs.get(at))
             .map_or(chain.current().id, |it| it.log.topic.id);
+
         let own = logs.iter().filter(|it| it.log.topic.id == link);
-        let later = logs.iter().skip(first.unwrap_or(logs.len()));
-        let later = later.filter(|it| it.log.topic.id != link && position(it) > it.start);
+        let later = logs
+            .iter()
+            .skip(first.unwrap_or(logs.len()))
+            .filter(|it| it.log.topic.id != link && position(it) > it.start);
         SeekRequest {
             moved: moved
                 .iter()

@@ -44,6 +44,7 @@ pub(crate) async fn fetch(remote: &RpcClient, fetch: LeaderFetch) -> FetchResult
     } else {
         Request::Fetch(request)
     };
+
     let timeout = fetch.wait + remote.request_timeout(leader);
     match remote
         .request(leader, fetch.revision, request, timeout)

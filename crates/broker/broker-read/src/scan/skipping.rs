@@ -65,8 +65,8 @@ impl ScanRange<'_> {
             DuplicatePolicy::Primary if self.topic.has_primary_copy(at, None) => Treatment::Skip,
             DuplicatePolicy::Primary => Treatment::Deliver,
             _ if self.topic.has_passed_copy(at, self.received) => Treatment::Skip,
-            // The other copy is in this response, but the reader may not get it: a merge by time returns records to their logs,
-            // and a client may resume in the middle. So the next read decides.
+            // The other copy is in this response, but the reader may not get it: a merge by time can leave records for a later
+            // read, and a client may resume in the middle of the response. So leave the decision to the next read.
             _ if self.topic.has_passed_copy(at, self.positions) => Treatment::Defer,
             DuplicatePolicy::FirstReached | DuplicatePolicy::AllWithKeys => Treatment::Deliver,
         }

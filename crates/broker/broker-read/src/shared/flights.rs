@@ -29,8 +29,9 @@ struct Flight<K: Ord, V> {
 impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K, V> {
     /// Returns the result of `call` or of an equal one.
     ///
-    /// A long poll joins one that ends no later. Without a `wait`, the caller needs a result that is newer than its request. So
-    /// it joins only a call that is not sent yet, and such a call follows the one in flight.
+    /// A long poll joins another one that ends no later. A caller without a `wait` needs a result that is newer than its
+    /// request. So it joins only a call that has not been sent yet, and such a call is sent after the one in flight has
+    /// completed.
     pub(super) fn join(
         &self,
         key: K,
@@ -39,6 +40,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
     ) -> impl Future<Output = V> + Send + 'static {
         let slot = (Arc::new(key), !wait.is_zero());
         let until = Instant::now() + wait;
+
         let mut table = self.0.lock();
         let latest = table.get(&slot).and_then(Weak::upgrade);
         let flight = match &latest {
@@ -58,6 +60,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
                     sent.store(true, Ordering::SeqCst);
                     call.await
                 };
+
                 let flight = Arc::new(Flight {
                     result: result.boxed().shared(),
                     is_sent,
@@ -69,6 +72,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
                 flight
             }
         };
+
         // Dropping the last reference to a flight takes the lock.
         drop(table);
         async move { flight.result.clone().await }

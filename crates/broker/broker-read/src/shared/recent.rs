@@ -28,7 +28,7 @@ pub(super) struct LogKey {
 
 #[derive(Debug, Default)]
 pub(super) struct RecentBatches {
-    /// Each batch by the offset after it, with the lowest offset for which it is the next batch.
+    /// The batches, keyed by log and end offset. Each comes with the lowest position from which a read would return it first.
     batches: SortedMap<(LogKey, Offset), (Offset, Batch)>,
     /// Oldest first.
     arrivals: VecDeque<(Instant, (LogKey, Offset))>,
