@@ -28,7 +28,7 @@ impl Replication {
                 until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await;
             }
             due.extend(spent.take());
-            // Only a catalog that lists this boot has every epoch that an earlier boot may have used.
+            // Wait until the catalog lists this boot. Only then does it include every epoch that an earlier boot may have used.
             if self.node.registration.check_boot().is_ok() {
                 let is_stalled = !self.propose_epochs(&mut due).await;
                 spent.is_stalled.store(is_stalled, Ordering::Relaxed);
@@ -61,7 +61,8 @@ impl Replication {
         true
     }
 
-    /// Returns the changes that begin a new epoch. Returns none while no other in-sync replica can take over.
+    /// Returns the changes that begin a new epoch. Returns an empty list if the ISR has other replicas, but none can take over
+    /// yet.
     fn renewal(&self, replica: &Replica, state: &PartitionState) -> Vec<PartitionChange> {
         let me = self.node.id();
         let isr = state.isr.clone();
@@ -74,8 +75,8 @@ impl Replication {
             let next = others.find(|it| isr.contains(it) && self.node.is_up(*it));
             return Vec::from_iter(next.map(|next| change(replica.id, state, isr, Some(next))));
         }
-        // The second change also applies if another one has taken the place of the first. It then needs this node to be
-        // in sync, and claims that of no other node, so it loses no record.
+        // Resign, then lead again. The second change also applies if a concurrent change has taken the place of the first. That
+        // loses no record, because it requires this node to be in the ISR, and adds no other node to the ISR.
         let resign = change(replica.id, state, isr, None);
         let lead = PartitionChange {
             expected_epoch: state.epoch.saturating_add(1),

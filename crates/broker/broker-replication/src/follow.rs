@@ -61,7 +61,7 @@ struct Session<'a> {
     kind: SessionKind,
     id: u64,
     list: &'a ReplicaList,
-    /// Notified when the leader has a large update, and no bulk fetch.
+    /// Notified when the leader has a large update, but no bulk fetch is in flight to carry it.
     wants_bulk: &'a Notify,
 }
 
@@ -110,7 +110,9 @@ impl Replication {
                 .extents_of(&replicas, &(0..replicas.len()).collect())
                 .await?;
             let place = u32::try_from(first).map_err(|error| error.to_string())?;
-            // The session's first fetch may still be on its way. If the session is lost, its next fetch finds out.
+
+            // Retry if the session is unknown, because its first fetch may still be in flight. If the leader has really lost
+            // the session, the next fetch detects that.
             let request = || Request::Extend {
                 kind: session.kind,
                 session: session.id,
@@ -125,6 +127,7 @@ impl Replication {
                     other => return Err(unexpected(leader, other).to_string()),
                 }
             }
+
             first += replicas.len();
         }
     }
@@ -160,6 +163,7 @@ impl Replication {
         let mut begins = true;
         let mut backlogs = SortedMap::new();
         let mut reported_starts = SortedMap::new();
+
         loop {
             let extents = self.extents_of(&list.all(), &changed).await?;
             reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
@@ -168,10 +172,12 @@ impl Replication {
             } else {
                 (Vec::new(), moved(&extents))
             };
+
             // Checked for each fetch, because a rolling upgrade may end during the session.
             if lane == FetchLane::All && self.remote.has_bulk_lane(leader) {
                 lane = FetchLane::Small;
             }
+
             let asked = Instant::now();
             let mut bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
             if lane == FetchLane::CatchUp {
@@ -185,12 +191,13 @@ impl Replication {
                 max_bytes: RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX)),
                 wait: WAIT,
             };
+
             let answer = self.call_in_session(leader, request, WAIT);
             let parts = match self.or_check_alive(leader, answer).await {
                 Ok(Response::Updates(parts)) if !parts.is_empty() => parts,
                 Ok(Response::Updates(_)) if lane == FetchLane::Bulk => return Ok(()),
                 Ok(Response::Updates(none)) => {
-                    // A leader that is stopping does not hold a fetch.
+                    // Avoid a tight loop: a leader that is shutting down responds at once instead of long-polling.
                     sleep_until(asked + QUICK_RETRY_INTERVAL).await;
                     none
                 }
@@ -201,14 +208,16 @@ impl Replication {
                 Ok(Response::UnknownSession) => return Ok(()),
                 other => return Err(unexpected(leader, other).to_string()),
             };
+
             let replicas = &list.all();
             if lane == FetchLane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
             }
             let brought = self
-                .apply_response((leader, lane), replicas, parts, &reported_starts)
+                .apply_response(leader, lane, replicas, parts, &reported_starts)
                 .await?;
             changed = brought.changed;
+
             // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses
             // leave that room.
             if lane == FetchLane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
@@ -248,7 +257,8 @@ impl Replication {
     /// Applies a response, and waits until its batches are durable.
     async fn apply_response(
         &self,
-        from: (NodeId, FetchLane),
+        leader: NodeId,
+        lane: FetchLane,
         replicas: &Arc<Vec<FollowerReplica>>,
         parts: Vec<ReplicaUpdate>,
         reported_starts: &SortedMap<usize, Offset>,
@@ -256,11 +266,13 @@ impl Replication {
         let mut brought = AppliedResponse::default();
         let mut copied = Vec::new();
         let mut committed = Vec::with_capacity(parts.len());
+
         for part in parts {
             let place = usize::try_from(part.place).unwrap_or(usize::MAX);
             let Some(copy) = replicas.get(place) else {
                 continue;
             };
+
             if matches!(part.next, FollowerAction::Batches(_)) {
                 committed.push((copy, part.committed));
             }
@@ -269,14 +281,18 @@ impl Replication {
             if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
             }
+
             brought.bytes += part.bytes();
-            copied.extend(self.apply_update(from, copy, part).await?);
+            copied.extend(self.apply_update(leader, lane, copy, part).await?);
         }
+
         for done in copied {
             if !done.await.unwrap_or(false) {
                 return Err("the store failed to write the fetched batches".to_owned());
             }
         }
+
+        // Advance the committed offsets only now that the batches are durable.
         for (copy, committed) in committed {
             copy.replica.heard_committed(copy.epoch, committed);
         }
@@ -286,7 +302,8 @@ impl Replication {
     /// Applies the update for one replica. Returns a receiver if batches were passed to the store.
     async fn apply_update(
         &self,
-        (leader, lane): (NodeId, FetchLane),
+        leader: NodeId,
+        lane: FetchLane,
         copy: &FollowerReplica,
         part: ReplicaUpdate,
     ) -> Result<Option<oneshot::Receiver<bool>>, String> {

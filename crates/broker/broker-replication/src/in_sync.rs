@@ -45,7 +45,7 @@ struct PendingActions {
 
 /// The partitions to check, and the nodes that were fenced at the last check.
 #[derive(Debug, Default)]
-struct Watched {
+struct WatchedPartitions {
     partitions: SortedSet<PartitionId>,
     fenced: Vec<NodeId>,
 }
@@ -56,15 +56,18 @@ impl Replication {
         let mut slow_leaders = SlowLeaders::default();
         let mut tasks = JoinSet::new();
         let mut checks = SortedMap::<NodeId, AbortHandle>::new();
-        let mut watched = Watched::default();
+        let mut watched = WatchedPartitions::default();
+
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
             if self.node.is_leaving() {
                 continue;
             }
+
             let due = self.pending_actions(&mut watched);
             pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
-            // In tasks, because a check over a long link outlasts the time that a follower may lag.
+
+            // Run the liveness checks in tasks, because one over a long link takes longer than a follower may lag.
             checks.retain(|_, check| !check.is_finished());
             for node in due.silent {
                 let watchdog = Arc::clone(&self.watchdog);
@@ -73,18 +76,20 @@ impl Replication {
                 checks.entry(node).or_insert_with(check);
             }
             while tasks.try_join_next().is_some() {}
+
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
                 () = self.propose_isr_changes(&due.in_sync) => {}
             }
+
             // Not cancelled at shutdown, which would leave partitions that reject appends.
             self.propose_transfers(due.leaving, due.must_leave).await;
             self.replace_slow_leaders(&mut slow_leaders).await;
         }
     }
 
-    fn pending_actions(&self, watched: &mut Watched) -> PendingActions {
+    fn pending_actions(&self, watched: &mut WatchedPartitions) -> PendingActions {
         let now = self.node.now();
         let catalog = self.node.catalog();
         let silence = SILENCE + self.node.farthest();
@@ -95,6 +100,7 @@ impl Replication {
         };
         let must_leave_all = !self.node.can_write_state() || self.node.steps_aside();
         let mut interim_leaders = InterimLeaders::default();
+
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         let is_receiving = |node| self.node.cluster.is_transferring(node);
         let sick = SickFollowers::reported(&self.watchdog);
@@ -102,13 +108,16 @@ impl Replication {
         let is_unfit = |node| {
             node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)
         };
+
         let fenced = Vec::from_iter(catalog.nodes().filter(|it| it.fenced).map(|it| it.id));
         let has_changed = self.followers.has_lost_session(now, silence)
             | (std::mem::replace(&mut watched.fenced, fenced) != watched.fenced);
         let is_ailing = due.must_leave || must_leave_all || !sick.is_empty();
+
         for (replica, agreed) in self.replicas_to_check(watched, has_changed || is_ailing) {
             due.partitions += 1;
-            if (must_leave_all || due.must_leave && !replica.is_internal())
+            let must_leave = must_leave_all || (due.must_leave && !replica.is_internal());
+            if must_leave
                 && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, &is_unfit)
             {
                 let others = agreed.isr.iter().filter(|node| **node != self.node.id());
@@ -116,11 +125,14 @@ impl Replication {
                 due.leaving.push((replica, change));
                 continue;
             }
+
             due.silent.extend(replica.silent_followers(now, silence));
             if catalog.partition(replica.id).map(|it| it.epoch) != Some(agreed.epoch) {
-                // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
+                // Wait until the replica and the catalog have the same epoch, because the catalog ignores a change that is
+                // based on a different one.
                 continue;
             }
+
             let excluded = sick.excluded(&replica, &agreed);
             let is_out = |node| is_fenced(node) || excluded.contains(&node);
             if let Some(isr) = replica.next_isr(now, grace, is_receiving, is_out) {
@@ -137,13 +149,14 @@ impl Replication {
                 watched.partitions.remove(&replica.id);
             }
         }
+
         due
     }
 
     /// Returns the replicated partitions that this node leads: all of them, or those that are not settled.
     fn replicas_to_check(
         &self,
-        watched: &mut Watched,
+        watched: &mut WatchedPartitions,
         are_all_due: bool,
     ) -> Vec<(Arc<Replica>, Arc<PartitionState>)> {
         let partitions = &mut watched.partitions;
@@ -160,7 +173,8 @@ impl Replication {
             let partition = topic.as_ref().and_then(|it| it.partition(id.index));
             let led = partition.and_then(|it| Some((it.replica()?, it.agreed())));
             let Some(led) = led.filter(|(_, agreed)| is_mine(agreed)) else {
-                // The replica may be about to open.
+                // Keep watching the partition if the catalog names this node as leader, because its replica may be about to
+                // open.
                 return catalog.partition(*id).is_some_and(|it| is_mine(it));
             };
             found.push(led);

@@ -23,13 +23,13 @@ const CONCURRENT_PARTITIONS_MAX: usize = 32;
 const FREE_TO_BEGIN: u64 = 10;
 const FREE_TO_CONTINUE: u64 = 5;
 
-/// One round of decisions.
-struct Plan<'a> {
+/// The state of one round of choosing and withdrawing substitutes.
+struct RebuildPlan<'a> {
     catalog: &'a Catalog,
     lost: &'a SortedSet<NodeId>,
     /// The nodes that may get substitutes, with their numbers of replicas.
     candidates: SortedMap<NodeId, usize>,
-    /// The nodes that must stop copying.
+    /// The nodes that must stop copying, because their disks are nearly full.
     crowded: SortedSet<NodeId>,
     /// The substitutes that did not fit, and are not tried again.
     withdrawn: &'a mut SortedSet<(PartitionId, NodeId)>,
@@ -75,7 +75,8 @@ impl Replication {
         }
     }
 
-    /// Returns whether this node copies a partition at the limited rate. It does not while appends wait for it.
+    /// Returns true if this node copies a partition at the limited rebuild rate. The limit does not apply while the partition
+    /// has too few in-sync replicas to accept appends.
     pub(crate) fn is_rebuilding(&self, id: PartitionId) -> bool {
         let catalog = self.node.catalog();
         let in_sync_min = catalog
@@ -126,7 +127,7 @@ impl Replication {
         let crowded = hubs
             .iter()
             .filter(|(_, health)| room_of(*health) == RebuildSpace::None);
-        let plan = Plan {
+        let plan = RebuildPlan {
             catalog: &catalog,
             lost,
             candidates: fit.map(|(id, _)| (*id, catalog.load(*id).holds)).collect(),
@@ -137,9 +138,10 @@ impl Replication {
     }
 }
 
-impl Plan<'_> {
+impl RebuildPlan<'_> {
     fn changes(mut self, wanted_in: impl Fn(&catalog::Topic) -> usize) -> Vec<PartitionChange> {
         let catalog = self.catalog;
+        // Partitions that are still being copied count against the limit.
         let states = catalog.topics().flat_map(|topic| &topic.partitions);
         let is_copying = |state: &&Arc<PartitionState>| {
             let mut behind = state.replicas.iter().filter(|id| !state.isr.contains(id));
@@ -147,6 +149,7 @@ impl Plan<'_> {
         };
         let mut free_slots =
             CONCURRENT_PARTITIONS_MAX.saturating_sub(states.filter(is_copying).count());
+
         let mut changes = Vec::new();
         for topic in catalog.topics() {
             let wanted = wanted_in(topic);
@@ -156,6 +159,7 @@ impl Plan<'_> {
                 {
                     continue;
                 }
+
                 let partition = PartitionId {
                     topic: topic.id,
                     index,
@@ -171,6 +175,7 @@ impl Plan<'_> {
                 }));
             }
         }
+
         changes
     }
 
@@ -214,7 +219,8 @@ impl Plan<'_> {
         let (substitute, load) =
             free.min_by_key(|(node, load)| (rack_of(**node).map_or(0, in_rack), **load))?;
         let mut replicas = state.replicas.clone();
-        // Appends need half of the replicas in sync. If one more would stop them, the lost node gives up its place.
+        // Appends need half of the replicas in sync. If adding a replica would break that condition, or exceed the maximum, the
+        // substitute replaces the lost node instead.
         if (replicas.len() + 1).div_ceil(2) > state.isr.len() || replicas.len() >= REPLICAS_MAX {
             let place = replicas
                 .iter()

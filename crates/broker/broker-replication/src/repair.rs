@@ -45,12 +45,14 @@ impl Replication {
     pub fn repair(&self, id: PartitionId, at: Offset) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let others = self.other_holders(id);
+
             // Many readers may hit the same damage. The first one repairs it for all.
             let mut repairs = self.repairs.lock().await;
             repairs.retain(|_, failed| failed.elapsed() < RETRY_INTERVAL);
             if repairs.contains_key(&(id, at)) {
                 return false;
             }
+
             let topic = self.topics.any_by_id(id.topic);
             let topic = topic.map(|it| it.name.to_string());
             match self.repair_from(&others, id, at).await {
@@ -78,7 +80,7 @@ impl Replication {
             let others = isr.unwrap_or_default().iter().copied();
             return others.filter(|node| *node != me).collect();
         };
-        // Any node may have a gossiped log, but these certainly do.
+        // Any node may have a replica of an origin log, so ask the most likely holders first.
         let mut nodes = self.topics.replicas_and_substitutes(&topic);
         nodes.extend(origin_of(&catalog, id.index));
         nodes.extend(self.node.other_hubs());
@@ -106,6 +108,7 @@ impl Replication {
         if others.is_empty() {
             return Err("no other replica is available".to_owned());
         }
+
         let log = self.topics.replica(id).ok_or("the replica is gone")?;
         let _rewriting = log.lock_rewrites().await;
         match self.restore(others, &log, lost.clone()).await {
@@ -115,6 +118,8 @@ impl Replication {
             }
             restored => restored?,
         }
+
+        // Verify the repair by reading the offset again.
         let read = self.node.on_disk(move |store| store.read(id, at, 1)).await;
         let read = read.map_err(|error| error.to_string())?;
         read.map_err(|error| format!("after they were written again: {error}"))?;
@@ -158,7 +163,8 @@ impl Replication {
         Err(why)
     }
 
-    /// Fetches the first batches of `wanted` from a node. Replaces the aborted ones that `log` has forgotten by gaps.
+    /// Fetches the first batches of `wanted` from a node. Replaces a batch by a gap if it was aborted and `log` no longer
+    /// remembers that.
     async fn replacements(
         &self,
         node: NodeId,
@@ -176,6 +182,7 @@ impl Replication {
             Ok(Response::Outcomes { part, aborted }) => (part, aborted),
             other => return Err(unexpected(node, other).to_string()),
         };
+
         let mut batches = part.batches.map_err(|it| it.to_string())?;
         let may_forget = log.has_transactions() && self.node.catalog().is_compacted(log.id.topic);
         for batch in &mut batches {
@@ -191,6 +198,7 @@ impl Replication {
                 ));
             }
         }
+
         Ok(batches)
     }
 
@@ -202,16 +210,20 @@ impl Replication {
         wanted: Range<Offset>,
         memory: &mut ResponseMemory,
     ) -> Result<Response, Rejection> {
-        let found = self.topics.any_by_id(topic);
-        let found = found.and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
+        let found = self
+            .topics
+            .any_by_id(topic)
+            .and_then(|topic| Some((topic.in_sync_replica(index)?, topic)));
         let (replica, topic) = found.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
         if wanted.end > replica.end() {
             let why = "some of it is not known to be committed here";
             return Err(Rejection::refused(why));
         }
+
         memory
             .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
             .await;
+
         let read = self.node.on_disk(move |store| {
             let _pin = replica.pin_outcomes();
             let end = replica.stable_end();
@@ -220,11 +232,13 @@ impl Replication {
                 batches.retain(|batch| batch.header().base_offset < wanted.end);
                 batches
             });
+
             let headers = batches.iter().flatten().map(Batch::header);
             let aborted = headers
                 .filter(|it| replica.is_aborted(it))
                 .map(|it| it.base_offset)
                 .collect();
+
             let part = FetchedPartition {
                 index,
                 start: replica.start(),

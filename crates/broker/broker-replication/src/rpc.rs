@@ -18,7 +18,7 @@ use crate::Replication;
 use crate::message::{
     ChangedReplica, FetchLane, FollowedReplica, FollowerAction, ReplicaUpdate, SessionKind,
 };
-use crate::serve::Fetch;
+use crate::serve::FetchLimits;
 
 #[derive(Debug)]
 pub enum Request {
@@ -69,7 +69,8 @@ pub enum Response {
     FetchFailed(FetchError),
     /// One part for each replica of the session that has an update.
     Updates(Vec<ReplicaUpdate>),
-    /// The same, and a large update waits. The follower fetches in [`FetchLane::Bulk`] until a response there is empty.
+    /// Like `Updates`, but a large update is pending too. The follower then fetches in [`FetchLane::Bulk`] until it gets an
+    /// empty response there.
     FetchBulk(Vec<ReplicaUpdate>),
     /// The session is unknown, so the follower must start a new one.
     UnknownSession,
@@ -81,7 +82,8 @@ pub enum Response {
     /// The offset before which all message ids have expired.
     IdWindow(Offset),
     HandedOver,
-    /// The part ends at the last stable offset. `aborted` has the base offsets of its aborted batches, in order.
+    /// The batches for a repair. `part.end` is the last stable offset. `aborted` has the base offsets of the aborted batches,
+    /// in order.
     Outcomes {
         part: FetchedPartition,
         aborted: Vec<Offset>,
@@ -112,7 +114,7 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// A follower repeats its fetch itself, in a new session.
+    /// The transport must not resend a fetch. The follower retries it in a new session.
     fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Follow { .. })
     }
@@ -160,11 +162,13 @@ impl RpcHandler for Replication {
         let caller = call.from;
         let memory = call.memory;
         memory.mark_as_replication();
+
         Box::pin(async move {
             let led = |topic, partition| {
                 let replica = self.led_in(topic, partition);
                 replica.ok_or_else(|| Rejection::not_leader(&self.node, None))
             };
+
             Ok(match request {
                 Request::Follow {
                     lane,
@@ -174,7 +178,7 @@ impl RpcHandler for Replication {
                     max_bytes,
                     wait,
                 } => {
-                    let fetch = Fetch::new(lane, max_bytes, wait);
+                    let fetch = FetchLimits::new(lane, max_bytes, wait);
                     self.serve_follow(caller, session, replicas, &changed, fetch, memory)
                         .await
                 }

@@ -14,7 +14,7 @@ use super::Replication;
 const READ_BYTES: usize = 1 << 20;
 /// A read counts as at least this large, so that many small logs do not keep the disk seeking.
 const CHARGE_BYTES_MIN: usize = 16 << 10;
-/// The wait before the second attempt to read, which tells a broken disk from a passing error.
+/// The delay before a failed read is retried. The retry distinguishes a broken disk from a transient error.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a pass is this multiple of its duration, within the limits below.
 const PAUSE_FACTOR: u32 = 10;
@@ -54,6 +54,7 @@ impl Replication {
         let mut next = log.start();
         let end = log.end().min(log.synced_end());
         let bytes_max = READ_BYTES.min(pacer.transfer_bytes());
+
         while next < end {
             let from = next.max(log.start());
             let read_once = || {
@@ -65,6 +66,7 @@ impl Replication {
                 sleep(RETRY_DELAY).await;
                 read = read_once().await;
             }
+
             let (after, bytes) = match read {
                 Ok(Ok(batches)) => {
                     let after = batches.last().map_or(end, Batch::next_offset);
@@ -83,6 +85,7 @@ impl Replication {
                 // The log was deleted or truncated during the scrub, or the node is stopping.
                 Ok(Err(ReadError::NoPartition | ReadError::OutOfRange { .. })) | Err(_) => return,
             };
+
             next = after.max(from.saturating_add(1));
             self.node.counts.scrubbed_bytes.add(bytes as u64);
             pacer.charge(bytes.max(CHARGE_BYTES_MIN)).await;

@@ -32,7 +32,7 @@ use crate::rpc::Response;
 
 /// The limits of one fetch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Fetch {
+pub(crate) struct FetchLimits {
     lane: FetchLane,
     max_bytes: usize,
     deadline: Instant,
@@ -43,7 +43,7 @@ struct StoreRead {
     next: Option<FollowerAction>,
 }
 
-impl Fetch {
+impl FetchLimits {
     pub(crate) fn new(lane: FetchLane, max_bytes: u32, wait: Duration) -> Self {
         Self {
             lane,
@@ -57,7 +57,8 @@ impl Fetch {
         BULK_BYTES.min(self.max_bytes / 2).max(1)
     }
 
-    /// Returns the bytes to read for one replica. If they end below [`Self::bulk_bytes`], the next batch alone is large.
+    /// Returns the number of bytes to read for one replica. The small lane reads up to twice [`Self::bulk_bytes`], so if such a
+    /// read is cut off below that threshold, the next batch is large by itself.
     fn replica_bytes(self, left: usize) -> usize {
         match self.lane {
             FetchLane::Small => left.min(self.bulk_bytes() * 2),
@@ -74,7 +75,7 @@ impl Replication {
         session: u64,
         copies: Vec<FollowedReplica>,
         moved: &[ChangedReplica],
-        fetch: Fetch,
+        fetch: FetchLimits,
         memory: &mut ResponseMemory,
     ) -> Response {
         let now = self.node.now();
@@ -99,7 +100,7 @@ impl Replication {
     async fn until_update(
         self: &Arc<Self>,
         follower: &FetchSession,
-        fetch: Fetch,
+        fetch: FetchLimits,
         memory: &mut ResponseMemory,
     ) -> Response {
         let mut is_late = false;
@@ -108,10 +109,13 @@ impl Replication {
             let written = self.topics.shared.written.notified();
             let updates = follower.with_updates(|asked| self.led_in(asked.topic, asked.partition));
             let mut parts = self.next_parts(follower, fetch, updates, memory).await;
+
             let are_all_asleep = {
                 let mut copies = follower.copies.lock();
                 let needs_bulk_fetch = copies.wake_bulk_lane(&follower.has_bulk);
-                if !parts.is_empty() || needs_bulk_fetch || is_late || self.node.is_closed() {
+                let must_respond =
+                    !parts.is_empty() || needs_bulk_fetch || is_late || self.node.is_closed();
+                if must_respond {
                     parts.extend(copies.commits());
                     return if needs_bulk_fetch {
                         Response::FetchBulk(parts)
@@ -121,6 +125,7 @@ impl Replication {
                 }
                 copies.are_all_asleep()
             };
+
             memory.release();
             tokio::select! {
                 biased;
@@ -135,7 +140,7 @@ impl Replication {
     async fn until_bulk_update(
         self: &Arc<Self>,
         follower: &FetchSession,
-        fetch: Fetch,
+        fetch: FetchLimits,
         memory: &mut ResponseMemory,
     ) -> Response {
         let mut is_late = false;
@@ -169,11 +174,12 @@ impl Replication {
         partition.replica().filter(|_| is_it)
     }
 
-    /// Builds the updates for the replicas at these session indexes. The other lane leaves them alone meanwhile.
+    /// Builds the updates for the replicas at these session indexes. The other lane does not serve these replicas in the
+    /// meantime.
     async fn next_parts(
         self: &Arc<Self>,
         follower: &FetchSession,
-        fetch: Fetch,
+        fetch: FetchLimits,
         updates: Vec<usize>,
         memory: &mut ResponseMemory,
     ) -> Vec<ReplicaUpdate> {
@@ -181,6 +187,8 @@ impl Replication {
             return Vec::new();
         }
         memory.take(&self.node.budget, fetch.max_bytes).await;
+
+        // Serve what is in memory first, and collect the replicas that need a read from disk.
         let mut parts = Vec::new();
         let mut to_read = Vec::new();
         let mut left = fetch.max_bytes;
@@ -196,7 +204,8 @@ impl Replication {
                     left = left.saturating_sub(part.as_ref().map_or(0, ReplicaUpdate::bytes));
                     parts.extend(part);
                 }
-                // Reading them only to learn their size would delay the small updates.
+                // The next batches are probably large too, and reading them just to learn their size would delay the small
+                // updates.
                 None if fetch.lane == FetchLane::Small && entry.fits && entry.was_large => {
                     copies.enter_bulk(place);
                 }
@@ -206,6 +215,7 @@ impl Replication {
         if to_read.is_empty() || left == 0 {
             return parts;
         }
+
         let node = follower.signal.follower;
         let read = self.node.on_disk(move |store| {
             let mut found = Vec::with_capacity(to_read.len());
@@ -227,6 +237,7 @@ impl Replication {
             }
             found
         });
+
         let now = self.node.now();
         let found = read.await.unwrap_or_default();
         let mut copies = follower.copies.lock();
@@ -241,6 +252,7 @@ impl Replication {
             let next = entry.found(node, read, now);
             parts.extend(next.and_then(|next| copies.part(place, next, fetch)));
         }
+
         parts
     }
 }

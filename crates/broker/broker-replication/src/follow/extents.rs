@@ -24,25 +24,30 @@ impl Replication {
             end,
             last_epoch: epoch,
         };
-        let known = places.iter().map(|place| {
+
+        // Avoid the disk if the end of every log is known in memory.
+        let in_memory = places.iter().map(|place| {
             let copy = replicas.get(*place)?;
             Some((*place, extent(copy, copy.replica.known_tip()?)))
         });
-        if let Some(known) = known.collect::<Option<Vec<_>>>() {
-            return Ok(known);
+        if let Some(extents) = in_memory.collect::<Option<Vec<_>>>() {
+            return Ok(extents);
         }
+
         loop {
             let replicas = Arc::clone(replicas);
             let places = places.clone();
             let read = self.node.on_disk(move |store| {
-                let known = places.into_iter();
-                let known = known.filter_map(|place| Some((place, replicas.get(place)?)));
-                let extents = known.map(|(place, copy)| match copy.replica.tip(store) {
+                let listed = places
+                    .into_iter()
+                    .filter_map(|place| Some((place, replicas.get(place)?)));
+                let extents = listed.map(|(place, copy)| match copy.replica.tip(store) {
                     Ok(tip) => Ok((place, extent(copy, tip))),
                     Err(error) => Err((Arc::clone(&copy.replica), error)),
                 });
                 extents.collect::<Result<Vec<_>, _>>()
             });
+
             match read.await.map_err(|error| error.to_string())? {
                 Ok(extents) => return Ok(extents),
                 Err((replica, ReadError::Damaged { at, .. })) => {

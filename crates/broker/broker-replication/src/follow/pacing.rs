@@ -10,8 +10,8 @@ use crate::Replication;
 use crate::message::ReplicaUpdate;
 
 impl Replication {
-    /// Waits for the time that a response takes at the rebuild rate. Only the backlog from before the session counts,
-    /// whose ends `backlogs` remembers, so that a partition that is written faster than that rate catches up too.
+    /// Waits for the time that a response takes at the rebuild rate. Only the backlog from before the session is throttled, so
+    /// that a partition that is written faster than that rate still catches up. `backlogs` remembers where each backlog ends.
     pub(super) async fn pace_rebuild(
         &self,
         replicas: &[FollowerReplica],

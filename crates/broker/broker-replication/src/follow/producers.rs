@@ -14,8 +14,8 @@ use crate::Replication;
 use crate::rpc::{Request, Response};
 
 impl Replication {
-    /// Fetches the leader's table, and saves its committed part as the snapshot. `missing` reaches from the local high watermark to
-    /// the leader's. Returns `None` if the leader refuses the request.
+    /// Fetches the leader's producer table, and saves its committed part as the snapshot. `missing` is the range from the local
+    /// high watermark to the leader's. Returns `None` if the leader rejects the request.
     pub(super) async fn fetch_producers(
         &self,
         leader: NodeId,
@@ -46,8 +46,8 @@ impl Replication {
         Ok(Some(read))
     }
 
-    /// Prepares a follower for batches with message ids. One that `catches_up` asks where the leader's window starts.
-    /// It would otherwise take every old id in the log for a recent one.
+    /// Prepares a follower for batches with message ids. If it `catches_up`, it asks the leader where the window of unexpired
+    /// ids starts. Otherwise it would mistake every old id in the log for a recent one.
     pub(super) async fn prepare_for_ids(
         &self,
         leader: NodeId,

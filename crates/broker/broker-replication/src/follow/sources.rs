@@ -60,6 +60,7 @@ impl Replication {
         let mut tasks = JoinSet::new();
         let mut running = SortedSet::new();
         let mut changed = None;
+
         loop {
             let topics = self.topics_to_follow(changed.as_ref());
             let sources = topics
@@ -70,6 +71,7 @@ impl Replication {
                 tasks.spawn(Arc::clone(&self).follow_leader(source));
             }
             drop(topics);
+
             changed = tokio::select! {
                 biased;
                 () = stopped.changed() => return tasks.shutdown().await,
@@ -95,6 +97,7 @@ impl Replication {
             if known.is_empty() {
                 return source;
             }
+
             let list = ReplicaList::default();
             let is_full = self.node.headroom.is_reached();
             known
@@ -105,12 +108,14 @@ impl Replication {
                 sleep(FULL_RETRY_INTERVAL).await;
                 continue;
             }
+
             let why = tokio::select! {
                 biased;
                 () = self.until_outdated(source, changes, known, &list, is_full) => continue,
                 () = self.until_headroom_is_free(), if is_full => continue,
                 why = self.fetch_until_failure(leader, kind, &list) => why,
             };
+
             tracing::debug!(%leader, catching_up = kind == SessionKind::CatchUp, why, "replication fetch failed");
             if self.node.can_write_state() {
                 self.watchdog.check_alive(leader).await;
@@ -122,7 +127,8 @@ impl Replication {
         }
     }
 
-    /// Adds the replicas of new topics to the list. Returns after any other change of the source, but not too often.
+    /// Adds the replicas of new topics to the list. Returns after any other change to the source's replicas, which needs a new
+    /// session. The return is delayed if necessary, to limit the rate of new sessions.
     async fn until_outdated(
         &self,
         source: Source,
@@ -134,6 +140,7 @@ impl Replication {
         let listed = Instant::now();
         let mut due = None;
         let count = || u32::try_from(list.all().len()).unwrap_or(u32::MAX);
+
         'changes: loop {
             let changed = match due {
                 Some(due) => timeout_at(due, changes.changed()).await.unwrap_or(None),
@@ -142,10 +149,13 @@ impl Replication {
             let Some(changed) = changed.filter(|_| !self.node.is_leaving()) else {
                 break;
             };
+
             for id in changed {
                 let topic = self.topics.any_by_id(id);
-                let replicas = topic.as_ref().map(|it| self.replicas_from(it, source));
-                let replicas = replicas.unwrap_or_default();
+                let replicas = topic
+                    .as_ref()
+                    .map(|it| self.replicas_from(it, source))
+                    .unwrap_or_default();
                 match known.get(&id) {
                     Some(known) if are_same(known, &replicas) => {}
                     Some(_) if self.node.catalog().is_deleted(id) => {
@@ -162,6 +172,7 @@ impl Replication {
                 }
             }
         }
+
         let interval = LIST_INTERVAL_PER_REPLICA.saturating_mul(count());
         if interval >= LIST_INTERVAL_MIN {
             sleep_until(listed + interval).await;
@@ -174,7 +185,8 @@ impl Replication {
         }
     }
 
-    /// Returns these topics, or else all replicated ones. Returns none while the node is leaving.
+    /// Returns the topics with these ids, or all replicated topics if `ids` is `None`. Returns an empty list while the node is
+    /// leaving.
     fn topics_to_follow(&self, ids: Option<&SortedSet<TopicId>>) -> Vec<Arc<Topic>> {
         match ids {
             _ if self.node.is_leaving() => Vec::new(),

@@ -40,8 +40,8 @@ impl SickFollowers {
         self.unable_to_write.is_empty() && self.in_headroom.is_empty() && self.slow.is_empty()
     }
 
-    /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
-    /// partition needs it for a commit or for a second replica.
+    /// Returns the nodes that must not be in a partition's ISR. A slow disk may have recovered already, so its node stays in
+    /// the ISR if the partition needs it in order to commit or to have a second replica.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> SortedSet<NodeId> {
         let unable = if replica.is_internal() {
             self.unable_to_write.clone()

@@ -49,7 +49,8 @@ impl Replication {
     }
 }
 
-/// Returns the first transfers of the partitions that `slow` nodes lead, and that have an in-sync replica on a faster node.
+/// Returns transfers for the partitions that `slow` nodes lead and that have an in-sync replica on another node. Returns at
+/// most as many as fit in one command.
 fn transfers(catalog: &Catalog, slow: &SortedSet<NodeId>) -> Vec<PartitionChange> {
     let mut interim_leaders = InterimLeaders::default();
     let mut changes = Vec::new();

@@ -1,5 +1,5 @@
-//! Repairs a compacted log. Each replica compacts independently, so another one's batches do not fit the damaged bytes,
-//! and the whole part of the log is written again.
+//! Repairs a compacted log. Each replica compacts independently, so the batches of another replica cannot overwrite the damaged
+//! bytes in place. The whole part of the log is rewritten instead.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,6 +75,7 @@ impl Replication {
         let mut patch = Vec::new();
         let mut next = hole.start;
         let mut why = String::new();
+
         for node in others {
             while next < hole.end {
                 let wanted = next..hole.end;
@@ -83,10 +84,12 @@ impl Replication {
                     why = error;
                     Vec::new()
                 });
+
                 let clipped: Option<Vec<Batch>> =
                     fetched.iter().map(|it| clipped(it, &wanted)).collect();
                 let clipped = clipped.unwrap_or_default();
                 let Some(last) = clipped.last() else { break };
+
                 next = last.next_offset();
                 patch.extend(clipped);
                 if bytes_of(&patch) > bytes_max {
@@ -94,11 +97,11 @@ impl Replication {
                 }
             }
         }
-        if next >= hole.end {
-            Ok(patch)
-        } else {
-            Err(format!("no other replica has offset {next}: {why}"))
+
+        if next < hole.end {
+            return Err(format!("no other replica has offset {next}: {why}"));
         }
+        Ok(patch)
     }
 }
 
@@ -141,6 +144,7 @@ fn patched(
         if next >= retained.end {
             return None;
         }
+
         let read = patches
             .remove(&next)
             .map_or_else(|| store.read(id, next, READ_BYTES), Ok);
@@ -153,6 +157,7 @@ fn patched(
         };
         batches.retain(|batch| batch.header().base_offset < retained.end);
         next = batches.last().map_or(retained.end, Batch::next_offset);
+
         let header = batches.first()?.header();
         let deleted = CompactedRange {
             offsets: covered..header.base_offset,
@@ -160,6 +165,7 @@ fn patched(
         };
         let has_gap = covered < header.base_offset.min(retained.start);
         let gap = has_gap.then(|| deleted.to_batch()).flatten();
+
         covered = next;
         Some(gap.into_iter().chain(batches).map(Ok).collect())
     });

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 
-use super::Fetch;
+use super::FetchLimits;
 use super::entry::SessionReplica;
 use crate::message::{
     ChangedReplica, FetchLane, FollowedReplica, FollowerAction, ReplicaUpdate, SessionKind,
@@ -29,7 +29,8 @@ pub(crate) struct Followers(Mutex<Sessions>);
 
 #[derive(Debug, Default)]
 struct Sessions {
-    /// Each with the last fetch after which it was reported as silent.
+    /// The latest session for each key. If it was reported as silent, the entry also has the time of its last fetch before
+    /// that.
     latest: SortedMap<SessionKey, (Arc<FetchSession>, Option<Instant>)>,
     has_replaced: bool,
 }
@@ -38,7 +39,7 @@ struct Sessions {
 pub(super) struct FetchSession {
     pub(super) signal: Arc<SessionSignal>,
     id: u64,
-    /// The number of replicas, and those that no fetch has seen yet.
+    /// The session's total number of replicas, and the added replicas that no fetch has processed yet.
     added: Mutex<(usize, Vec<FollowedReplica>)>,
     pub(super) copies: Mutex<SessionReplicas>,
     /// Wakes the fetch of the bulk lane.
@@ -76,12 +77,13 @@ impl Followers {
         now: Instant,
     ) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
-        if let Some(known) = sessions.get(key, id) {
-            return Some(Arc::clone(known));
+        if let Some(session) = sessions.get(key, id) {
+            return Some(Arc::clone(session));
         }
         if copies.is_empty() {
             return None;
         }
+
         let signal = SessionSignal::new(node, now);
         let follower = Arc::new(FetchSession {
             id,
@@ -99,6 +101,7 @@ impl Followers {
             }),
             signal,
         });
+
         let latest = (Arc::clone(&follower), None);
         if let Some((replaced, _)) = sessions.latest.insert(key, latest) {
             replaced.signal.close();
@@ -129,7 +132,8 @@ impl Followers {
         end <= *count
     }
 
-    /// Returns true if a session has ended or fallen silent since the last call, so that it no longer vouches for its sleepers.
+    /// Returns true if a session has been replaced or has fallen silent since the last call. Such a session no longer proves
+    /// that its sleeping replicas are in sync.
     pub(crate) fn has_lost_session(&self, now: Instant, silence: Duration) -> bool {
         let mut sessions = self.0.lock();
         let mut has_lost = std::mem::take(&mut sessions.has_replaced);
@@ -150,7 +154,7 @@ pub(super) struct SessionReplicas {
     uncommitted: SortedSet<usize>,
     /// The indexes of the replicas that belong to the bulk lane, oldest first.
     bulk: VecDeque<usize>,
-    /// True from the request for bulk fetches until their empty response.
+    /// True from when the leader asks the follower for bulk fetches until it sends an empty response to one.
     fetches_bulk: bool,
     signal: Arc<SessionSignal>,
     /// The last time that a fetch renewed the heartbeat of every awake replica, including those that it did not list.
@@ -174,10 +178,12 @@ impl SessionReplicas {
                 entry.acknowledge(node, now);
             }
         }
+
         if lane == FetchLane::Bulk {
             let served = Vec::from_iter(moved.iter().map(|it| it.place as usize));
             return self.leave_bulk(&served, false);
         }
+
         self.turn = self.turn.wrapping_add(1);
         self.signal.note_fetch(now);
         let is_due = self
@@ -186,6 +192,7 @@ impl SessionReplicas {
         if is_due {
             self.refreshed = Some(now);
         }
+
         self.for_awake(|entry| {
             entry.is_unreadable = false;
             if is_due {
@@ -249,7 +256,7 @@ impl SessionReplicas {
         &mut self,
         place: usize,
         next: FollowerAction,
-        fetch: Fetch,
+        fetch: FetchLimits,
     ) -> Option<ReplicaUpdate> {
         let entry = self.all.get_mut(place)?;
         entry.was_large =
