@@ -63,6 +63,7 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(log.topic) else {
             return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
+
         let mut confirmed = SortedSet::new();
         let mut failed = SortedSet::new();
         let mut asked = SortedSet::new();
@@ -78,6 +79,7 @@ impl Gossip {
                 }
                 _ => others.len(),
             };
+
             let is_over = Instant::now() >= until || self.node.is_closed() && !failed.is_empty();
             if missing == 0 || others.len() < missing || is_over {
                 let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
@@ -89,11 +91,13 @@ impl Gossip {
                 let why = Outage::NotSpread { disks, wanted };
                 return Err(PublishError::OutcomeUnknown(why));
             }
+
             others.truncate(missing);
             for node in others.into_iter().filter(|it| asked.insert(*it)) {
                 let has = rpc::await_offset(&self.remote, node, log, end, until);
                 pending.push(has.map(move |is_stored| (node, is_stored)));
             }
+
             tokio::select! {
                 biased;
                 Some((node, is_stored)) = pending.next() => {
@@ -127,6 +131,7 @@ impl Gossip {
         if self.node.other_hubs().is_empty() {
             return;
         }
+
         let until = Instant::now() + HANDOFF_TIMEOUT;
         let topics = self.topics.gossip_topics();
         let own = Vec::from_iter(
@@ -138,6 +143,7 @@ impl Gossip {
             let another = RequiredDisks::AtLeast(2);
             self.until_on_disks(log.id, log.synced_end(), another, until)
         });
+
         let mut is_all = true;
         for ((topic, _), outcome) in own.iter().zip(join_all(handed_off).await) {
             is_all &= outcome.is_ok();
@@ -145,6 +151,7 @@ impl Gossip {
                 tracing::warn!(%topic, "the last records of a gossip topic may be on this node only; the others get them when it runs again");
             }
         }
+
         if self.is_edge
             && let messages @ 1.. = self.unsent_messages()
         {
@@ -153,6 +160,7 @@ impl Gossip {
                 "unsent messages stay on this node until it runs and is connected"
             );
         }
+
         if is_all && let Some((log, end)) = self.write_handoff_marker().await {
             let another = RequiredDisks::AtLeast(2);
             // If the handoff marker is not replicated, this node cannot be removed until it has restarted.
@@ -180,8 +188,8 @@ impl Gossip {
         others.into()
     }
 
-    /// Waits like [`Self::until_stored`], for a publisher on `caller`. Pulls the records if they are late, because their
-    /// way through the tree may pass a node that is behind or sick.
+    /// Waits like [`Self::until_stored`], for a publisher on `caller`. Pulls the records if they are late, because their path
+    /// through the broadcast tree may include a node that is behind or sick.
     pub(crate) async fn handle_await(
         &self,
         caller: NodeId,

@@ -32,7 +32,7 @@ impl Gossip {
     pub fn forwards_publishes(&self, topic: TopicId) -> bool {
         // Other nodes do not know a provisional topic, and would refuse its messages.
         let steps_aside = self.node.steps_aside() && !self.topics.is_provisional(topic);
-        // A disk that has resumed is a better place than nodes that may be out of reach.
+        // Once the disk has resumed, write locally rather than forward to nodes that may be unreachable.
         let steps_aside =
             steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
@@ -134,20 +134,25 @@ impl Gossip {
             let Some(node) = catalog.node(id) else {
                 return Ok(());
             };
+
             let is_drained = node.state == NodeState::Draining;
             let is_handed_off = self.interests.has_handoff_marker(node);
-            if !catalog.topics().any(|topic| is_gossip(topic)) || is_drained && is_handed_off {
+            let has_gossip_topics = catalog.topics().any(|topic| is_gossip(topic));
+            if !has_gossip_topics || (is_drained && is_handed_off) {
                 return Ok(());
             }
+
             let is_up = self.node.is_up(id);
             if is_drained && is_up && Instant::now() < until {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
+
             return if is_up {
                 Err(NodeError::HandsOn(id))
             } else if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await {
-                // Only with proof of exit: an unreachable node may have restarted and accepted more records.
+                // Require proof that the process has exited, because an unreachable node may have restarted and accepted more
+                // records.
                 Ok(())
             } else {
                 Err(NodeError::Silent(id))

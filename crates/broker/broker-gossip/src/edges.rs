@@ -122,7 +122,8 @@ impl Gossip {
         }
     }
 
-    /// Stands in for the reply to a part that could not be read, so that the feed neither stops nor spins.
+    /// Returns a substitute reply for a part that could not be read, so that the feed neither stops nor retries in a tight
+    /// loop.
     fn reply_without_records(&self, part: &PushedRange) -> PushReply {
         match self.topics.replica(part.log) {
             Some(log) if log.start() < log.synced_end() => PushReply::Has(part.from),

@@ -37,7 +37,7 @@ impl Gossip {
             }
             for node in self.others_nearest_first(topic) {
                 if let Some(mut logs) = self.logs_on(node, topic).await {
-                    // This node may be ahead in its own origin log.
+                    // Include the local logs, because this node may be ahead in its own origin log.
                     for own in local {
                         match logs.iter_mut().find(|log| log.index == own.index) {
                             Some(log) if log.extent.end < own.extent.end => *log = own,

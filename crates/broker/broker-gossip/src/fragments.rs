@@ -11,7 +11,7 @@ use model::{Instant, Offset, PartitionId};
 use sorted::SortedMap;
 use wire::Batch;
 
-/// The time without a fragment after which a partial batch makes room for another.
+/// The time without a new fragment after which a partial batch may be evicted to make room for another.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A range of the bytes of a log's first batch at or after `from`.
@@ -40,7 +40,7 @@ impl BatchFragment {
 }
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Reassembled {
+pub(crate) enum ReassemblyOutcome {
     Whole(Batch),
     /// The position of the next fragment.
     UpTo(u32),
@@ -49,10 +49,10 @@ pub(crate) enum Reassembled {
 
 /// The partial batches on a receiver, one for each log at most.
 #[derive(Debug, Default)]
-pub(crate) struct Reassembly(SortedMap<PartitionId, Partial>);
+pub(crate) struct Reassembly(SortedMap<PartitionId, IncompleteBatch>);
 
 #[derive(Debug)]
-struct Partial {
+struct IncompleteBatch {
     from: Offset,
     batch_bytes: u32,
     bytes: Vec<u8>,
@@ -62,7 +62,7 @@ struct Partial {
 impl Reassembly {
     pub(crate) fn position(&self, log: PartitionId, from: Offset) -> u32 {
         let partial = self.0.get(&log).filter(|it| it.from == from);
-        partial.map_or(0, Partial::position)
+        partial.map_or(0, IncompleteBatch::position)
     }
 
     pub(crate) fn add(
@@ -70,11 +70,12 @@ impl Reassembly {
         now: Instant,
         log: PartitionId,
         next: &BatchFragment,
-    ) -> Reassembled {
-        let is_same = |it: &Partial| (it.from, it.batch_bytes) == (next.from, next.batch_bytes);
+    ) -> ReassemblyOutcome {
+        let is_same =
+            |it: &IncompleteBatch| (it.from, it.batch_bytes) == (next.from, next.batch_bytes);
         let known = self.0.remove(&log).filter(is_same);
         let Some(mut partial) = known.or_else(|| self.begin(now, next)) else {
-            return Reassembled::SendWhole;
+            return ReassemblyOutcome::SendWhole;
         };
         let left = (partial.batch_bytes - partial.position()) as usize;
         if next.position == partial.position() && next.bytes.len() <= left {
@@ -84,18 +85,19 @@ impl Reassembly {
         let position = partial.position();
         if position < partial.batch_bytes {
             self.0.insert(log, partial);
-            return Reassembled::UpTo(position);
+            return ReassemblyOutcome::UpTo(position);
         }
         // Compaction may have rewritten the batch between two fragments.
-        Batch::parse(partial.bytes.into()).map_or(Reassembled::SendWhole, Reassembled::Whole)
+        Batch::parse(partial.bytes.into())
+            .map_or(ReassemblyOutcome::SendWhole, ReassemblyOutcome::Whole)
     }
 
-    fn begin(&mut self, now: Instant, first: &BatchFragment) -> Option<Partial> {
+    fn begin(&mut self, now: Instant, first: &BatchFragment) -> Option<IncompleteBatch> {
         let needed = first.batch_bytes as usize;
         if !self.has_room(needed) {
             self.0.retain(|_, it| now.since(it.touched) < IDLE_MAX);
         }
-        self.has_room(needed).then(|| Partial {
+        self.has_room(needed).then(|| IncompleteBatch {
             from: first.from,
             batch_bytes: first.batch_bytes,
             bytes: Vec::with_capacity(needed),
@@ -109,7 +111,7 @@ impl Reassembly {
     }
 }
 
-impl Partial {
+impl IncompleteBatch {
     fn position(&self) -> u32 {
         u32::try_from(self.bytes.len()).unwrap_or(u32::MAX)
     }
@@ -131,17 +133,17 @@ mod tests {
             assert!((3_000..=4_000).contains(&fragment.bytes.len()) || position == 9_999);
             receiver.add(Instant::ZERO, log, &fragment)
         };
-        assert_eq!(send(5, 9_999), Reassembled::UpTo(0));
-        let Reassembled::UpTo(first) = send(5, 0) else {
+        assert_eq!(send(5, 9_999), ReassemblyOutcome::UpTo(0));
+        let ReassemblyOutcome::UpTo(first) = send(5, 0) else {
             panic!()
         };
-        assert_eq!(send(5, 0), Reassembled::UpTo(first), "a repeat");
-        assert_eq!(send(6, first), Reassembled::UpTo(0), "another batch");
-        assert_eq!(send(6, 0), Reassembled::UpTo(first));
-        let Reassembled::UpTo(second) = send(6, first) else {
+        assert_eq!(send(5, 0), ReassemblyOutcome::UpTo(first), "a repeat");
+        assert_eq!(send(6, first), ReassemblyOutcome::UpTo(0), "another batch");
+        assert_eq!(send(6, 0), ReassemblyOutcome::UpTo(first));
+        let ReassemblyOutcome::UpTo(second) = send(6, first) else {
             panic!()
         };
-        assert_eq!(send(6, second), Reassembled::Whole(batch.clone()));
+        assert_eq!(send(6, second), ReassemblyOutcome::Whole(batch.clone()));
     }
 
     #[test]
@@ -155,7 +157,7 @@ mod tests {
                 bytes: Bytes::from_static(b"x"),
             };
             let now = Instant::ZERO.after(Duration::from_secs(seconds));
-            receiver.add(now, partition(1, index), &fragment) != Reassembled::SendWhole
+            receiver.add(now, partition(1, index), &fragment) != ReassemblyOutcome::SendWhole
         };
         let accepted = [(0, 0), (30, 1), (59, 2), (60, 2), (60, 3)].map(|(at, log)| begin(at, log));
         assert_eq!(accepted, [true, true, false, true, false]);

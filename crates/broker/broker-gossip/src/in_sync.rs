@@ -1,10 +1,10 @@
 //! Decides which replicas of gossip topics are in sync. See `docs/decisions/2027-01-04-in-sync.md`.
 //!
-//! Each hub judges its own replicas, in `checking`: it asks the other hubs which logs they have more of (`comparing`), and
-//! is in sync once it has those records too. The other hubs fetch its verdict, in `reports`.
+//! Each hub checks its own replicas (`checking`). It asks the other hubs in which logs they are ahead (`comparing`), and is in
+//! sync once it has those records too. The result is its *verdict*, which the other hubs fetch (`reports`).
 //!
-//! A verdict does not cover what happens later. So a hub that gains a replica, restarts or returns gets a new *generation*
-//! in that topic, and counts as behind until it has a verdict from that generation on.
+//! A verdict does not cover later events. So a hub that gains a replica, restarts or comes back after an outage gets a new
+//! *generation* in that topic, and counts as behind until it has a verdict from that generation or a later one.
 
 mod checking;
 pub(crate) mod comparing;
@@ -33,7 +33,7 @@ pub enum SyncObstacle {
     Behind(usize),
     /// A hub that is not known to be down has not said which records it has.
     Silent(NodeId),
-    /// All other assigned replicas of a gossip topic are down, among them this one.
+    /// All other assigned replicas of a gossip topic are down. The id names one of them.
     ReplicasDown(NodeId),
     /// The node could not finish its check in time.
     Undecided,
@@ -41,7 +41,8 @@ pub enum SyncObstacle {
 
 #[derive(Debug, Default)]
 pub(crate) struct SyncState {
-    /// False while the topics that this node sees for the first time are those that it has found at its start.
+    /// False while this node registers the topics that it found at startup. Afterwards, a topic that it sees for the first time
+    /// is newly created.
     pub(crate) has_started: AtomicBool,
     generations: Mutex<Generations>,
     /// The latest verdict of each hub, including this one.
@@ -73,7 +74,8 @@ struct Verdict {
 impl Gossip {
     /// Returns true if a node that stores a topic is up, and has its records. Sends no request.
     ///
-    /// Edge nodes and hubs of release 0.4.0 give no verdicts, and edge nodes fetch none. Being up must suffice then.
+    /// Edge nodes and hubs of release 0.4.0 give no verdicts, and edge nodes fetch none. In those cases, a node counts as in
+    /// sync if it is up.
     pub fn is_in_sync(&self, node: NodeId, topic: &GossipTopic) -> bool {
         let is_other = node != self.node.id();
         // Nodes may disagree about which hubs are lost, so a substitute may not know yet that it is one.

@@ -210,6 +210,7 @@ impl Gossip {
         if self.interests.is_restored.load(Ordering::SeqCst) {
             return true;
         }
+
         let own = match self.begin_own_log(log).await {
             Ok(own) => own,
             Err(error) => {
@@ -218,6 +219,7 @@ impl Gossip {
             }
         };
         self.read_announcements(log).await;
+
         let before = self.interests.announced.lock().get(&own).cloned();
         let mut explicit = Vec::new();
         for (id, why) in before.unwrap_or_default().subscriptions {
@@ -228,6 +230,7 @@ impl Gossip {
                 (_, None) => {}
             }
         }
+
         // Earlier releases recorded subscriptions only in this log.
         let imported = self.directory.update(|own| {
             for (topic, id) in explicit {
@@ -235,6 +238,7 @@ impl Gossip {
             }
         });
         let is_restored = imported.await.is_ok();
+
         self.interests
             .is_restored
             .store(is_restored, Ordering::SeqCst);

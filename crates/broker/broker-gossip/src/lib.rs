@@ -115,7 +115,8 @@ struct MembershipInputs {
     revision: u64,
     topics: usize,
     subscriptions: u64,
-    /// With an edge node's count of connections to each. A topic may have been registered during a gap between two checks.
+    /// The live nodes. On an edge node, each comes with the number of connections made to it so far. That reveals an outage
+    /// between two checks, during which a topic may have been registered.
     up: Vec<(NodeId, u64)>,
     lost: Arc<SortedSet<NodeId>>,
     sick: Arc<SortedSet<NodeId>>,
@@ -225,7 +226,7 @@ impl Gossip {
                 .handle_announcement(now, from.into(), topic.id, heads, is_all);
             self.grown.changed.notify_one();
         }
-        // The logs answer, because the state machine learns of an append only after it has been acknowledged.
+        // Read the ends from the logs, because the state machine learns of an append only after it has been acknowledged.
         let ends = topic.replicas().map(|log| (log.id.index, log.synced_end()));
         ahead_of(ends, heads, is_all)
     }

@@ -18,15 +18,17 @@ use crate::{Gossip, rpc};
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// The timeout if the disk is known to be an older one. The link may be busy with the records that it lacks.
+/// The recovery timeout if the disk is known to be outdated. It is longer, because the link may be busy with the records that
+/// the disk lacks.
 const OUTDATED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The attempts without progress after which a node gives up the records that live hubs may have of its log.
+/// The number of attempts without progress after which a node stops trying to recover the records of its log that live hubs may
+/// have.
 const RECOVERY_ATTEMPTS_MAX: usize = 3;
 const RECOVERY_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for which an edge node waits for the next records of its own log while a hub is pushing them.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The most by which each change of a topic moves its creation time ahead of the clock.
+/// The maximum by which each change of a topic moves its creation time ahead of the clock.
 const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 
 /// The result of comparing this node's origin log with its replicas.
@@ -85,6 +87,7 @@ impl Gossip {
     ) -> Result<(), PublishError> {
         let OwnLogComparison { end, jump } = self.recover_own_log(topic, log).await;
         log.write_in_epoch(self.node.registration.continuity.epoch());
+
         let catalog = self.node.catalog();
         let span = catalog.span(log.id);
         let first = span.raise(Offset::ZERO);
@@ -93,10 +96,12 @@ impl Gossip {
         let is_reused =
             end == Offset::ZERO && catalog.may_reuse_slot(self.node.id(), topic.created);
         let jump = jump.or_else(|| is_reused.then_some(JumpCause::ReusedSlot));
-        // No client sees the offsets of an internal topic, so it takes no risk at all.
+
+        // An internal topic always jumps. No client sees its offsets, so there is no reason to risk reusing them.
         if jump.is_none() && !topic.name.is_internal() {
             return self.start_at(log, first).await;
         }
+
         // The offsets derive from this time, and must be higher than those of the topic's predecessor.
         let now = self.node.time().max(topic.agreed().created);
         // Readers get a gap for the records that could not be recovered.
@@ -105,7 +110,9 @@ impl Gossip {
         } else {
             (end > first).then_some(end)
         };
-        // Readers skip the offsets before the partition's first, which a clock that is far behind would not reach.
+
+        // Jump at least to the partition's first offset, because readers skip everything before it. A clock that is far behind
+        // would not get there by itself.
         let used = end.max(first);
         let jumped = log.jump(&*self.node.store, used, lost_end, now)?.await;
         let to = jumped
@@ -115,6 +122,7 @@ impl Gossip {
             to >= used,
             "an origin log jumped to offsets that are in use"
         );
+
         if let Some(cause) = jump.filter(|_| !topic.name.is_internal()) {
             tracing::warn!(topic = %topic.name, partition = %log.id.index, from = %end, %to, "offsets jump, because {cause}");
         }
@@ -190,8 +198,8 @@ impl Gossip {
         })
     }
 
-    /// Pulls the rest of the log from the hub that has the most. Persists while a live hub may have more, because records
-    /// that are left behind can never be stored after the jump.
+    /// Pulls the rest of the log from the hub that has the most of it. Keeps trying while a live hub may have more, because
+    /// records that are not recovered before the jump can never be stored.
     async fn pull_from_hubs(
         &self,
         topic: &GossipTopic,
@@ -275,7 +283,8 @@ impl Gossip {
             let pulled = self.pull(node, log).await;
             // Another node may have pushed the same batches, which may still be on their way to the disk.
             log.until(|| log.is_written()).await;
-            // A hub withholds the records that it is pushing to an edge node. After a jump they could not be stored.
+            // A hub withholds the records that it is already pushing to an edge node. Wait for them, because they could not be
+            // stored after a jump.
             let is_withheld = self.is_edge && pulled.as_ref().is_ok_and(|theirs| *theirs > before);
             if is_withheld && log.synced_end() == before {
                 sleep(PUSH_CHECK_INTERVAL).await;

@@ -11,7 +11,7 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 
-/// The locks that keep the next log from missing the ids of batches that are about to be stored.
+/// The locks that keep an append to another origin log from missing the ids of batches that are about to be stored.
 #[derive(Debug, Default)]
 pub(super) struct IdLocks<'a> {
     /// Held until the log has taken the batches, and so knows their ids.
@@ -63,7 +63,7 @@ impl Gossip {
             return IdLocks::default();
         }
 
-        // A search is slow, so it has a lock of its own, for which publishers do not wait.
+        // A search of the disk is slow, so it uses a separate lock that publishers do not wait for.
         let now = self.node.time();
         let old = Vec::from_iter(copies.iter().copied().filter(|it| it.needs_search(now)));
         let mut until_written = None;
@@ -89,7 +89,7 @@ impl Gossip {
             copies.iter().any(is_paired)
         });
 
-        // A restart finds only the pairs of remembered ids again.
+        // Save the pairs now, because a restart rediscovers only the pairs whose ids are still remembered.
         if has_found.await.unwrap_or(false) {
             self.topics.save_producers().await;
         }

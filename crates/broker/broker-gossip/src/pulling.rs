@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio::time::timeout;
 
 use super::Gossip;
-use crate::fragments::Reassembled;
+use crate::fragments::ReassemblyOutcome;
 use crate::rpc::{Request, Response};
 
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,7 +45,8 @@ impl Gossip {
         }
     }
 
-    /// Pulls once. A node behind a slow uplink withholds records that it sends to another node, which then has them.
+    /// Pulls once. A source behind a slow uplink withholds records that it is sending to another node. In that case, pulls them
+    /// from that other node instead.
     async fn pull_with_fallback(
         &self,
         source: NodeId,
@@ -94,7 +95,7 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, Result<Offset, String>> {
         Box::pin(async move {
-            // The turn lasts until the batches are stored, or the next pull of this log would fetch them again.
+            // Hold the turn until the batches are stored. Otherwise the next pull of this log would fetch them again.
             let Some((part, _turn)) = self.fetch_next(node, log).await? else {
                 return Ok(log.synced_end());
             };
@@ -120,12 +121,14 @@ impl Gossip {
             if self.arrives_by_push(log).await {
                 return Ok(None);
             }
+
             let turn = self.wait_for_pull_turn(node).await;
             let from = log.synced_end();
             let position = may_split.then(|| self.reassembly.lock().position(log.id, from));
             let link_bytes = self.node.cluster.link_speed(node).receive_bytes;
             let request =
                 pull_request(log.id, from, position, self.message_bytes().min(link_bytes));
+
             let (mut part, fragment) = match self.call(node, revision, request).await {
                 Ok(Response::Fragment(part, fragment)) => (part, fragment),
                 Ok(Response::Fetched(mut parts)) if !parts.is_empty() => {
@@ -134,14 +137,15 @@ impl Gossip {
                 Ok(Response::FetchFailed(error)) => return Err(error.to_string()),
                 other => return Err(unexpected(node, other).to_string()),
             };
+
             let now = self.node.now();
             match self.reassembly.lock().add(now, log.id, &fragment) {
-                Reassembled::Whole(batch) => {
+                ReassemblyOutcome::Whole(batch) => {
                     part.batches = Ok(vec![batch]);
                     return Ok(Some((part, turn)));
                 }
-                Reassembled::UpTo(_) => {}
-                Reassembled::SendWhole => may_split = false,
+                ReassemblyOutcome::UpTo(_) => {}
+                ReassemblyOutcome::SendWhole => may_split = false,
             }
         }
     }

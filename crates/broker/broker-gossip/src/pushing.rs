@@ -92,8 +92,8 @@ impl Gossip {
         Some(replies)
     }
 
-    /// Returns a part without batches if the records that an edge node lacks were all deleted. It pulls nothing, so its readers
-    /// would otherwise wait for them.
+    /// Returns a part that only carries the log's start, if all records that an edge node lacks were deleted. An edge node does
+    /// not pull, so its readers would otherwise keep waiting for those records.
     fn start_for_edge(&self, node: NodeId, part: &PushedRange) -> Option<PushedBatches> {
         let log = self.topics.replica(part.log)?;
         let is_deleted = part.from < log.start() && log.start() == log.synced_end();

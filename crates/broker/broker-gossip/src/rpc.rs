@@ -227,6 +227,7 @@ impl RpcHandler for Gossip {
         let caller = call.from;
         let memory = call.memory;
         memory.mark_as_replication();
+
         Box::pin(async move {
             // Large futures are boxed, because every request would otherwise take the memory of the largest arm.
             Ok(match request {

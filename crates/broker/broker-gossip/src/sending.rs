@@ -20,13 +20,14 @@ impl Gossip {
         | Output::Probe(peer)) = &output;
         let peer = *peer;
         let Some(node) = peer.node() else { return };
+
         let input = match output {
             Output::Push { parts, .. } => {
                 let speed = self.report_link_speed(node);
                 let number = self.number_push(node);
                 match self.push(node, parts, speed, |_| PushReply::Refuses).await {
-                    // The machine has given this push up. It would take the result for that of the next one, and from
-                    // then on keep two in flight.
+                    // The state machine has timed out this push and sent another. It would mistake this result for that of the
+                    // newer push, and from then on keep two pushes in flight.
                     _ if self.last_pushes.lock().get(&node) != Some(&number) => return,
                     Some(answers) => Input::Acknowledged { by: peer, answers },
                     None => Input::Silent(peer),
@@ -51,6 +52,7 @@ impl Gossip {
                 }
             }
         };
+
         self.feed_machine(input);
     }
 
@@ -84,7 +86,8 @@ impl Gossip {
         let revision = self.revision_of([topic]);
         match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
             Ok(heads) => Input::AnnounceResponse { by, topic, heads },
-            // A slow link delays announcements, and the machine would repeat the push in flight.
+            // A slow link delays announcements. Do not report the peer as silent, because the state machine would then repeat
+            // the push in flight.
             Err(_) if self.is_slow(node) => Input::Tick,
             Err(_) => Input::Silent(by),
         }

@@ -17,7 +17,7 @@ use overlay::spread::RecordSource;
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
-use crate::fragments::{BatchFragment, Reassembled};
+use crate::fragments::{BatchFragment, ReassemblyOutcome};
 use crate::pairing::IdLocks;
 use crate::rpc::{PushedBatches, Response};
 
@@ -32,6 +32,7 @@ impl Gossip {
                 ends.push(None);
                 continue;
             }
+
             self.note_push(from, id);
             let last = part.batches.last();
             let sent_end = last.map_or(part.start, |it| it.header().next_offset());
@@ -61,6 +62,7 @@ impl Gossip {
             };
             ends.push(end);
         }
+
         Response::EndOffsets(ends)
     }
 
@@ -72,16 +74,17 @@ impl Gossip {
     ) -> Response {
         self.note_push(from, part.log);
         let end = self.topics.replica(part.log).map(|it| it.synced_end());
-        // Otherwise the sender only needs to learn this node's end offset.
+        // Collect the fragment only if its batch continues the local log. Otherwise the sender only needs to learn this node's
+        // end offset.
         if end.unwrap_or_default().max(part.start) == fragment.from.max(part.start) {
             let added = self
                 .reassembly
                 .lock()
                 .add(self.node.now(), part.log, &fragment);
             match added {
-                Reassembled::Whole(batch) => part.batches = vec![batch],
-                Reassembled::UpTo(position) => return Response::NextFragment(Some(position)),
-                Reassembled::SendWhole => return Response::NextFragment(None),
+                ReassemblyOutcome::Whole(batch) => part.batches = vec![batch],
+                ReassemblyOutcome::UpTo(position) => return Response::NextFragment(Some(position)),
+                ReassemblyOutcome::SendWhole => return Response::NextFragment(None),
             }
         }
         self.handle_push(from, vec![part]).await
@@ -111,11 +114,13 @@ impl Gossip {
         if log.synced_end() < start && !self.is_edge && self.node.is_edge_link(from) {
             Box::pin(self.check_no_hub_has_next(log, start)).await?;
         }
+
         self.pace_rebuild(log, &batches).await?;
         let mut batches = self.verified(log, batches).await?;
         let limit = self.accept_limit(log.id);
         batches.retain(|batch| batch.header().base_offset < limit);
         let start = start.min(limit);
+
         if log.synced_end() < start && self.next_offset_of(log) < start {
             Box::pin(self.topics.fetch_deleted_ids(from, log, start)).await?;
         }
@@ -125,12 +130,14 @@ impl Gossip {
             let noted = self.topics.note_ids(log).await;
             noted.map_err(|error| error.to_string())?;
         }
+
         if let Some(topic) = self.topics.gossip_by_id(log.id.topic)
             && let Some(newest) = batches.iter().map(|it| it.header().max_timestamp).max()
         {
             let clock = &topic.gossip.clock;
             clock.observe_received(newest, self.node.time());
         }
+
         let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));
         self.pair_and_write(log, start, batches).await
@@ -187,8 +194,9 @@ impl Gossip {
         Ok(())
     }
 
-    /// An edge node frees its disk of records that only one hub may have. A hub that lags must get those from there, because
-    /// restarting its log after them would also drop all earlier ones.
+    /// Fails if another hub may have the records between the local end and `start`. An edge node deletes records that only one
+    /// hub may have received. A hub that lags must get those from the other hub, because restarting its log after them would
+    /// also drop all earlier records.
     async fn check_no_hub_has_next(&self, log: &Replica, start: Offset) -> Result<(), String> {
         let next = self.next_offset_of(log);
         let topic = self.topics.gossip_by_id(log.id.topic);
@@ -216,7 +224,7 @@ impl Gossip {
     }
 
     /// Returns the offset from which received records are dropped, because their origin republishes them to the topic's
-    /// successor. The origin itself recovers them until its log is closed.
+    /// successor. The origin itself still accepts them until its log is closed, in order to recover them.
     fn accept_limit(&self, log: PartitionId) -> Offset {
         let span = self.node.catalog().span(log);
         if !span.is_final() && self.node.own_slot() == Some(log.index) {
@@ -283,11 +291,13 @@ impl Gossip {
             let unknown = TopicRef::Partition(Box::new(id));
             return Response::FetchFailed(FetchError::UnknownTopic(unknown));
         };
+
         let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
         memory.take(&self.node.budget, max_bytes).await;
         let start = log.start();
         let end = log.synced_end();
         self.note_replicated(id, from.min(end));
+
         let is_on_its_way = !self.admit_pull(id, caller);
         let read = self.node.on_disk(move |store| {
             if is_on_its_way {
@@ -297,6 +307,7 @@ impl Gossip {
             let read = store.read(id, from, max_bytes);
             read.map_err(|error| read_failed(error, &topic, &log))
         });
+
         let part = FetchedPartition {
             index: id.index,
             start,

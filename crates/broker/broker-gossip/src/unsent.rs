@@ -35,12 +35,13 @@ impl Gossip {
         let mut unsaved = Vec::new();
         for topic in self.topics.gossip_topics() {
             let Some(log) = self.log_to_replicate(&topic) else {
-                // Records that had nowhere to go must not count as lost once there is another replica.
+                // Records that were written while no other replica existed must not count as lost once there is one.
                 if let Some(log) = self.own_replica(&topic) {
                     self.note_replicated(log.id, log.start());
                 }
                 continue;
             };
+
             let cause = "retention or a client deleted them";
             self.discard(&topic, &log, log.start(), cause);
             let progress = *topic.gossip.own_log_progress.lock();
@@ -48,9 +49,11 @@ impl Gossip {
                 unsaved.push((topic, log.id, progress.replicated_end));
             }
         }
+
         if !unsaved.is_empty() {
             self.save_progress(unsaved).await;
         }
+
         let discarded = self.node.counts.discarded.get();
         if discarded > 0 {
             // After a failure, the next call saves it.
@@ -94,7 +97,7 @@ impl Gossip {
                 .unwrap_or_default();
             let saved = saved.get(&topic.partition_id(own)).copied();
             let saved = saved.unwrap_or(Some(Offset::ZERO));
-            // An earlier release kept no account. The messages before the log's start can no longer be counted.
+            // Earlier releases did not track this offset. The messages before the log's start can no longer be counted.
             let end = saved.unwrap_or(end).max(start);
             let mut progress = topic.gossip.own_log_progress.lock();
             progress.replicated_end = end;

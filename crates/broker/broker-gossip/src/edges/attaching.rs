@@ -12,7 +12,7 @@ use sorted::SortedMap;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::parents::Attach;
+use super::parents::DueAttachment;
 use crate::rpc::{EdgeTopicAttachment, Request, Response};
 use crate::{CHECK_INTERVAL, Gossip};
 
@@ -42,7 +42,8 @@ impl Gossip {
         requests.shutdown().await;
     }
 
-    /// Makes an edge node receive the progress of groups, from which they continue while it is away.
+    /// Notes that a client has used a group. An edge node then starts to receive the progress of groups, from which they
+    /// continue while it is disconnected.
     pub fn note_group_request(&self) {
         if self.is_edge
             && !self.edges.has_groups.swap(true, Ordering::Relaxed)
@@ -73,7 +74,8 @@ impl Gossip {
         self.edges.parents.lock().parent(topic)
     }
 
-    /// Makes a hub send a topic from the local ends of its logs, after one was truncated.
+    /// Drops the attachment of a topic after one of its logs was truncated. The next attachment makes the hub send the logs
+    /// from their local ends.
     pub fn attach_again(&self, topic: TopicId) {
         if let Some(hub) = self.parent_of(topic) {
             self.leave_parent(topic, hub);
@@ -102,7 +104,8 @@ impl Gossip {
         let catalog = self.node.catalog();
         let sick = self.node.sick_nodes();
         let substitutes = self.substitutes(topic);
-        // Records do not get past a hub that cannot store them, or that is fenced and so cut off from the others.
+        // Avoid a hub that would not pass records on: one that cannot store them, or that is fenced and so cut off from the
+        // others.
         let drawbacks = |hub: &NodeId| {
             let is_fenced = catalog.node(*hub).is_none_or(|it| it.fenced);
             (sick.contains(hub), is_fenced, substitutes.contains(hub))
@@ -115,7 +118,7 @@ impl Gossip {
         hubs
     }
 
-    fn due_attachments(&self) -> SortedMap<NodeId, Vec<Attach>> {
+    fn due_attachments(&self) -> SortedMap<NodeId, Vec<DueAttachment>> {
         let catalog = self.node.catalog();
         let cluster = &self.node.cluster;
         let hubs = catalog.hubs().filter(|hub| self.node.is_up(hub.id));
@@ -124,22 +127,23 @@ impl Gossip {
         );
         let now = self.node.now();
         let due = self.edges.parents.lock().take_due(now, &sessions);
-        let mut by_hub = SortedMap::<NodeId, Vec<Attach>>::new();
+        let mut by_hub = SortedMap::<NodeId, Vec<DueAttachment>>::new();
         for attach in due {
             by_hub.entry(attach.hub).or_default().push(attach);
         }
         by_hub
     }
 
-    async fn attach(&self, hub: NodeId, due: &[Attach]) {
-        let open = due
+    async fn attach(&self, hub: NodeId, due: &[DueAttachment]) {
+        let open: Vec<(GossipTopic, bool)> = due
             .iter()
-            .filter_map(|it| Some((self.topics.gossip_by_id(it.topic)?, it.downloads)));
-        let open: Vec<(GossipTopic, bool)> = open.collect();
+            .filter_map(|it| Some((self.topics.gossip_by_id(it.topic)?, it.downloads)))
+            .collect();
         let attachments = open.iter().map(|(topic, downloads)| EdgeTopicAttachment {
             topic: topic.id,
             heads: downloads.then(|| topic.synced_ends()),
         });
+
         let revision = self.revision_of(due.iter().map(|it| it.topic));
         let topics = attachments.collect();
         let mut ends = match self.call(hub, revision, Request::Attach { topics }).await {
@@ -150,6 +154,7 @@ impl Gossip {
                 Vec::new().into_iter()
             }
         };
+
         for (topic, _) in open {
             match ends.next().flatten().zip(self.node.own_slot()) {
                 Some((end, own)) if self.parent_of(topic.id) == Some(hub) => {

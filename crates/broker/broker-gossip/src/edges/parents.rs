@@ -10,25 +10,25 @@ use tasks::Backoff;
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
-/// A topic attaches again after this time, which bounds the harm of a feed that a hub has lost unnoticed.
+/// The interval at which a topic attaches again. It limits the harm if a hub has lost a feed without this node noticing.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Identifies a connection to one run of a hub.
 pub(super) type Session = (Incarnation, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct Parents(SortedMap<TopicId, Choice>);
+pub(super) struct Parents(SortedMap<TopicId, ParentChoice>);
 
 /// A request that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Attach {
+pub(super) struct DueAttachment {
     pub topic: TopicId,
     pub hub: NodeId,
     pub downloads: bool,
 }
 
 #[derive(Debug, Default)]
-struct Choice {
+struct ParentChoice {
     /// The connected hubs that store the topic.
     candidates: Vec<NodeId>,
     uploads: bool,
@@ -49,7 +49,8 @@ struct Parent {
 }
 
 impl Parents {
-    /// Describes a topic. Returns its parent if that is no candidate any more.
+    /// Sets a topic's candidate parents, and whether this node downloads its records. If the current parent is no longer a
+    /// candidate, removes and returns it.
     pub(super) fn set(
         &mut self,
         topic: TopicId,
@@ -99,7 +100,7 @@ impl Parents {
         &mut self,
         now: Instant,
         sessions: &SortedMap<NodeId, Session>,
-    ) -> Vec<Attach> {
+    ) -> Vec<DueAttachment> {
         let due = self.0.iter_mut().filter_map(|(topic, choice)| {
             let (hub, session) = choice.due(now, sessions)?;
             let topic = *topic;
@@ -110,7 +111,7 @@ impl Parents {
                 downloads,
                 since: now,
             });
-            Some(Attach {
+            Some(DueAttachment {
                 topic,
                 hub,
                 downloads,
@@ -124,7 +125,7 @@ impl Parents {
     }
 }
 
-impl Choice {
+impl ParentChoice {
     fn due(
         &self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! Tells the hubs how many messages an edge node has not sent, and remembers that and its last visit on each hub.
+//! An edge node reports its number of unsent messages to the hubs. Each hub remembers that number, and when it last saw the
+//! edge node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The last report that a hub has received.
 #[derive(Debug, Clone, Copy)]
-struct Sent {
+struct SentReport {
     connection: u64,
     unsent_messages: u64,
     at: Instant,
@@ -56,7 +57,7 @@ impl Gossip {
 
     async fn send_reports(&self) {
         let mut ticks = every(CHECK_INTERVAL);
-        let mut sent = SortedMap::<NodeId, Sent>::new();
+        let mut sent = SortedMap::<NodeId, SentReport>::new();
         loop {
             ticks.tick().await;
             let unsent_messages = self.unsent_messages();
@@ -79,10 +80,10 @@ impl Gossip {
         hub: NodeId,
         connection: u64,
         messages: u64,
-    ) -> Option<(NodeId, Sent)> {
+    ) -> Option<(NodeId, SentReport)> {
         let request = Request::ReportUnsent { messages };
         let response = self.remote.request(hub, 0, request, RESPONSE_TIMEOUT).await;
-        let sent = Sent {
+        let sent = SentReport {
             connection,
             unsent_messages: messages,
             at: Instant::now(),
@@ -92,7 +93,7 @@ impl Gossip {
 
     async fn keep_reports(&self) {
         let metadata = &self.node.metadata;
-        // The reports serve only lists, so they are not worth a failure.
+        // The reports are used only in listings, so a failure to load them is not fatal.
         let saved = metadata.run(|db| db.edge_reports()).await;
         let mut saved = saved.unwrap_or_default();
         for (edge, report) in &saved {

@@ -14,14 +14,15 @@ use super::comparing::Comparison;
 use super::{SyncObstacle, Verdict};
 use crate::Gossip;
 
-/// The time in which a replica must get the records that others had, as for a follower in leader mode. Without it, no
-/// replica of a busy topic would ever be in sync.
+/// The time within which a replica must get the records that other hubs had, like the lag allowed for a follower in leader
+/// mode. Without this allowance, no replica of a busy topic would ever be in sync.
 const LAG_MAX: Duration = Duration::from_secs(3);
 const SLOW_LINK_LAG_MAX: Duration = Duration::from_secs(9);
-/// The shortest pause between checks. Anyone can request one.
+/// The minimum pause between checks, which is needed because anyone can request one.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which a hub that is in sync looks for logs that it has heard more of. That sends no request.
+/// The interval at which a hub that is in sync looks for logs whose known end is beyond the local one. This needs no request to
+/// other nodes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A finished check of all replicas.
@@ -45,8 +46,8 @@ impl Gossip {
         let mut checks = self.sync.checked.watcher();
         self.sync.check_wanted.notify_one();
 
-        // A check may take longer than a caller waits, so one that is already running counts too. While the members stay
-        // the same, `acks=all` has waited for this node since that check began.
+        // A check may take longer than a caller waits, so a check that is already running counts too. That is safe if the
+        // members have not changed, because `acks=all` has then waited for this node since that check began.
         let is_valid = |check: &FullCheck| {
             let was_running = Some(check.requests) != previous;
             check.requests >= request || was_running && check.members == members
@@ -97,7 +98,7 @@ impl Gossip {
         let comparing = began.elapsed();
         let targets = self.catch_up_with(&comparison, &topics).await;
 
-        // Without all answers, a replica keeps its standing unless it is known to lack records.
+        // If some hubs did not answer, a replica keeps its previous status unless it is known to lack records.
         let mut behind = SortedSet::new();
         let mut first_doubt = None;
         for (topic, ends) in topics.iter().zip(targets) {
@@ -154,7 +155,8 @@ impl Gossip {
             return topics;
         };
 
-        // A hub that returns may bring records. If this one was cut off, it sees the others return.
+        // A hub that comes back may bring records. This also covers an outage of this hub, which then sees the others come
+        // back.
         let has_new_holder = |topic: &GossipTopic| {
             let holders = topic.gossip.holders.lock();
             let mut holders = holders.iter().flatten();
@@ -210,7 +212,7 @@ impl Gossip {
             });
         }
 
-        // Records that no live hub has are lost, unless they wait on one that is down.
+        // Records that no live hub has count as lost, unless a hub that is down, but not lost yet, may still have them.
         let lost = self.node.rebuild.lost_nodes();
         if !comparison.down.is_subset(&lost) {
             ends.extend(topic.known_ends());
@@ -233,12 +235,13 @@ impl Gossip {
             return None;
         }
 
-        // One assigned replica suffices, or no node could start while another is down.
+        // An answer from one assigned replica suffices. Otherwise no node could start while another one is down.
         let assigned = self.topics.assigned_replicas(topic);
         if assigned.iter().any(|it| comparison.answered.contains(it)) {
             return None;
         }
-        // An assigned replica stops waiting for a lost one. A substitute has nothing of its own to rely on.
+        // An assigned replica stops waiting for a lost node. A substitute keeps waiting, because it has no records of its own
+        // to rely on.
         let lost = self.node.rebuild.lost_nodes();
         let is_awaited =
             |hub: &&NodeId| **hub != me && !(assigned.contains(&me) && lost.contains(hub));

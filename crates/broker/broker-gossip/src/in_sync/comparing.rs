@@ -1,5 +1,5 @@
-//! Asks all other hubs which origin logs they have more of. Any hub may have records that no assigned replica has: its own,
-//! or those of a topic that it stored earlier.
+//! Asks all other hubs in which origin logs they are ahead. Any hub may have records that no assigned replica has: its own, or
+//! those of a topic that it stored earlier.
 
 use broker_partitions::topic::GossipTopic;
 use broker_remote::Rejection;
@@ -14,10 +14,10 @@ use crate::rpc::{self, RESPONSE_TIMEOUT, Request, Response};
 
 const TOPICS_PER_REQUEST: usize = 128;
 const CONCURRENT_REQUESTS_MAX: usize = 8;
-/// Release 0.4.0 needs a request for each topic.
+/// The limit on concurrent requests to a hub of release 0.4.0, which needs one request per topic.
 const CONCURRENT_ANNOUNCEMENTS_MAX: usize = 64;
 
-/// A log of which the receiver of a request has, or knows of, more than the caller has.
+/// A log in which the receiver of a request is ahead of the caller, or knows of a node that is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogAhead {
     pub log: PartitionId,
@@ -153,7 +153,8 @@ impl Gossip {
         Ok(Response::LogsAhead(logs))
     }
 
-    /// Fails while this node acknowledges messages without waiting for the caller, which outdates any answer at once.
+    /// Fails if this node considers the caller to be down. This node then acknowledges messages without waiting for the caller,
+    /// so any answer would be outdated at once.
     pub(super) fn check_counts_as_up(&self, caller: NodeId) -> Result<(), Rejection> {
         if self.node.is_up(caller) {
             return Ok(());

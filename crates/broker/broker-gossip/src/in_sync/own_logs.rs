@@ -1,5 +1,5 @@
-//! Restores a hub's own origin logs after the loss of its disk, also in topics that it does not store otherwise. Where no
-//! hub has the records, it continues the log at once, which gives readers their gap.
+//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store. If no hub has
+//! the records, this hub continues the log immediately, so that readers get a gap for them.
 
 use broker_partitions::topic::GossipTopic;
 use model::{Offset, PartitionIndex};
@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::comparing::Comparison;
 use crate::Gossip;
 
-/// An own log that ends before records which it once had.
+/// One of this node's origin logs that lacks records which it once had.
 #[derive(Debug)]
 struct ShortLog<'a> {
     topic: &'a GossipTopic,
@@ -55,7 +55,7 @@ impl Gossip {
         let saved = topic.gossip.own_log_progress.lock().saved_end;
         let mut known_end = heard.unwrap_or_default().max(saved);
         if self.has_lost_only_replica(topic) {
-            // No other hub can know how long the log was.
+            // No other hub can know how long the log was, so assume that at least one record is missing.
             known_end = known_end.max(local_end.saturating_add(1));
         }
 

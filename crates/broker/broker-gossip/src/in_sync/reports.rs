@@ -15,7 +15,8 @@ use crate::rpc::{RESPONSE_TIMEOUT, Request, Response};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Added to the retry interval, so that long lists do not crowd the link over which their hub catches up.
+/// The time per listed topic that is added to the retry interval, so that long lists do not congest the link over which their
+/// hub catches up.
 const INTERVAL_PER_TOPIC: Duration = Duration::from_millis(1);
 /// The time for which a request waits for a running check. It is below the caller's timeout.
 const CHECK_WAIT: Duration = Duration::from_secs(2);
@@ -50,7 +51,8 @@ impl Gossip {
     }
 
     async fn fetch_verdict(&self, hub: NodeId) {
-        // Read before the revision, so that the hub has applied the cause of each generation up to this one.
+        // Read the generation before the revision. A hub that has reached the revision has then applied the change behind every
+        // generation up to this one.
         let generation = self.sync.newest_generation();
         let revision = self.node.cluster.catalog().revision();
         let request = Request::TopicsBehind {
@@ -96,7 +98,7 @@ impl Gossip {
 
         let checked = async {
             if has_returned {
-                // The verdict has the details.
+                // Ignore the result, because the verdict has the details.
                 let _ = self.check_in_sync().await;
             }
             self.sync.checked.until(|| current().is_some()).await;

@@ -59,28 +59,34 @@ impl Gossip {
         let me = self.node.id();
         let catalog = self.node.catalog();
         let profiles = self.directory.registered();
+
         let own = self.own_subscriptions().into_iter();
         let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
         for profile in &profiles {
             let live = self.live_topics(profile);
             all.extend(live.map(|topic| (profile.node, topic, Reason::Explicit)));
-            let pending = profile.pending.iter();
-            let pending = pending.filter(|(node, _)| catalog.node(*node).is_some());
+            let pending = profile
+                .pending
+                .iter()
+                .filter(|(node, _)| catalog.node(*node).is_some());
             all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
         }
+
         // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
         let with_profile: SortedSet<NodeId> = profiles.iter().map(|it| it.node).collect();
         let logs = self.interests.announced.lock();
         for node in catalog.nodes().filter(|node| node.id != me) {
             let log = logs.get(&PartitionIndex(node.slot.0));
-            let entries = log.into_iter().flat_map(|log| &log.subscriptions);
-            let entries = entries
+            let entries = log
+                .into_iter()
+                .flat_map(|log| &log.subscriptions)
                 .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
             all.extend(entries.filter_map(|(id, why)| {
                 let topic = self.topics.by_id(*id).filter(|it| !it.is_closed())?;
                 Some((node.id, topic.name.clone(), *why))
             }));
         }
+
         all
     }
 

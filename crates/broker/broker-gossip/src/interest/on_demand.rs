@@ -58,12 +58,14 @@ impl Gossip {
         let Ok(mut last) = timeout_at(until, demand.asking.lock()).await else {
             return;
         };
+
         let now = self.node.now();
         let is_too_soon = last.is_some_and(|last| now.since(last) < RETRY_INTERVAL);
         if demand.is_whole() || is_too_soon {
             return;
         }
         *last = Some(now);
+
         // Join the topic first, so that new records are pushed to this node.
         self.register_topic(topic);
         let others = self.others_nearest_first(topic);
@@ -72,6 +74,7 @@ impl Gossip {
             demand.is_whole.store(true, Ordering::Release);
             return;
         }
+
         let responses = self.fetch_heads(topic, others).await;
         let mut furthest: SortedMap<PartitionIndex, (Offset, NodeId)> = SortedMap::new();
         for (node, heads) in &responses {
@@ -82,18 +85,22 @@ impl Gossip {
                 *best = (*best).max((*end, *node));
             }
         }
-        let logs = furthest.into_iter();
-        let logs =
-            logs.map(|(index, (end, node))| self.receive_up_to(topic, (index, end), node, until));
+
+        let logs = furthest
+            .into_iter()
+            .map(|(index, (end, node))| self.receive_up_to(topic, index, end, node, until));
         let pulled = stream::iter(logs).run_unordered(CONCURRENT_REQUESTS_MAX);
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
+
+        // If some pull did not finish, pass the heads to the state machine, which schedules further pulls.
         for (node, heads) in responses.iter().filter(|_| !is_complete) {
             let by = (*node).into();
             let topic = topic.id;
             let heads = heads.clone();
             self.feed_machine(Input::AnnounceResponse { by, topic, heads });
         }
+
         let is_whole = is_complete && !responses.is_empty();
         demand.is_whole.store(is_whole, Ordering::Release);
     }
@@ -101,14 +108,15 @@ impl Gossip {
     async fn receive_up_to(
         &self,
         topic: &GossipTopic,
-        (index, end): (PartitionIndex, Offset),
+        index: PartitionIndex,
+        end: Offset,
         from: NodeId,
         until: Deadline,
     ) -> bool {
         if !self.is_edge {
             return self.pull_up_to(topic, index, end, from).await;
         }
-        // The parent pushes the records without a request.
+        // An edge node only needs to wait, because its parent pushes the records without a request.
         let log = topic.partition_id(index);
         self.until_stored(log, end, until).await.is_some()
     }

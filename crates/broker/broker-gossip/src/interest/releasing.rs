@@ -22,7 +22,7 @@ impl Gossip {
             if (topic.is_listed() || is_final) && !self.node.is_closed() {
                 let unwanted = self.unwanted_logs(&topic);
                 if self.is_edge && !unwanted.is_empty() {
-                    // An edge node keeps them until they expire, or the next reader would download them again.
+                    // An edge node keeps the logs until they expire. Otherwise the next reader would download them again.
                     topic.gossip.demand.forget();
                 } else if !unwanted.is_empty()
                     && self.are_on_assigned_replicas(&topic, &unwanted).await
@@ -33,7 +33,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the logs that this node need not keep. Late records have yet to move to the topic's successor.
+    /// Returns the logs that this node need not keep. A log with late records is kept until those have moved to the topic's
+    /// successor.
     fn unwanted_logs(&self, topic: &GossipTopic) -> Vec<Arc<Replica>> {
         if self.is_stored_here(topic) {
             return Vec::new();
@@ -87,8 +88,9 @@ impl Gossip {
         if self.node.is_closed() || self.unwanted_logs(topic).len() < logs.len() {
             return;
         }
+
         if let Some(own) = own {
-            // The saved end keeps the node from using these offsets again, even in isolation.
+            // Save the end first. It keeps this node from reusing these offsets, even if the node is isolated later.
             let progress = (topic.clone(), own.id, own.synced_end());
             if !self.save_progress(vec![progress]).await {
                 return;
@@ -96,12 +98,14 @@ impl Gossip {
             self.may_lack_own_logs.store(true, Ordering::SeqCst);
             topic.set_own(None);
         }
+
         topic.gossip.demand.forget();
         if let Some(row) = inventory.rows.get_mut(&topic.id) {
             let ids = logs.iter().map(|log| log.id).collect();
             self.topics.drop_replicas(topic, row, ids).await;
         }
         drop(inventory);
+
         self.feed_machine(Input::Forget(topic.id));
         self.register_topic(topic);
     }

@@ -112,12 +112,14 @@ impl Gossip {
             // A stale catalog could bind the subscription to the id of a topic that was just deleted.
             let _ = self.topics.refresh().await;
         }
+
         let log = self.topics.gossip_by_id(SUBSCRIPTIONS_ID);
         if let Some(log) = &log
             && !self.restore_subscriptions(log).await
         {
             return Err(not_known_yet());
         }
+
         let update = self.directory.update(|own| {
             for topic in topics {
                 if is_on {
@@ -129,12 +131,14 @@ impl Gossip {
         });
         update.await?;
         self.interests.changed.notify_one();
+
         let gossiped = topics
             .iter()
             .filter_map(|it| self.topics.gossip_by_name(it));
         for topic in gossiped.filter(|topic| !is_on && topic.waiters.is_empty()) {
             topic.gossip.demand.end();
         }
+
         let Some(log) = log else {
             return Ok(());
         };

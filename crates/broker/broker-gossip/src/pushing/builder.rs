@@ -77,6 +77,7 @@ impl PushBuilder {
             } else {
                 return false;
             };
+
             let found = match found {
                 PushPart::Batches(part) if matches!(&*part.batches, [only] if only.bytes().len() > self.batch_bytes_max) =>
                 {
@@ -89,11 +90,13 @@ impl PushBuilder {
                 }
                 other => other,
             };
+
             if let Some(place) = self.found.get_mut(*place) {
                 *place = found;
             }
             self.logs.pop();
         }
+
         true
     }
 }
