@@ -235,8 +235,10 @@ change.execute(
                 settings[3],
             ],
         )?;
+
         let grow = "UPDATE topics SET partitions = ?2 WHERE id = ?1 AND partitions < ?2";
         change.execute(grow, params![topic.id.as_bytes(), topic.partitions])?;
+
         let mut insert = change.prepare("INSERT OR IGNORE INTO held VALUES (?1, ?2)")?;
 for PartitionIndex(index) in &topic.held {
 insert.execute(params![topic.id.as_bytes(), index])?;

@@ -82,7 +82,8 @@ impl Partition {
         self.replica.read().clone()
     }
 
-    /// Records the final end offset. An in-sync replica has every record before it, so it need not hear that from a leader.
+    /// Records the final end offset. An in-sync replica has every record before that offset, so it needs no leader to tell it
+    /// that they are committed.
     pub fn close_at(&self, end: Offset) {
         self.final_end.get_or_init(|| end);
         if let Some(replica) = self.replica().filter(|it| it.is_one_of(&self.agreed().isr)) {

@@ -156,7 +156,7 @@ pub struct ReplicaContext {
     pub rollback: Option<Box<(Arc<RollbackTime>, Timestamp)>>,
 }
 
-/// The state that appends are serialized on.
+/// The state that an append must lock, which serializes the appends.
 #[derive(Debug)]
 struct Log {
     /// A follower accepts only batches replicated from the leader.
@@ -185,6 +185,7 @@ impl Replica {
         let mut replica = replica::Replica::new(context.me, held.bounds.end);
         // Only committed records are ever deleted.
         replica.advance_committed(held.bounds.start);
+
         Self {
             id,
             snapshot: SnapshotState {
@@ -311,7 +312,9 @@ impl Replica {
             log.arrivals = None;
             self.cache.tail.clear();
         }
-        // A resignation ends with its epoch, even if this node has skipped the states in which another node led.
+
+        // A resignation applies only to its epoch. Clear it in a new epoch, even if this node never saw the catalog states in
+        // which another node led.
         if self.leader_epoch() != agreed.leader_epoch {
             self.role.resigns.store(false, Ordering::Release);
         }
@@ -319,6 +322,7 @@ impl Replica {
         let has_others = agreed.replicas.len() > 1;
         self.role.leader_epoch.store(epoch, Ordering::Release);
         self.role.is_replicated.store(has_others, Ordering::Relaxed);
+
         let mut outcomes = self.outcomes.lock();
         self.wake(&mut outcomes, None);
         outcomes.replica.apply_state(agreed, log.next, now);
@@ -328,10 +332,12 @@ impl Replica {
         if log.leads && has_others {
             self.context.unsettled.add(self.id);
         }
+
         let due = self.commit(&mut outcomes);
         let given_up = (!log.leads).then(|| Self::give_up(&mut outcomes, outcome::MOVED));
         drop(outcomes);
         drop(log);
+
         due.send();
         if let Some(given_up) = given_up {
             given_up.send();

@@ -151,6 +151,7 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
     let mut boot = [0; 16];
     entropy.fill(&mut storage);
     entropy.fill(&mut boot);
+
     let registration = Registration {
         id: Some(ME),
         site: Site::EVERYWHERE,
@@ -162,6 +163,7 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
         holder_is_alive: false,
         at,
     };
+
     let commands = [
         Command::Found {
             cluster: StandaloneCluster::CLUSTER,
@@ -171,6 +173,7 @@ fn bootstrap(data: &Path, entropy: &dyn Entropy, at: Timestamp) -> Result<Catalo
     for command in &commands {
         catalog.apply(command).map_err(corrupt)?;
     }
+
     let never_registered = PeerIdentity {
         incarnation: Incarnation(0),
         ..claim(&catalog)?

@@ -156,11 +156,14 @@ impl PartitionScan<'_> {
         if !BatchVisibility::Published.includes(&header) {
             return Ok(());
         }
+
+        // Two nodes may have accepted the same batch into their origin logs. Deliver only the first copy.
         let number = header.producer.filter(|_| self.is_origin_log);
         let key = number.map(|it| (it.id, it.epoch, it.base_sequence));
         if key.is_some_and(|key| !self.seen.insert(key)) {
             return Ok(());
         }
+
         let records = match compress::records(batch) {
             Ok(records) => records,
             Err(error) => {
@@ -184,6 +187,7 @@ impl PartitionScan<'_> {
                 })?;
             }
         }
+
         Ok(())
     }
 

@@ -91,8 +91,10 @@ impl Topic {
             partition.agree(state, me, Instant::ZERO);
             partition
         });
+
         let counts = Arc::<TopicCounts>::default();
         counts.name.get_or_init(|| name.clone());
+
         Self {
             id: agreed.id,
             name,
@@ -282,7 +284,7 @@ impl Topic {
     /// alternating readers the same partitions every time.
     pub fn first_to_read(&self, of: usize) -> usize {
         let count = self.state.reads.fetch_add(1, Ordering::Relaxed);
-        // One read may draw several counts, so the hash must be uniform at any stride.
+        // One read may call this several times, so the hash must be uniform for any stride of the counter.
         (model::mix(count) % of.max(1) as u64) as usize
     }
 

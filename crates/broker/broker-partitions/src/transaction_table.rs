@@ -21,20 +21,20 @@ pub use self::hidden::{BLOCK_RUNS, HiddenRunBlock, SavedHiddenCount};
 use self::runs::OffsetRuns;
 pub use self::snapshot::{SavedTransactions, replay};
 
-/// The memory of an open transaction, of a producer with aborted ones, and of each of those.
+/// The memory per open transaction, per producer with aborted transactions, and per aborted transaction.
 const OPEN_BYTES: usize = 256;
 const ABORTING_PRODUCER_BYTES: usize = 80;
 const ABORTED_BYTES: usize = 24;
-/// The memory of a run of an open transaction's batches, and their limit in each snapshot.
+/// The memory per run of an open transaction's batches, and the limit on those runs in each snapshot.
 const RUN_BYTES: usize = 32;
 const OPEN_RUNS_MAX: usize = 4096;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionTable {
     /// The transactions without a marker.
-    pub(crate) open: SortedMap<ProducerId, Open>,
+    pub(crate) open: SortedMap<ProducerId, OpenTransactionState>,
     /// The markers that are not committed, in log order.
-    pub(crate) ending: VecDeque<Ending>,
+    pub(crate) ending: VecDeque<UncommittedMarker>,
     /// The first offsets of the transactions in `open` and `ending`.
     pub(crate) firsts: SortedSet<Offset>,
     /// Each producer's aborted ranges, sorted.
@@ -59,7 +59,7 @@ pub struct TransactionTable {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Open {
+pub(crate) struct OpenTransactionState {
     pub(crate) first: Offset,
     pub(crate) epoch: ProducerEpoch,
     /// Known only to the leader that admitted the transaction.
@@ -68,10 +68,10 @@ pub(crate) struct Open {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct UncommittedMarker {
     pub(crate) at: Offset,
     pub(crate) marker: Marker,
-    pub(crate) ended: Option<Open>,
+    pub(crate) ended: Option<OpenTransactionState>,
 }
 
 /// A part of the log that a replay could not read. It may hold markers.
@@ -112,12 +112,15 @@ impl TransactionTable {
     pub fn record(&mut self, batch: &Batch) {
         let header = batch.header();
         if let Some(producer) = header.transactional_producer() {
-            let open = self.open.entry(producer.id).or_insert_with(|| Open {
-                first: header.base_offset,
-                epoch: producer.epoch,
-                serial: None,
-                batches: OffsetRuns::default(),
-            });
+            let open = self
+                .open
+                .entry(producer.id)
+                .or_insert_with(|| OpenTransactionState {
+                    first: header.base_offset,
+                    epoch: producer.epoch,
+                    serial: None,
+                    batches: OffsetRuns::default(),
+                });
             open.epoch = producer.epoch;
             self.open_runs -= open.batches.0.len();
             open.batches
@@ -128,7 +131,8 @@ impl TransactionTable {
         } else if let Some(marker) = Marker::read(batch) {
             let at = header.base_offset;
             let ended = self.open.remove(&marker.producer);
-            self.ending.push_back(Ending { at, marker, ended });
+            self.ending
+                .push_back(UncommittedMarker { at, marker, ended });
         } else if let Some(CompactedRange { offsets, .. }) = CompactedRange::read(batch) {
             // The store may return a gap that begins before a replay does.
             self.gaps
@@ -147,7 +151,7 @@ impl TransactionTable {
             self.hidden.recent.insert(start..end);
         }
         while let Some(ending) = self.ending.pop_front_if(|it| it.at < committed_end) {
-            let Ending { at, marker, ended } = ending;
+            let UncommittedMarker { at, marker, ended } = ending;
             if let Some(ended) = ended {
                 self.firsts.remove(&ended.first);
                 self.open_runs -= ended.batches.0.len();
@@ -228,7 +232,7 @@ impl TransactionTable {
     }
 
     /// Returns the transactions without a committed marker.
-    pub(crate) fn undecided(&self) -> impl Iterator<Item = (ProducerId, &Open)> {
+    pub(crate) fn undecided(&self) -> impl Iterator<Item = (ProducerId, &OpenTransactionState)> {
         let ending = self
             .ending
             .iter()

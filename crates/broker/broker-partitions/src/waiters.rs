@@ -45,7 +45,8 @@ pub struct Waiter {
 struct State {
     next_id: u64,
     signals: SortedMap<(Event, u64), Arc<Notify>>,
-    /// Undelivered events, each for the waiters with an id below its value. `None` while no wake-up task runs.
+    /// The undelivered events. Each is due to the waiters whose id is below the event's value. `None` while no wake-up task
+    /// runs.
     due: Option<SortedMap<Event, u64>>,
 }
 
@@ -67,8 +68,8 @@ impl Waiters {
         }
     }
 
-    /// Returns true if no reader waits. A caller that has made a record visible sees every waiter that has not seen the
-    /// record.
+    /// Returns true if no reader waits. If the caller has just made a record visible, this takes into account every waiter that
+    /// has not seen that record.
     pub fn is_empty(&self) -> bool {
         self.waiting.load(Ordering::SeqCst) == 0
     }

@@ -150,6 +150,7 @@ impl RunTimeHistory {
         if !pauses.is_multiple_of(PAUSE_BYTES) {
             return None;
         }
+
         let begun = RunTimePoint(saved.get_i64().saturating_add(1));
         let time = Timestamp::from_millis(saved.get_i64());
         let mut boot = [0; 16];
@@ -157,12 +158,14 @@ impl RunTimeHistory {
         let since = Duration::from_millis(saved.get_u64());
         let uptime = (boot != [0; 16]).then_some(Uptime { boot, since });
         let last_reading = ClockReading { time, uptime };
+
         let mut pauses = Vec::new();
         while saved.has_remaining() {
             let before = RunTimePoint(saved.get_i64());
             let millis = saved.get_i64();
             pauses.push(Pause { before, millis });
         }
+
         let is_valid = pauses.is_sorted_by_key(|pause| pause.before)
             && pauses.iter().all(|it| it.millis >= 0 && it.before <= begun);
         let mut resumed = Self {

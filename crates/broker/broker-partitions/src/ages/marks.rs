@@ -38,7 +38,8 @@ pub struct AgeMark {
 #[derive(Debug, Clone, Copy)]
 pub struct MarkSpacing {
     fixed: Option<i64>,
-    /// An age that the marks must tell apart. Marks up to twice as old are spaced like those of such a retention time.
+    /// An age that the marks must resolve. Marks up to twice that old are spaced at least as closely as if it were the
+    /// retention time.
     resolved_age: Option<i64>,
 }
 

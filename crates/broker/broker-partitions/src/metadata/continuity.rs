@@ -47,7 +47,9 @@ impl MetadataDb {
             _ => DirectoryState::Unconfirmed,
         };
         let continuity = saved.unwrap_or_default().0.after_boot(directory, boot.at);
-        let [outdated, unconfirmed] = [continuity.outdated, continuity.unconfirmed];
+
+        let outdated = continuity.outdated;
+        let unconfirmed = continuity.unconfirmed;
         let values = params![
             machine.unwrap_or_default(),
             outdated.map(|it| it.at.as_millis()),
@@ -60,6 +62,7 @@ impl MetadataDb {
             let insert = "INSERT OR REPLACE INTO continuity VALUES (1, ?1, ?2, ?3, ?4, ?5)";
             change.execute(insert, values).map(drop)
         })?;
+
         Ok(continuity)
     }
 

@@ -1,4 +1,4 @@
-//! The table `edge_reports`: what this hub last learnt from each edge node. It is created with its first row.
+//! The table `edge_reports`: the last report that this hub has from each edge node. The table is created with its first row.
 
 use broker_api::EdgeReport;
 use model::{NodeId, Timestamp};

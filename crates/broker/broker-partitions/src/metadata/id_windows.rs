@@ -1,5 +1,5 @@
-//! The tables from which a restart rebuilds a partition's message ids: `id_windows` has the offset of the oldest one, and
-//! `deleted_ids` those that the log no longer has.
+//! The tables from which a restart rebuilds a partition's message ids. `id_windows` has the offset of the oldest remembered id,
+//! and `deleted_ids` has the ids whose messages are no longer in the log.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use rusqlite::params;
 
 use super::{MetadataDb, rows, save_offsets};
 
-/// A message id, with all that the receipt of a repeat needs.
+/// A message id, with everything that is needed to build the receipt for a duplicate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RememberedId {
     /// The fingerprint of the id and its message.

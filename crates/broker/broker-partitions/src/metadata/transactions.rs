@@ -13,6 +13,7 @@ impl MetadataDb {
     pub fn transactions(&self, id: PartitionId) -> rusqlite::Result<Option<TransactionTable>> {
         let database = self.database.lock();
         let key = (id.topic.as_bytes(), id.index.0);
+
         let query = "SELECT up_to, state FROM transactions WHERE topic = ?1 AND partition = ?2";
         let mut query = database.connection().prepare(query)?;
         let row = query.query_row(key, |row| {
@@ -24,6 +25,7 @@ impl MetadataDb {
         let Some(mut table) = TransactionTable::decode(&state, up_to) else {
             return Ok(Some(TransactionTable::default()));
         };
+
         let query = "SELECT producer, first, marker FROM aborted WHERE topic = ?1 AND partition = ?2 ORDER BY marker";
         let mut query = database.connection().prepare(query)?;
         let mut rows = query.query(key)?;
@@ -34,15 +36,18 @@ impl MetadataDb {
                 marker: offset(row.get(2)?),
             });
         }
+
         let saved = &mut table.hidden.saved;
         visit_blocks(database.connection(), id, Offset::ZERO..up_to, |block| {
             saved.count += block.count;
             saved.end = saved.end.max(block.end);
         })?;
+
         Ok(Some(table))
     }
 
-    /// Returns each of these offsets with the number of hidden ones from it on, in the blocks of the snapshot at `up_to`.
+    /// Returns each of `offsets` with the number of hidden offsets at or after it, according to the blocks of the snapshot at
+    /// `up_to`.
     pub fn count_hidden(
         &self,
         id: PartitionId,
@@ -60,7 +65,7 @@ impl MetadataDb {
         Ok(counts)
     }
 
-    /// Skips partitions that were dropped concurrently, to leave no orphaned rows.
+    /// Saves snapshots. Skips partitions that were dropped concurrently, to leave no orphaned rows.
     pub fn save_transactions(&self, saved: &[SavedTransactions]) -> rusqlite::Result<()> {
         self.change(|change| {
             let mut replace = change.prepare(
@@ -70,12 +75,14 @@ impl MetadataDb {
             let mut delete = change
                 .prepare("DELETE FROM aborted WHERE topic = ?1 AND partition = ?2 AND marker >= ?3 AND marker < ?4")?;
             let mut insert = change.prepare("INSERT OR REPLACE INTO aborted VALUES (?1, ?2, ?3, ?4, ?5)")?;
+
             for one in saved {
                 let topic = one.partition.topic.as_bytes();
                 let index = one.partition.index.0;
                 if replace.execute(params![topic, index, one.up_to.to_wire(), one.state])? == 0 {
                     continue;
                 }
+
                 delete.execute(params![topic, index, 0, one.kept.0.max(one.compacted).to_wire()])?;
                 delete.execute(params![topic, index, one.kept.1.to_wire(), i64::MAX])?;
                 for it in &one.aborted {
@@ -83,6 +90,7 @@ impl MetadataDb {
                     let first = it.first.to_wire();
                     insert.execute(params![topic, index, marker, it.producer.0.cast_signed(), first])?;
                 }
+
                 save_blocks(change, one)?;
             }
             Ok(())
@@ -95,10 +103,13 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     let (start, saved_until) = saved.kept;
     let topic = id.topic.as_bytes();
     let index = id.index.0;
+
     let mut delete = database.prepare("DELETE FROM hidden WHERE topic = ?1 AND partition = ?2 AND formed_at >= ?3 AND formed_at < ?4")?;
     delete.execute(params![topic, index, 0, start.to_wire()])?;
     delete.execute(params![topic, index, saved_until.to_wire(), i64::MAX])?;
-    // Compaction removes records too, so positions in the compacted part would make no count exact.
+
+    // Join the blocks in the compacted part into one without positions. Compaction removes records too, so positions would not
+    // make any count there exact.
     let mut joined = None;
     visit_blocks(database, id, start..saved.compacted, |block| {
         joined = joined
@@ -108,6 +119,7 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
             .reduce(HiddenRunBlock::joined);
     })?;
     delete.execute(params![topic, index, 0, saved.compacted.to_wire()])?;
+
     for it in joined.iter().chain(&saved.blocks) {
         let formed_at = it.formed_at.to_wire();
         let first = it.first.to_wire();

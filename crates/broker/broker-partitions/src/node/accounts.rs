@@ -1,8 +1,8 @@
 //! Distinguishes a user from a deleted one of the same name, for a coordinator that has missed the deletion.
 //!
-//! A record of state names its holder with a *stamp*: the user's name, a tab, and the time at which its account was created, or 0
-//! if that is unknown or the user is that of a JWT. A replay gives what an earlier account held to [`DELETED_USER`], which is
-//! freed like any other deleted user.
+//! A state record names its owner with a *stamp*: the user's name, a tab, and the time at which the account was created. The
+//! time is 0 if it is unknown, or if the user comes from a JWT. A replay assigns the state of an earlier account to
+//! [`DELETED_USER`], whose state is then freed like that of any other deleted user.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use login::Account;
 /// No user can have this name.
 pub const DELETED_USER: &str = "*deleted*";
 
-/// Returns the bare name for a user whose account this node does not have.
+/// Returns the stamp for a user, or the bare name if this node does not have the user's account.
 pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
     let of_token = || catalog.issuer_owning(name).map(|_| 0);
     let of_account = catalog.user(name).and_then(|it| created(it));
@@ -22,7 +22,7 @@ pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
     }
 }
 
-/// Returns the name in a stamp, or [`DELETED_USER`] if it has passed to a later account.
+/// Returns the name in a stamp, or [`DELETED_USER`] if that name now belongs to a later account.
 pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
     let Some((name, stamped)) = stamp.split_once('\t') else {
         return stamp;
@@ -43,7 +43,8 @@ pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
     if has_names_of_users(before, after) || has_names_of_users(after, before) {
         return true;
     }
-    // That takes two changes which add no user.
+    // Deleting a user and adding it again takes two catalog changes that do not raise the number of users. Skip the comparison
+    // if there cannot have been any such changes.
     let changes = after.revision().saturating_sub(before.revision());
     let added = after.user_count().saturating_sub(before.user_count());
     if changes < added as u64 + 2 || after.shares_access_with(before) {
@@ -55,7 +56,7 @@ pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
     })
 }
 
-/// Returns true if the issuers of one catalog have names that stored users have in the other.
+/// Returns true if a stored user in the catalog `users` has a name that belongs to an issuer in the catalog `issuers`.
 fn has_names_of_users(issuers: &Catalog, users: &Catalog) -> bool {
     let mut prefixes = issuers.issuers().map(|it| format!("{}:", it.name));
     prefixes.any(|it| users.first_user_with_prefix(&it).is_some())

@@ -18,7 +18,8 @@ use super::lines::TenantLines;
 use super::tenants::current_tenant;
 
 const DISK_READS_PER_BROWSE: usize = 8;
-/// The readers' scans that run at once. The allocator keeps several megabytes for each thread that decodes records.
+/// The maximum number of concurrent scans by readers. The allocator keeps several megabytes for each thread that decodes
+/// records.
 const SCANS_MAX: usize = 8;
 
 #[derive(Debug)]
@@ -30,7 +31,8 @@ pub struct NodeBudget {
     /// One permit for each peer, which a response for a reader holds while it waits for `answers`.
     reader_queues: PerNode,
     pub(super) disk_reads: Arc<Semaphore>,
-    /// At most as many permits again. Readers queue here, so that other work on the disk waits only for a running read.
+    /// Limits the scans of readers, with no more permits than `disk_reads` has. Readers queue here first, so that other disk
+    /// work waits only for a read that is already running.
     scans: Arc<Semaphore>,
     scan_lines: TenantLines,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
@@ -43,7 +45,7 @@ pub struct NodeBudget {
     pub queues: Arc<FairPool>,
     pub groups: Arc<FairPool>,
     pub sessions: Arc<FairPool>,
-    /// A cache, so clients get no error when it is full.
+    /// The memory for key indexes. They are a cache, so clients get no error when it is full.
     pub keys: Arc<FairPool>,
 }
 
@@ -125,11 +127,11 @@ impl NodeBudget {
         take(&self.scans, 1, 1).await
     }
 
-    /// Reserves memory for building a list. One that exceeds the budget is built alone.
+    /// Reserves memory for building a list. A list that exceeds the budget takes all of it, and so is built alone.
     pub async fn reserve_list(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let permit = take(&self.lists, bytes, self.list_bytes).await;
-        // Further lists queue for the permit during the yield. Otherwise they would all be ready to run, ahead of other
-        // requests.
+        // Yield while holding the permit, so that further lists queue for it. Otherwise they would all be ready to run, ahead
+        // of other requests.
         tokio::task::yield_now().await;
         permit
     }
@@ -208,7 +210,7 @@ impl ResponseMemory {
         }
     }
 
-    /// Lets the response pass the readers that wait for memory.
+    /// Marks the response as replication traffic, which does not queue behind the readers that wait for memory.
     pub const fn mark_as_replication(&mut self) {
         self.is_replication = true;
     }

@@ -34,7 +34,8 @@ impl DiskHeadroom {
         self.is_reached.load(SeqCst)
     }
 
-    /// Returns the bytes to free if the disk is nearly full, or else 0. They are enough for a while.
+    /// Returns the bytes to free if the disk is nearly full, or else 0. Freeing them leaves twice the margin, which lasts for a
+    /// while.
     pub fn bytes_short_of_margin(&self) -> u64 {
         let room = self
             .limit
@@ -44,7 +45,8 @@ impl DiskHeadroom {
         if room < margin { 2 * margin - room } else { 0 }
     }
 
-    /// After one refusal, refuses smaller batches too, until the next measurement.
+    /// Admits a batch unless it would use the headroom. After one refusal, refuses smaller batches too, until the next
+    /// measurement.
     pub(crate) fn admit(self: &Arc<Self>, bytes: u64) -> Result<Admission, AppendError> {
         if self.bytes_short_of_margin() > 0 {
             self.nearly_reached.notify_one();

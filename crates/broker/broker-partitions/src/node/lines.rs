@@ -10,12 +10,13 @@ use tokio::sync::OwnedMutexGuard;
 
 type Line = tokio::sync::Mutex<()>;
 
-/// A FIFO line for each tenant that has a waiting task.
+/// A FIFO queue for each tenant that has a waiting task.
 #[derive(Debug, Default)]
 pub struct TenantLines(Mutex<SortedMap<Box<str>, Weak<Line>>>);
 
 impl TenantLines {
-    /// Waits until the task is its tenant's first, which it stays until the result is dropped. The default tenant has no line.
+    /// Waits until the task is first in its tenant's queue. It stays first until the returned guard is dropped. The default
+    /// tenant has no queue.
     pub async fn enter(&self, tenant: &Tenant) -> Option<OwnedMutexGuard<()>> {
         Some(self.line_of(tenant.name()?).lock_owned().await)
     }

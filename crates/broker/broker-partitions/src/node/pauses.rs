@@ -10,7 +10,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after a tick from which the process counts as paused.
 const TOLERANCE: Duration = Duration::from_millis(400);
 
-/// The pauses of this process. Each result includes a pause that has just ended, because other tasks may run before the tick does.
+/// Measures the pauses of this process. Each result includes a pause that has just ended, because other tasks may run before
+/// the next tick records it.
 #[derive(Debug, Default)]
 pub struct PauseMeter(Mutex<Pauses>);
 
@@ -19,7 +20,7 @@ struct Pauses {
     last_tick: Option<Instant>,
     /// The length of all pauses before `last_tick`.
     earlier: Duration,
-    /// The end of the latest of those.
+    /// The end of the latest pause before `last_tick`.
     resumed_at: Option<Instant>,
 }
 

@@ -1,4 +1,5 @@
-//! The nodes that have been down for so long that their replicas are rebuilt elsewhere, and the pace of that.
+//! Tracks the nodes that have been down for so long that their replicas are rebuilt elsewhere, and limits the rate of the
+//! rebuild.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until};
 
-/// A transfer takes at most this part of a second, so that other traffic does not wait long behind its pause.
+/// A transfer is limited to 1/N of the bytes allowed per second, so that other traffic does not wait long behind its pause.
 const TRANSFERS_PER_SECOND: u64 = 4;
 
 #[derive(Debug)]
@@ -70,7 +71,8 @@ impl RebuildState {
         Arc::clone(&self.lost.lock())
     }
 
-    /// Returns the size limit of a transfer between nodes, which the pace sets while any node is lost.
+    /// Returns the size limit of a transfer between nodes. The rebuild rate determines it while any node is lost; otherwise
+    /// there is none.
     pub fn transfer_bytes_max(&self) -> usize {
         if self.lost.lock().is_empty() {
             usize::MAX
@@ -100,7 +102,7 @@ impl ByteRateLimiter {
         usize::try_from(self.bytes_per_second / TRANSFERS_PER_SECOND).unwrap_or(usize::MAX)
     }
 
-    /// Waits for the time that these bytes take at the limit, after that of all earlier calls.
+    /// Waits for the time that these bytes take at the limited rate, starting when the waits of all earlier calls have ended.
     pub async fn charge(&self, bytes: usize) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let until = {

@@ -20,7 +20,7 @@ pub struct RegistrationState {
     pub continuity: Continuity,
     /// Stays true once set: if another process registers as this node, this one exits.
     is_registered: AtomicBool,
-    /// True while a node that runs on a copied directory does not know whether the whole cluster does.
+    /// True while this node runs on a copied directory, and does not know yet whether the whole cluster runs on copies.
     pub is_copy_unchecked: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! The users that hold something on this node, and the one for whom the running request is made.
+//! Tracks the tenants that hold resources on this node, and the tenant on whose behalf the current request runs.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio::task::futures::TaskLocalFuture;
 use super::accounts::user_of_stamp;
 use crate::revision::RevisionCounter;
 
-/// Names the tenant of a record of state. Release 0.3.0 ignores it.
+/// The header that names the tenant of a state record. Release 0.3.0 ignores it.
 pub const TENANT_HEADER: &[u8] = b"hark-user";
 /// The number of tenants below which unused ones are kept. They remember how much of their rates they have used.
 const KEPT_MIN: usize = 1024;
@@ -56,7 +56,7 @@ pub fn budget_of(pool: &FairPool, open: usize) -> Budget {
     Budget::new(pool.capacity(), pool.used()).with_open(open)
 }
 
-/// Takes a tenant's name, or its [stamp](super::accounts::stamp).
+/// Adds the tenant header to a record. `name` is the tenant's name, or its [stamp](super::accounts::stamp).
 pub fn with_tenant(mut record: Record, name: Option<&str>) -> Record {
     record.headers.extend(name.map(|name| Header {
         name: TENANT_HEADER.into(),

@@ -42,10 +42,11 @@ impl ForwardingIds {
         if header.producer.is_some() {
             return (batch, None);
         }
+
         let mut senders = self.0.lock();
         let has_room = |sender: &IdState| sender.in_flight < PRODUCER_BATCHES_REMEMBERED;
-        let known = senders.iter().find(|(_, sender)| has_room(sender));
-        let id = match known {
+        let usable = senders.iter().find(|(_, sender)| has_room(sender));
+        let id = match usable {
             Some((id, _)) => Some(*id),
             None if senders.len() < IDS_MAX => new_id(),
             None => None,
@@ -53,6 +54,7 @@ impl ForwardingIds {
         let Some(id) = id else {
             return (batch, None);
         };
+
         let sender = senders.entry(id).or_insert(IdState {
             next: Sequence::ZERO,
             in_flight: 0,
@@ -65,6 +67,7 @@ impl ForwardingIds {
         sender.next = sender.next.wrapping_add(header.record_count);
         sender.in_flight += 1;
         drop(senders);
+
         let sent = ProducerIdLease {
             senders: self,
             id,

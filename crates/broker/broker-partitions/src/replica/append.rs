@@ -17,7 +17,7 @@ use super::{AppendOutcome, Log, Replica, deposed};
 use crate::node::headroom::Admission;
 
 /// A receiver for the outcome of a batch, or the store's immediate rejection.
-type Appending = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
+type AppendSubmission = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
 
 impl Replica {
     /// Appends a batch as the leader. The receiver gets the outcome once the batch is as durable as `acks` requires, or
@@ -32,10 +32,12 @@ impl Replica {
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let budget = Arc::new(budget);
         let id = Fingerprint::of(&batch);
+
         let mut log = self.log.lock();
         loop {
             self.apply_losses(&mut log);
             self.check_leads(&log)?;
+
             let attempt = log.attempt;
             let judged = match id.map(|id| log.ids.find(id)) {
                 Some(Err(PublishError::IdReused)) => return Ok(self.reused_id()),
@@ -53,6 +55,7 @@ impl Replica {
                     None => continue,
                 }
             }
+
             self.check_admitted(&log, &batch.header())?;
             let bytes_max = self.context.bytes_max.load(Ordering::Relaxed);
             // An empty log accepts a batch under any limit.
@@ -66,11 +69,13 @@ impl Replica {
             if producer.is_some_and(|it| !log.producers.admit(it)) {
                 return Err(PublishError::TooManyProducers);
             }
+
             self.skip_rolled_back(&mut log, store)?;
             let end = log.next;
             if let Some(arrivals) = &mut log.arrivals {
                 arrivals.note_append(end, tokio::time::Instant::now());
             }
+
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
             match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
@@ -84,8 +89,8 @@ impl Replica {
         }
     }
 
-    /// Appends a batch of a coordinator's log, only in the leader epoch in which the coordinator loaded it, and only `at`
-    /// the expected offset.
+    /// Appends a batch to a coordinator's log. Fails unless the leader epoch is still the one in which the coordinator loaded
+    /// the log, and the batch would get the offset `at`, if that is given.
     pub fn append_state(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -111,7 +116,8 @@ impl Replica {
         }
     }
 
-    /// Checks under the lock that guards the epoch, so that no batch is written in the next leader's epoch.
+    /// Fails unless this node leads and has not resigned. The check runs under the lock that guards the epoch, so that no batch
+    /// is written in the next leader's epoch.
     pub(super) fn check_leads(&self, log: &Log) -> Result<(), PublishError> {
         if !log.leads || self.role.resigns.load(Ordering::Acquire) {
             return Err(deposed());
@@ -129,15 +135,17 @@ impl Replica {
         store: &dyn Store,
         (batch, acks): (Batch, Acks),
         budget: impl Send + 'static,
-    ) -> Appending {
+    ) -> AppendSubmission {
         let offsets = batch.header().last_offset.since(batch.header().base_offset) + 1;
         let exhausted = || AppendError::Stopped("the partition is out of offsets".to_owned());
         let next = log.next.checked_add(offsets).ok_or_else(exhausted)?;
+
         let batch = match self.origin.signer.get() {
             Some(signer) => signer.sign(self.id, batch),
             None => batch,
         };
         let admission = self.admit(&batch)?;
+
         let (reply, receiver) = oneshot::channel();
         let header = batch.header();
         let this = Arc::clone(self);
@@ -145,14 +153,16 @@ impl Replica {
         let attempt = log.attempt;
         let done = Box::new(move |result| {
             this.context.counts.appends.finish();
-            this.finish(attempt, (kept, acks), result, reply);
+            this.finish(attempt, kept, acks, result, reply);
             drop((budget, admission));
         });
+
         let offered = self.offers_unsynced().then(|| batch.clone());
         self.pass_to_store(store, batch, done)?;
         if let Some(batch) = offered {
             self.offer(attempt, batch);
         }
+
         self.context.counts.appends.start();
         log.next = next;
         log.last_epoch = Some(header.leader_epoch);
@@ -173,7 +183,8 @@ impl Replica {
         accepted.inspect_err(|_| self.roll_back_transactions(base))
     }
 
-    /// A marker may use the headroom: its transaction would otherwise keep retention from freeing space.
+    /// Checks a batch against the disk headroom. A transaction marker may use the headroom, because its open transaction would
+    /// otherwise keep retention from freeing space.
     pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
         match &self.context.headroom {
             Some(headroom) if Marker::read(batch).is_none() => {

@@ -1,4 +1,5 @@
-//! The times at which a leader has appended its records. Their timestamps do not tell, because publishers may choose those.
+//! The times at which a leader has appended its records. Record timestamps cannot be used for this, because publishers may
+//! choose them.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const RESOLUTION: Duration = Duration::from_millis(100);
 /// The end offsets that a log has had since this node became its leader. The marks grow sparser with their age.
 #[derive(Debug)]
 pub(super) struct ArrivalTimes {
-    /// Oldest first. The first is that of the election.
+    /// Oldest first. The first mark is from the time of the election.
     marks: Vec<Mark>,
     last_append: Instant,
 }

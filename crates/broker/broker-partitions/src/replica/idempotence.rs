@@ -8,7 +8,7 @@ use model::{Instant, Offset};
 use wire::Batch;
 use wire::batch::Producer;
 
-use super::outcome::Original;
+use super::outcome::OriginalBatch;
 use super::producers::{SequenceRun, Verdict};
 use super::{Log, Replica};
 
@@ -53,8 +53,8 @@ impl Replica {
         Some((log.producers.table().encode(end), end))
     }
 
-    /// Forgets silent producers if memory is short. Returns true if a snapshot is worth its cost: the saved one has producers
-    /// that are forgotten, or a restart would replay more bytes than a new one has.
+    /// Forgets idle producers if memory is short. Returns true if a new snapshot is worth its cost: either the saved one
+    /// contains forgotten producers, or a restart would replay more bytes than a new snapshot takes.
     pub fn sweep_producers(&self, now: Instant) -> bool {
         let producers = &mut self.log.lock().producers;
         let unsaved = self.snapshot.unsaved_bytes.load(Ordering::Relaxed);
@@ -68,7 +68,7 @@ pub(super) fn check_producer(
     log: &Log,
     batch: &Batch,
     is_origin_log: bool,
-) -> Result<Option<Original>, PublishError> {
+) -> Result<Option<OriginalBatch>, PublishError> {
     let header = batch.header();
     let Some(producer) = header.producer else {
         return Ok(None);
@@ -76,7 +76,7 @@ pub(super) fn check_producer(
     let table = log.producers.table();
     match table.check(producer, header.record_count) {
         Verdict::Append => Ok(None),
-        Verdict::Duplicate(original) => Ok(Some(Original {
+        Verdict::Duplicate(original) => Ok(Some(OriginalBatch {
             offset: original.base_offset,
             timestamp: original.timestamp,
         })),

@@ -1,7 +1,8 @@
 //! Lets the leader of an idle partition do no work for it.
 //!
-//! A follower that has everything *sleeps*: its fetch session stops looking at the partition, and the session's fetches count as
-//! its heartbeats. A partition whose followers all sleep is *settled*, and its ISR is not checked. Any change undoes both.
+//! A follower that is fully caught up *sleeps*: its fetch session stops checking the partition, and the session's fetches count
+//! as its heartbeats. A partition whose followers all sleep is *settled*, and its ISR is not checked. Any change to the
+//! partition wakes the followers and unsettles it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,8 +46,8 @@ pub struct SleepingReplica {
 pub struct UnsettledPartitions(Mutex<SortedSet<PartitionId>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Idle {
-    /// Each with the latest fetch that the state machine knows of.
+pub(super) struct IdleState {
+    /// The sleeping followers, each with the time of its latest fetch that was reported to the state machine.
     sleepers: Vec<(SleepingReplica, Instant)>,
     is_settled: bool,
 }
@@ -66,7 +67,8 @@ impl SessionSignal {
         Instant::from_nanos(self.last_fetch.load(Ordering::SeqCst))
     }
 
-    /// Confirms the positions of all sleepers. Call it after reporting those that have changed.
+    /// Records a fetch, which confirms the positions of all sleeping replicas. Call it after reporting the positions that have
+    /// changed.
     pub fn note_fetch(&self, now: Instant) {
         self.last_fetch.fetch_max(now.as_nanos(), Ordering::SeqCst);
     }
@@ -118,7 +120,8 @@ impl Replica {
         outcomes.idle.is_settled
     }
 
-    /// Wakes one follower, or all. Call it before the change, so that earlier fetches count for the earlier state.
+    /// Wakes one follower, or all if `follower` is `None`. Call it before changing the partition, so that earlier fetches are
+    /// counted against the earlier state.
     pub(super) fn wake(&self, outcomes: &mut Outcomes, follower: Option<NodeId>) {
         outcomes.count_heartbeats();
         outcomes

@@ -22,8 +22,8 @@ use super::{AppendOutcome, Log, Replica};
 use crate::metadata::{MetadataDb, RememberedId};
 
 impl Replica {
-    /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. No id that may have to
-    /// be recognised will ever lie before it.
+    /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. Every id that may still have
+    /// to be recognised lies at or after this offset.
     pub fn id_window_start(&self) -> Offset {
         // After a restart the high watermark is unknown for a while, and the saved offset is the better bound.
         let saved = self.snapshot.id_window_start.lock().unwrap_or_default();
@@ -67,7 +67,7 @@ impl Replica {
         self.log.lock().ids.skip_before(start);
     }
 
-    /// Returns some of the first ids in a range of offsets, in order, and none only if the range has none.
+    /// Returns one page of the first ids in a range of offsets, in order. The page is empty only if the range has no ids.
     pub fn page_of_ids(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
         self.lock_log().ids.page(offsets)
     }

@@ -53,7 +53,7 @@ impl Replica {
         }
         let batch = batch.placed_at(base, self.leader_epoch());
         if jump.is_some() {
-            return self.store_jump(&mut log, store, (batch, Acks::All));
+            return self.store_jump(&mut log, store, batch, Acks::All);
         }
         let stored = self.store(&mut log, store, (batch, Acks::All), budget);
         stored.map_err(|error| PublishError::from_append(error, self.id))
@@ -69,7 +69,7 @@ impl Replica {
         if let Some((at, first)) = self.due_jump(log.next) {
             tracing::info!(partition = %self.id, from = %log.next, to = %first, "offsets jump, because the cluster was restored");
             let marker = epoch_start(log.next, at)?.placed_at(first, self.leader_epoch());
-            self.store_jump(log, store, (marker, Acks::Leader))?;
+            self.store_jump(log, store, marker, Acks::Leader)?;
         }
         Ok(())
     }
@@ -79,7 +79,8 @@ impl Replica {
         self.due_jump(self.end()).is_some()
     }
 
-    /// Returns the time of the rollback and the first safe offset, if a log that ends at `end` has not reached that.
+    /// Returns the time of the rollback and the first safe offset after it, unless a log that ends at `end` has already reached
+    /// that offset.
     fn due_jump(&self, end: Offset) -> Option<(Timestamp, Offset)> {
         let (rollback, created) = self.context.rollback.as_deref()?;
         let at = rollback.since(*created)?;
@@ -87,12 +88,13 @@ impl Replica {
         (end < first).then_some((at, first))
     }
 
-    /// Stores a marker that has its offset, and continues the log there.
+    /// Stores a jump marker whose offset is already assigned, and continues the log there.
     pub(super) fn store_jump(
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
-        (marker, acks): (Batch, Acks),
+        marker: Batch,
+        acks: Acks,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let previous_end = std::mem::replace(&mut log.next, marker.header().base_offset);
         log.epoch_start = Some((log.next, previous_end));

@@ -66,11 +66,11 @@ impl Replica {
             lost_end: lost_end.filter(|end| *end > previous_end),
         };
         let marker = marker_of(start, now)?.placed_at(first, self.leader_epoch());
-        self.store_jump(&mut log, store, (marker, Acks::Leader))
+        self.store_jump(&mut log, store, marker, Acks::Leader)
     }
 
-    /// Returns the offset at which this log must restart to continue with the batches of another node, whose copy
-    /// begins at `start`. Batches are stored whole, so that is the base of a batch that was partly deleted.
+    /// Returns the offset at which this log must restart to continue with the batches of another node, whose replica begins at
+    /// `start`. Batches are stored whole, so if the first one was partly deleted, this is its base offset.
     pub fn restart_offset(&self, start: Offset, batches: &[Batch]) -> Option<Offset> {
         let end = self.synced_end();
         let wanted = end.max(start);

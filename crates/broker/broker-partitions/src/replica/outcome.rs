@@ -17,8 +17,8 @@ use sorted::SortedMap;
 use tokio::sync::oneshot;
 use wire::{Batch, BatchHeader};
 
-use super::idle::Idle;
-use super::unsynced::Unsynced;
+use super::idle::IdleState;
+use super::unsynced::UnsyncedBatches;
 use super::{Log, Replica};
 
 /// The cause for batches that were uncommitted when leadership moved.
@@ -29,9 +29,9 @@ pub type AppendOutcome = Result<Receipt, PublishError>;
 #[derive(Debug)]
 pub(super) struct Outcomes {
     pub(super) replica: replica::Replica,
-    pub(super) idle: Idle,
+    pub(super) idle: IdleState,
     /// `None` until the first batch is offered, which keeps unused replicas small.
-    pub(super) unsynced: Option<Box<Unsynced>>,
+    pub(super) unsynced: Option<Box<UnsyncedBatches>>,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
     /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
@@ -43,7 +43,7 @@ pub(super) struct Outcomes {
 
 /// The stored batch that a retry repeats.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Original {
+pub(crate) struct OriginalBatch {
     pub(crate) offset: Offset,
     pub(crate) timestamp: Timestamp,
 }
@@ -89,7 +89,8 @@ impl Replica {
     pub(super) fn finish(
         self: &Arc<Self>,
         attempt: u64,
-        (batch, acks): (Batch, Acks),
+        batch: Batch,
+        acks: Acks,
         result: Result<(), AppendError>,
         reply: oneshot::Sender<AppendOutcome>,
     ) {
@@ -131,12 +132,14 @@ impl Replica {
                 .counts
                 .add_published(&self.context.topic_counts, records, size);
         }
+
         // Cache the batch before it becomes visible, so that the cache never ends before the log.
         if !self.context.waiters.is_empty() || self.is_replicated() {
             self.cache.tail.push(batch);
         } else {
             self.cache.tail.clear();
         }
+
         let mut outcomes = self.outcomes.lock();
         let retries = outcomes.take_retries(attempt, header.base_offset);
         let receipt = Receipt {
@@ -147,6 +150,7 @@ impl Replica {
             Acks::None | Acks::Leader => (Some((reply, receipt.clone())), None),
             _ => (None, Some(reply)),
         };
+
         debug_assert!(
             outcomes
                 .waiting
@@ -160,11 +164,13 @@ impl Replica {
             reply,
             retries,
         });
+
         let due = self.synced(&mut outcomes, &header, size);
         // Leadership moved during the write, so the new leader may have other records at these offsets.
         let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));
         drop(outcomes);
-        // Only now, so that a publisher that has its receipt can read the batch.
+
+        // Acknowledge only now, so that a publisher that has its receipt can read the batch.
         if let Some((reply, receipt)) = early {
             let _ = reply.send(Ok(receipt));
         }
@@ -276,7 +282,7 @@ impl Replica {
         });
     }
 
-    /// Queries the state machine, once it knows of the heartbeats of sleeping followers.
+    /// Queries the state machine, after passing it the heartbeats of sleeping followers.
     pub(super) fn query<T>(&self, read: impl FnOnce(&replica::Replica) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         outcomes.count_heartbeats();
@@ -308,7 +314,7 @@ impl Replica {
     pub(super) fn follow(
         &self,
         log: &Log,
-        original: Original,
+        original: OriginalBatch,
     ) -> Option<oneshot::Receiver<AppendOutcome>> {
         let (reply, receiver) = oneshot::channel();
         let mut guard = self.outcomes.lock();
@@ -316,6 +322,7 @@ impl Replica {
         let base = original.offset;
         let at = outcomes.waiting.partition_point(|it| it.end <= base);
         let waiting = outcomes.waiting.get_mut(at);
+
         if base < self.end() {
             let end = base.saturating_add(1);
             let nodes: NodeSet = outcomes.replica.synced_replicas(end).collect();
@@ -334,6 +341,7 @@ impl Replica {
             let retries = outcomes.retries.entry((log.attempt, base));
             retries.or_default().push(reply);
         }
+
         Some(receiver)
     }
 
@@ -382,7 +390,7 @@ impl Outcomes {
     pub(super) fn new(replica: replica::Replica) -> Self {
         Self {
             replica,
-            idle: Idle::default(),
+            idle: IdleState::default(),
             unsynced: None,
             lost_from: None,
             retries: SortedMap::new(),

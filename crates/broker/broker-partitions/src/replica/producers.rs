@@ -53,15 +53,15 @@ struct Entry {
     id: ProducerId,
     epoch: ProducerEpoch,
     next: Sequence,
-    /// The start of the first batch since the table was loaded, the epoch began, or the producer left a gap. Kept only if the
-    /// topic has a predecessor.
+    /// The first sequence number recorded since the table was loaded, the epoch began, or the producer left a gap. Kept only if
+    /// the topic has a predecessor.
     first: Option<Sequence>,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
-    batches: SmallVec<[Remembered; 1]>,
+    batches: SmallVec<[RememberedBatch; 1]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Remembered {
+pub(crate) struct RememberedBatch {
     pub(crate) base_sequence: Sequence,
     pub(crate) record_count: u32,
     pub(crate) base_offset: Offset,
@@ -81,7 +81,7 @@ pub struct SequenceRun {
 pub(crate) enum Verdict {
     /// Append the batch, and call [`ProducerTable::record`].
     Append,
-    Duplicate(Remembered),
+    Duplicate(RememberedBatch),
     /// A newer epoch is known.
     Fenced,
     /// The batch leaves a gap, or is older than the remembered batches.
@@ -271,7 +271,8 @@ impl ProducerTable {
         }
     }
 
-    /// Returns the offset from which at most `count` producers have written. `None` if there are no more in all.
+    /// Returns the offset from which at most `count` producers have written, or `None` if the table has at most `count`
+    /// producers.
     fn start_of_latest(&self, count: usize) -> Option<Offset> {
         let last_surplus = self.entries.len().checked_sub(count + 1)?;
         let mut offsets = Vec::from_iter(self.entries.iter().map(Entry::last_offset));
@@ -304,14 +305,14 @@ impl Entry {
 
     fn heap_bytes(&self) -> usize {
         if self.batches.spilled() {
-            self.batches.capacity() * size_of::<Remembered>()
+            self.batches.capacity() * size_of::<RememberedBatch>()
         } else {
             0
         }
     }
 
-    fn find(&self, base_sequence: Sequence, record_count: u32) -> Option<Remembered> {
-        let same = |batch: &&Remembered| {
+    fn find(&self, base_sequence: Sequence, record_count: u32) -> Option<RememberedBatch> {
+        let same = |batch: &&RememberedBatch| {
             batch.base_sequence == base_sequence && batch.record_count == record_count
         };
         self.batches.iter().rev().find(same).copied()
@@ -331,7 +332,7 @@ impl Entry {
         if self.batches.is_empty() || !self.next.is_after(next) {
             self.next = next;
         }
-        self.batches.push(Remembered {
+        self.batches.push(RememberedBatch {
             base_sequence: producer.base_sequence,
             record_count: header.record_count,
             base_offset: header.base_offset,

@@ -56,6 +56,7 @@ impl Replica {
         if !self.continues(&batch, log.next) {
             return None;
         }
+
         let attempt = log.attempt;
         let header = batch.header();
         let admission = self.admit(&batch).ok()?;
@@ -65,6 +66,7 @@ impl Replica {
         let kept = self.is_origin_log().then(|| batch.clone());
         self.origin.skipped.note(&batch);
         let is_visible = kept.is_some();
+
         let done = Box::new(move |result: Result<(), seglog::AppendError>| {
             this.context.counts.appends.finish();
             if let Some(kept) = kept.filter(|_| result.is_ok()) {
@@ -78,8 +80,10 @@ impl Replica {
             let _ = reply.send(result.is_ok());
             drop(admission);
         });
+
         self.pass_to_store(store, batch, done).ok()?;
         self.context.counts.appends.start();
+
         log.next = header.next_offset();
         log.last_epoch = Some(header.leader_epoch);
         log.producers
@@ -103,9 +107,11 @@ impl Replica {
         self.heard_committed(self.leader_epoch(), self.synced_end());
     }
 
-    /// Makes a closed log readable up to its final offset, in any role: a node that starts in isolation has none.
+    /// Makes a closed log readable up to its final offset, whatever this replica's role. A node that starts in isolation has no
+    /// role.
     pub(crate) fn commit_final(&self, end: Offset) {
-        // The markers of transactions may follow the close, and another leader may write them in another order.
+        // Stop at an uncommitted transaction marker. Markers may be appended after the close, and another leader may write them
+        // in a different order.
         let markers = self.first_uncommitted_marker().unwrap_or(Offset::MAX);
         let end = end.min(self.synced_end()).min(markers).get();
         if self.extent.end.fetch_max(end, Ordering::SeqCst) < end {
@@ -190,7 +196,7 @@ impl Replica {
         self.end_at(store, start)?;
         self.delete_before(store, start)?;
         if self.is_origin_log() {
-            // Its next write would commit the new end too, but may never come.
+            // Commit the new end now. The next write would do that too, but there may never be one.
             self.update(|machine| machine.synced(start));
         }
         // The markers of the transactions that were open may lie in the part that this replica skips.
@@ -230,6 +236,7 @@ impl Replica {
         // Invalidate even after an error, because the truncation may have been partial.
         self.cache.partial.forget();
         let bounds = bounds?;
+
         log.next = bounds.end;
         log.last_epoch = None;
         if bounds.start == bounds.end {
@@ -241,9 +248,11 @@ impl Replica {
             log.producers.roll_back(bounds.end);
             log.ids.roll_back(bounds.end);
         }
+
         self.cache.tail.clear();
         self.marks.lock().cut(bounds.end);
         self.origin.skipped.truncate(bounds.end);
+
         let mut outcomes = self.outcomes.lock();
         outcomes.replica.truncate(bounds.end);
         let extent = &self.extent;
@@ -252,6 +261,7 @@ impl Replica {
         extent.synced_end.store(end, Ordering::SeqCst);
         extent.end.fetch_min(end, Ordering::SeqCst);
         drop(outcomes);
+
         self.context.waiters.changes.advance();
         let followed = self.truncate_transactions(store, bounds);
         followed.map_err(|error| StoreError::Damaged(error.to_string()))
@@ -262,8 +272,8 @@ impl Replica {
         log.producers.table().is_lacking(up_to, catches_up)
     }
 
-    /// Installs the producer table of the leader of `epoch`, who has committed the offsets before `committed`. With `None`, keeps the
-    /// local table and treats it as complete.
+    /// Installs the producer table of the leader of `epoch`, which has committed the offsets before `committed`. With `None`,
+    /// keeps the local table and treats it as complete.
     ///
     /// Leaves out the uncommitted batches that this log lacks. The next leader may give their offsets to other batches, and a retry
     /// would then be acknowledged without being stored.

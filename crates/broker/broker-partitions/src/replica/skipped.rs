@@ -1,4 +1,4 @@
-//! The offsets of a log that have no message: those before each jump, and its marker.
+//! The offsets of a log that have no message because of a jump: the offsets that it skips, and that of its marker.
 
 use std::ops::Range;
 
@@ -62,7 +62,8 @@ impl SkippedOffsets {
     }
 }
 
-/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
+/// Returns the end that a log had before its first jump past `limit`, or `end` if it has no such jump. `skipped` has the
+/// offsets that each jump has left out.
 pub fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
     first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
 }

@@ -74,6 +74,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         skipped: Default::default(),
         marks: Default::default(),
     };
+
     let context = ReplicaContext {
         me: NodeId(0),
         mode,
@@ -91,6 +92,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         follows_others: false,
         rollback: None,
     };
+
     let cache = ReplicaCaches {
         tail: TailCache::new(Arc::default()),
         partial: PartialBatchCache::new(Arc::default()),

@@ -39,7 +39,7 @@ struct State {
     table: TransactionTable,
     admissions: Admissions,
     memory: PoolShare,
-    /// Each reader that is between reading batches and filtering them has a clone.
+    /// Counts the readers that have read batches, but not filtered them yet. Each of them holds a clone.
     pins: Arc<()>,
     /// Compaction has removed no record in favour of one at or after this offset.
     superseding_end: Offset,
@@ -110,8 +110,8 @@ impl Replica {
         BatchVisibility::Published.includes(header) && !self.withholds(header)
     }
 
-    /// Returns the offset before which the markers are known, and the producer and first offset of each transaction that has
-    /// none there.
+    /// Returns the offset before which all markers are known. Also returns the producer and the first offset of each
+    /// transaction that has no marker before that offset.
     pub fn undecided_transactions(&self) -> (Offset, Vec<(ProducerId, Offset)>) {
         let end = self.end();
         let undecided = self.with_transactions(|State { table, .. }| {
@@ -131,7 +131,7 @@ impl Replica {
     }
 
     /// Returns the ranges of offsets that have no message for committed readers. All but the last
-    /// [`BLOCK_RUNS`](crate::transaction_table::BLOCK_RUNS) may be merged into one of the right length.
+    /// [`BLOCK_RUNS`](crate::transaction_table::BLOCK_RUNS) ranges may be merged into a single one with the same total length.
     pub fn offsets_without_messages(&self) -> Vec<(Offset, Offset)> {
         let mut ranges = self.origin.skipped.ranges();
         self.with_transactions(|it| {
@@ -141,8 +141,8 @@ impl Replica {
         ranges
     }
 
-    /// Like [`Self::offsets_without_messages`], with the right length from each offset that `hark.db` has
-    /// [counted](crate::metadata::MetadataDb::count_hidden) in the current snapshot.
+    /// Like [`Self::offsets_without_messages`], but the total length of the ranges is exact from each offset in `counted` on.
+    /// `counted` has the [counts](crate::metadata::MetadataDb::count_hidden) from the current snapshot in `hark.db`.
     pub fn offsets_without_messages_from(
         &self,
         counted: &[(Offset, u64)],

@@ -23,15 +23,15 @@ use super::Replica;
 use super::outcome::Outcomes;
 use crate::revision::RevisionCounter;
 
-/// The first usable epoch of a replica from an earlier boot, until the catalog is known to be current.
+/// The value of the first usable epoch for a replica from an earlier boot, until the catalog is known to be current.
 const UNKNOWN: u32 = u32::MAX;
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The batches that the leader has passed to its store, and that are not durable yet.
 #[derive(Debug, Default)]
-pub(super) struct Unsynced {
+pub(super) struct UnsyncedBatches {
     batches: VecDeque<Batch>,
-    /// The offset after the last of them that a follower was given.
+    /// The offset after the last unsynced batch that was sent to a follower.
     sent_end: Offset,
 }
 
@@ -42,7 +42,7 @@ pub struct SpentEpochs {
     pub added: Notify,
     /// True while the catalog does not begin new epochs, so that publishers need not wait for them.
     pub is_stalled: AtomicBool,
-    /// Counts the attempts to begin them.
+    /// Counts the attempts to begin new epochs.
     pub attempts: RevisionCounter,
 }
 
@@ -187,7 +187,7 @@ impl Outcomes {
     }
 }
 
-impl Unsynced {
+impl UnsyncedBatches {
     /// Drops the batches that are durable up to `end`.
     pub(super) fn synced(&mut self, end: Offset) {
         let is_durable = |it: &mut Batch| it.header().last_offset < end;

@@ -1,7 +1,8 @@
 //! The timestamps that a node gives to the records of a gossip topic. Across origin logs, they decide a key's newest value.
 //!
-//! A hybrid logical clock absorbs a skew of up to [`CLOCK_SKEW_MAX`], so that a reply sorts after the message that it answers. A
-//! record from further in the future must not drag the whole topic along. Only the next record *of its key* is dated after it.
+//! A hybrid logical clock absorbs a skew of up to [`CLOCK_SKEW_MAX`], so that a reply sorts after the message that it answers.
+//! A record from further in the future must not advance the clock of the whole topic. Only the next record *of its key* is
+//! dated after it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,7 +27,7 @@ const KEY_BYTES: usize = 40;
 pub struct TopicClock {
     /// The time that follows all stored records, in milliseconds.
     latest: AtomicI64,
-    /// The same for the records that were within the skew when they arrived.
+    /// Like `latest`, but only for the records that were at most [`CLOCK_SKEW_MAX`] in the future when they arrived.
     plausible: AtomicI64,
     /// False while `latest` ignores the records from before this boot.
     is_recovered: AtomicBool,
@@ -53,7 +54,8 @@ impl TopicClock {
         self.observe_own(newest.after(TICK), now);
     }
 
-    /// Like [`Self::observe_received`] for this node's own log, in which offsets order equal timestamps.
+    /// Like [`Self::observe_received`], for this node's own log. No tick is added, because within one log the offsets order
+    /// records with equal timestamps.
     pub fn observe_own(&self, newest: Timestamp, now: Timestamp) {
         self.latest.fetch_max(newest.as_millis(), SeqCst);
         if newest <= now.after(CLOCK_SKEW_MAX) {
@@ -116,15 +118,18 @@ impl FutureKeys {
             self.searched.clear();
         }
         self.searched_at = now;
+
         if self.memory.room() < KEY_BYTES || self.times.len() == self.times.capacity() {
             self.times.retain(|_, time| *time >= now);
             self.memory.set(self.times.len() * KEY_BYTES);
         }
+
         for log in logs {
             let end = log.end();
             let from = self.searched.insert(log.id.index, end);
             let from = from.or_else(|| store.find_time(log.id, now).ok()?);
             let offsets = from.unwrap_or(end).max(log.start())..end;
+
             let batches = LogReader::new(store, log.id, offsets, BatchVisibility::Published);
             for batch in batches.flatten() {
                 if batch.header().max_timestamp >= now {

@@ -62,15 +62,15 @@ struct DuplicateTable {
     memory: Option<PoolShare>,
 }
 
-/// The fields in which the copies of a producer's batch agree. A producer may split a batch that was refused, so the sequence
-/// number alone is not enough.
+/// The fields that are equal in all copies of a producer's batch. A producer may split a batch that was refused, so the
+/// sequence number alone is not enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct BatchIdentity {
     producer: Producer,
     record_count: u32,
 }
 
-/// A range of one producer's sequence numbers, of which one log has all. If runs were joined, it may have only some.
+/// A range of one producer's sequence numbers that one log has stored. If runs were joined, the log may have only some of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     log: PartitionIndex,
@@ -143,10 +143,11 @@ impl DuplicateTable {
     }
 }
 
-/// Joins the oldest run with the next one of its log, or else drops it.
+/// Joins the oldest run that has a later run in the same log with that later run. If there is no such run, drops the oldest
+/// one.
 ///
-/// Behind a load balancer, a producer has a run for each batch. A node that catches up on one log after the other must still find the
-/// copies among them.
+/// Behind a load balancer, a producer has a run for each batch. Runs are joined rather than dropped, because a node that
+/// catches up on one log after the other must still find the copies among them.
 fn join_oldest(runs: &mut Vec<Run>) {
     let has_next = |at: &usize| {
         let mut later = runs.iter().skip(*at).map(|run| run.log);

@@ -45,12 +45,12 @@ pub struct GossipState {
     pub holders: Mutex<Option<Box<[Holder]>>>,
 }
 
-/// A boot of a hub that has stored a topic, and has been up, without interruption.
+/// A hub that has stored a topic and has been up without interruption, within one boot.
 #[derive(Debug, Clone, Copy)]
 pub struct Holder {
     pub node: NodeId,
     pub incarnation: Incarnation,
-    /// Orders the start of that period among this node's observations. 0 if it began with the topic.
+    /// The position of that period's start in the order of this node's observations. 0 if the period began with the topic.
     pub generation: u64,
 }
 

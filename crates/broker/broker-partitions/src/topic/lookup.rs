@@ -39,6 +39,7 @@ pub fn last_of(
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
             return Ok(None);
         };
+
         let kept = replica.cache.tail.from(last);
         let batch = match kept.first() {
             Some(kept) => Some(kept.batch().clone()),
@@ -48,6 +49,7 @@ pub fn last_of(
         let Some(batch) = batch else {
             return Ok(None);
         };
+
         if let Some(start) = EpochStart::read(&batch) {
             end = start.previous_end;
             continue;
@@ -55,6 +57,7 @@ pub fn last_of(
         if !replica.delivers(&batch.header()) {
             return last_before(store, topic, replica, last);
         }
+
         let partition = replica.id.index;
         let at = batch.header().base_offset;
         let found = last_match(&batch, partition, last..end, None)?;
@@ -65,7 +68,7 @@ pub fn last_of(
     }
 }
 
-/// Returns the last record before an offset that has none for readers.
+/// Returns the last record that readers get before `before`, which is an offset without such a record.
 fn last_before(
     store: &dyn Store,
     topic: &Topic,
@@ -94,7 +97,9 @@ pub fn look_back(
     let mut end = before.min(replica.stable_end());
     let mut records = FIRST_RECORDS;
     let mut bytes = 0;
-    // An index of keys has named the record, unless the search begins at the log's end.
+
+    // Unless the search begins at the log's end, a key index has supplied the offset, so try the record just before `before`
+    // first.
     if start < before && before <= end {
         let found = record_before(store, topic, replica, key, before)?;
         if found.is_some() {
@@ -104,6 +109,7 @@ pub fn look_back(
             });
         }
     }
+
     while end > start && bytes < ROUND_BYTES {
         let from = Offset::new(end.get().saturating_sub(records));
         let from = from.unwrap_or(start).max(start);
@@ -114,10 +120,12 @@ pub fn look_back(
                 before: None,
             });
         }
+
         end = looked.first;
         bytes += looked.bytes;
         records = records.saturating_mul(2);
     }
+
     Ok(SearchResult {
         found: None,
         before: (end > start).then_some(end),

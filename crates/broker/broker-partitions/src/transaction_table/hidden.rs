@@ -1,7 +1,7 @@
 //! The offsets of a log that have no message: markers, aborted batches and gaps. Counts of records and lags leave them out.
 //!
-//! Each transaction adds a run of them, so only the newest runs stay in memory. Older ones move to `hark.db` in blocks, which
-//! are read only to count from an offset among them.
+//! Each transaction adds a run of such offsets, so only the newest runs stay in memory. Older ones move to `hark.db` in blocks,
+//! which are read only when a count starts at an offset among them.
 
 use model::Offset;
 use wire::codec::{Format, Reader, Writer};
@@ -33,7 +33,7 @@ pub struct SavedHiddenCount {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HiddenRunBlock {
-    /// The last committed offset when the block was formed. The snapshots after it lack its runs.
+    /// The last committed offset when the block was formed. Later snapshots no longer include the block's runs in their state.
     pub formed_at: Offset,
     pub first: Offset,
     pub end: Offset,
@@ -82,8 +82,8 @@ impl HiddenOffsets {
         self.unsaved.shrink_to_fit();
     }
 
-    /// Returns ranges that have the right total length from each of these offsets on. The offsets ascend, and each comes with
-    /// the count of the saved blocks from it on.
+    /// Returns ranges of hidden offsets whose total length is exact from each offset in `saved` on. The offsets in `saved`
+    /// ascend, and each comes with the number of hidden offsets that the saved blocks have at or after it.
     pub(crate) fn ranges(&self, saved: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
         let ends = self.unsaved.iter().map(|it| it.end);
         let mut end = ends.fold(self.saved.end, Offset::max);
@@ -122,7 +122,7 @@ impl HiddenRunBlock {
         }
     }
 
-    /// Returns a block with the total of both, without positions.
+    /// Returns a block that has the combined count of both blocks, but no positions.
     pub(crate) fn joined(self, other: Self) -> Self {
         Self {
             formed_at: self.formed_at.max(other.formed_at),

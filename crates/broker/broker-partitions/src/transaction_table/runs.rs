@@ -17,7 +17,8 @@ impl OffsetRuns {
         }
     }
 
-    /// Merges the older half in pairs if there are `max` runs. Each moves up to the next, which keeps their total length.
+    /// Merges the older half of the runs in pairs, if there are `max` runs. The earlier run of a pair is moved up to adjoin the
+    /// later one, which keeps their total length.
     pub(super) fn limit(&mut self, max: usize) {
         if self.0.len() >= max {
             let newer = self.0.split_off(max / 2);

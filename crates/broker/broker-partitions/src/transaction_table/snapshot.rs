@@ -16,7 +16,7 @@ use wire::codec::Format;
 use wire::transaction::Marker;
 
 use super::runs::OffsetRuns;
-use super::{AbortedRange, Damage, HiddenRunBlock, Open, TransactionTable};
+use super::{AbortedRange, Damage, HiddenRunBlock, OpenTransactionState, TransactionTable};
 use crate::log_reader::{BatchVisibility, LogReader};
 
 const VERSION: u8 = 1;
@@ -39,14 +39,14 @@ pub struct SavedTransactions {
 }
 
 #[derive(Debug)]
-struct Saved;
+struct SnapshotFormat;
 
-impl Format for Saved {
+impl Format for SnapshotFormat {
     const NAME: &str = "the table of transactions";
 }
 
-wire::coded! { Saved:
-    struct Open { first, epoch, batches; serial: None }
+wire::coded! { SnapshotFormat:
+    struct OpenTransactionState { first, epoch, batches; serial: None }
     struct OffsetRuns { 0 }
 }
 
@@ -59,7 +59,7 @@ impl TransactionTable {
             ..Self::default()
         };
         committed.roll_back(self.settled);
-        let mut state = wire::codec::Writer::<Saved>::default();
+        let mut state = wire::codec::Writer::<SnapshotFormat>::default();
         state
             .u8(VERSION)
             .put(&Vec::from_iter(committed.open))
@@ -77,10 +77,10 @@ impl TransactionTable {
 
     /// Decodes a snapshot's state. The caller [inserts](Self::insert_aborted) its aborted ranges.
     pub fn decode(state: &[u8], up_to: Offset) -> Option<Self> {
-        let from = wire::codec::Reader::<Saved>::new(state)
+        let from = wire::codec::Reader::<SnapshotFormat>::new(state)
             .version(VERSION)
             .ok()?;
-        let (open, hidden): (Vec<(ProducerId, Open)>, _) = from.last().ok()?;
+        let (open, hidden): (Vec<(ProducerId, OpenTransactionState)>, _) = from.last().ok()?;
         let mut table = Self::empty_until(up_to);
         table.firsts = open.iter().map(|(_, it)| it.first).collect();
         table.open.extend(open);
@@ -90,7 +90,7 @@ impl TransactionTable {
         Some(table)
     }
 
-    /// Bounds the memory of a replay.
+    /// Applies the oldest marker or gap if too many are unsettled, which bounds the memory of a replay.
     fn settle_oldest(&mut self) {
         let end = if self.ending.len() > UNSETTLED_MAX {
             self.first_uncommitted_marker()
@@ -106,7 +106,8 @@ impl TransactionTable {
         }
     }
 
-    /// Aborts the batches that a marker ends although its transaction began later. Their own marker is unreadable.
+    /// Aborts a producer's open batches that precede the transaction which `marker` ends. They belong to an earlier
+    /// transaction, whose own marker is unreadable.
     fn abort_unknown(&mut self, marker: Marker) {
         let open = self.open.get(&marker.producer);
         if let Some(mut open) = open.filter(|it| it.first < marker.first).cloned() {
@@ -132,6 +133,7 @@ pub fn replay(
     let snapshot = snapshot.filter(|it| (bounds.start..=bounds.end).contains(&it.settled));
     let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
     table.forget_before(bounds.start);
+
     let mut uncertain = SortedSet::new();
     let offsets = table.settled..bounds.end;
     for batch in LogReader::new(store, id, offsets, BatchVisibility::Stored) {
@@ -157,5 +159,6 @@ pub fn replay(
             Err(error) => return Err(error),
         }
     }
+
     Ok(table)
 }

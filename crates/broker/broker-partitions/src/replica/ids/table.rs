@@ -16,7 +16,7 @@ use wire::BatchHeader;
 
 use super::marker::Fingerprint;
 use crate::metadata::RememberedId;
-use crate::replica::outcome::Original;
+use crate::replica::outcome::OriginalBatch;
 
 /// The time for which a generation takes new ids. An id outlives [`ID_WINDOW`] by at most this much.
 const GENERATION: Duration = Duration::from_secs(30);
@@ -27,8 +27,8 @@ const GENERATION_ENTRIES: usize = 8;
 /// Ids may use this fraction of the node's memory, up to [`POOL_BYTES_MAX`].
 const MEMORY_DIVISOR: u64 = 8;
 const POOL_BYTES_MAX: u64 = 2 << 30;
-/// Large holders leave this fraction of the pool. Half of it is for small holders, and half for followers, which cannot
-/// refuse a batch.
+/// Tenants that hold many ids must leave this fraction (1/n) of the pool free. Half of that is for tenants that hold few, and
+/// half for followers, which cannot refuse a batch.
 const REST_DIVISOR: usize = 8;
 /// The ids in one write to `hark.db`, or in one response to a follower.
 const PAGE_IDS_MAX: usize = 30_000;
@@ -59,7 +59,7 @@ pub struct MessageIdTable {
 struct Generation {
     opened: Instant,
     offsets: Range<Offset>,
-    entries: BTreeMap<Fingerprint, Original>,
+    entries: BTreeMap<Fingerprint, OriginalBatch>,
     /// False if ids were left out, because the pool was exhausted.
     is_complete: bool,
 }
@@ -94,7 +94,10 @@ impl MessageIdTable {
 
     /// Returns the original of a repeated message, or `None` for a new id. Fails if the id belongs to another message,
     /// or may be one that was left out.
-    pub(crate) fn find(&mut self, message: Fingerprint) -> Result<Option<Original>, PublishError> {
+    pub(crate) fn find(
+        &mut self,
+        message: Fingerprint,
+    ) -> Result<Option<OriginalBatch>, PublishError> {
         self.expire();
         // Newest first: a follower may still hold an id that expired on the leader and was used again.
         for generation in self.generations.iter().rev() {
@@ -159,7 +162,7 @@ impl MessageIdTable {
         }
         generation
             .entries
-            .insert(message, Original { offset, timestamp });
+            .insert(message, OriginalBatch { offset, timestamp });
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Fingerprint, Offset)> {
@@ -167,7 +170,7 @@ impl MessageIdTable {
         entries.map(|(message, original)| (*message, original.offset))
     }
 
-    /// Returns some of the first ids in a range of offsets, in order, and none only if the range has none.
+    /// Returns one page of the first ids in a range of offsets, in order. The page is empty only if the range has no ids.
     pub(crate) fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
         let mut pages = self.generations.iter().map(|it| it.page(offsets));
         pages.find(|it| !it.is_empty()).unwrap_or_default()

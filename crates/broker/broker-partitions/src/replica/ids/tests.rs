@@ -178,7 +178,7 @@ fn an_overflowed_table_accepts_no_new_id_until_the_window_has_passed() {
 #[test]
 fn a_small_node_holds_more_than_a_million_ids() {
     assert_eq!(
-        size_of::<(Fingerprint, crate::replica::outcome::Original)>(),
+        size_of::<(Fingerprint, crate::replica::outcome::OriginalBatch)>(),
         32
     );
     assert!(table(512 << 20).1.entries.unreserved() > 1_100_000);

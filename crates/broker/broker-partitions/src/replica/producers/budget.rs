@@ -1,9 +1,9 @@
 //! Keeps the producer tables of a node within its memory budget.
 //!
-//! Forgetting a producer is safe once it no longer retries. So from half of the budget on, the tables of large holders forget
-//! those that have been silent for [`RETRY_PERIOD`], and from three quarters on they refuse new ones. A follower cannot refuse, and a
-//! known producer's entry grows with its first batches. Beyond the whole budget, the producers that wrote first are forgotten
-//! however recent they are.
+//! Forgetting a producer is safe once it no longer retries. So once half of the budget is used, the tables of large holders
+//! forget the producers that have been silent for [`RETRY_PERIOD`]. Once three quarters are used, they refuse new producers.
+//! Memory can still grow, because a follower cannot refuse, and a known producer's entry grows with its first batches. Beyond
+//! the whole budget, the producers that wrote least recently are forgotten, even if they may still retry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -80,7 +80,8 @@ impl Producers {
             }
             return false;
         }
-        // An unknown producer may start anywhere, so a batch that was sent behind a refused one would overtake it.
+        // An unknown producer may start at any sequence number. Refuse a batch that follows a refused one, because it would
+        // overtake it.
         !self
             .refused
             .iter()

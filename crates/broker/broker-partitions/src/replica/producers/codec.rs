@@ -15,19 +15,19 @@ use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use sorted::Order as _;
 use wire::codec::{DecodeError, Format};
 
-use super::{Entry, ProducerTable, Remembered};
+use super::{Entry, ProducerTable, RememberedBatch};
 
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
-struct Saved;
+struct SnapshotFormat;
 
-impl Format for Saved {
+impl Format for SnapshotFormat {
     const NAME: &str = "the table of producers";
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Saved>;
-type Writer = wire::codec::Writer<Saved>;
+type Reader<'a> = wire::codec::Reader<'a, SnapshotFormat>;
+type Writer = wire::codec::Writer<SnapshotFormat>;
 
 impl ProducerTable {
     /// Encodes the committed state: each producer's last few batches below `committed_end`.
@@ -63,7 +63,7 @@ impl ProducerTable {
 impl Entry {
     /// Omits uncommitted batches, so the encoded next sequence is that of the first omitted batch.
     fn encode(&self, committed_end: Offset, out: &mut Writer) {
-        let is_committed = |batch: &&Remembered| batch.base_offset < committed_end;
+        let is_committed = |batch: &&RememberedBatch| batch.base_offset < committed_end;
         let durable = self.batches.iter().take_while(is_committed).count();
         let next = self.batches.get(durable);
         let next = next.map_or(self.next, |batch| batch.base_sequence);
@@ -89,4 +89,4 @@ impl Entry {
     }
 }
 
-wire::coded! { Saved: struct Remembered { base_sequence, record_count, base_offset, timestamp } }
+wire::coded! { SnapshotFormat: struct RememberedBatch { base_sequence, record_count, base_offset, timestamp } }

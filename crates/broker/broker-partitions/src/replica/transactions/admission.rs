@@ -1,7 +1,8 @@
 //! Lets a transaction begin in a log only while its coordinator is certain to send a marker there.
 //!
-//! The leader takes a ticket, asks the coordinator, and exchanges the ticket for a permit. That fails if the transaction's
-//! marker has passed in between, or the leader has changed. The first batch uses the permit, and a marker revokes it.
+//! The leader takes a ticket, asks the coordinator, and exchanges the ticket for a permit. The exchange fails if the
+//! transaction's marker has arrived in between, or the leader has changed. The transaction's first batch uses the permit, and a
+//! marker revokes it.
 
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ pub(super) struct Admissions {
 }
 
 impl Replica {
-    /// Fails if the node's memory for transactions is full. The replica must [track](Self::track_transactions) them.
+    /// Takes a ticket. Returns `None` if the node's memory for transactions is full. The replica must already
+    /// [track](Self::track_transactions) transactions.
     pub fn begin_admission(self: &Arc<Self>, producer: ProducerId) -> Option<AdmissionTicket> {
         let key = self.with_transactions(|state| {
             let admissions = &mut state.admissions;
@@ -77,7 +79,8 @@ impl Replica {
             (false, (None, _)) => Ok(()),
             (true, (Some(epoch), _)) if producer.epoch == epoch => Ok(()),
             (true, (None, Some(permit))) if producer.epoch == permit.epoch => {
-                // The producer table accepts any number from an unknown producer, even if an earlier batch was refused.
+                // Check the sequence here, because the producer table accepts any sequence number from an unknown producer,
+                // even if an earlier batch was refused.
                 let is_first = producer.base_sequence == Sequence::ZERO;
                 let must_be_first = permit.starts_epoch && !self.context.follows_others;
                 if must_be_first && !is_first && !log.producers.table().is_next(producer) {

@@ -1,7 +1,8 @@
 //! Forgets the aborted ranges whose batches compaction has removed.
 //!
-//! A batch without its range would count as committed. So a range stays while the tail cache or a reader may still have
-//! one of its batches, and a repair replaces the aborted batches that have no range by gaps.
+//! An aborted batch would count as committed if its range were forgotten. So a range is kept while the tail cache or a reader
+//! may still have one of its batches. For the same reason, a repair writes gaps in place of aborted batches whose range is
+//! forgotten.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,8 +24,8 @@ pub struct OutcomePin {
 }
 
 impl Replica {
-    /// Call it before reading batches, and drop the pin after filtering them. Do not await a repair while holding the
-    /// pin.
+    /// Pins the transaction outcomes. Call it before reading batches, and drop the pin after filtering them. Do not await a
+    /// repair while holding the pin.
     #[inline]
     pub fn pin_outcomes(&self) -> OutcomePin {
         let _clone = self
@@ -34,7 +35,8 @@ impl Replica {
         OutcomePin { _clone }
     }
 
-    /// Keeps compaction and repairs apart, so that no repair puts back a batch whose range is about to be forgotten.
+    /// Makes compaction and repairs mutually exclusive, so that no repair restores a batch whose aborted range is about to be
+    /// forgotten.
     pub async fn lock_rewrites(&self) -> Option<MutexGuard<'_, ()>> {
         Some(self.transactions.get()?.rewrites.lock().await)
     }

@@ -1,8 +1,9 @@
 //! Appends the markers of transactions as the leader.
 //!
-//! A marker that was delayed must not end a later transaction. The leader knows the serial of each transaction that it has
-//! admitted. It does not know those of earlier leader epochs, but a coordinator addresses each marker to one epoch, and stops
-//! sending it before the next transaction begins. So a marker for this epoch is never older than such a transaction.
+//! A delayed marker must not end a later transaction of the same producer. The leader can compare serials for the transactions
+//! that it has admitted itself. It does not know the serials of transactions from earlier leader epochs. However, a coordinator
+//! addresses each marker to one epoch, and stops sending it before the next transaction begins. So a marker for the current
+//! epoch is never older than a transaction from an earlier epoch.
 
 use std::sync::Arc;
 
@@ -14,14 +15,14 @@ use tokio::sync::oneshot;
 use wire::transaction::{Marker, Outcome, Serial};
 
 use super::{OpenTransaction, State};
-use crate::replica::outcome::Original;
+use crate::replica::outcome::OriginalBatch;
 use crate::replica::{AppendOutcome, Log, Replica, deposed};
 
 /// The outcome of the marker's append, or `None` if no marker is needed.
-type Marking = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishError>;
+type MarkerAppend = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishError>;
 
 /// The position of a producer's transaction when its marker arrives.
-enum Found {
+enum TransactionPosition {
     Open(Offset),
     /// A marker for it is at this offset, and is not committed yet.
     Ending(Offset),
@@ -31,43 +32,54 @@ enum Found {
 }
 
 impl Replica {
-    /// Ends a producer's transaction. Appends a marker even if there are no batches: only a commit proves that this node is
-    /// still the leader, and would have them.
+    /// Ends a producer's transaction. Appends a marker even if the log has no batches of it. Only committing the marker proves
+    /// that this node is still the leader, and so would have any such batches.
     pub fn mark(
         self: &Arc<Self>,
         store: &dyn Store,
         epoch: LeaderEpoch,
         (producer, serial): (ProducerId, Serial),
         outcome: Outcome,
-    ) -> Marking {
+    ) -> MarkerAppend {
         let mut log = self.lock_log();
         self.check_leads_in(&log, epoch)?;
         let found = self.with_transactions(|it| it.find(producer, serial, epoch));
         let first = match found.ok_or_else(deposed)? {
-            Found::Later => return Ok(None),
-            Found::Ending(offset) => {
+            TransactionPosition::Later => return Ok(None),
+            TransactionPosition::Ending(offset) => {
                 let timestamp = Timestamp::default();
-                let receiver = self.follow(&log, Original { offset, timestamp });
+                let receiver = self.follow(&log, OriginalBatch { offset, timestamp });
                 return receiver.map(Some).ok_or_else(deposed);
             }
-            // The final offset leaves no room for it.
-            Found::Nothing if self.is_closed() => return Err(PublishError::Superseded),
-            Found::Nothing => None,
-            Found::Open(first) => Some(first),
+            // The final offset of a closed log leaves no room for this marker.
+            TransactionPosition::Nothing if self.is_closed() => {
+                return Err(PublishError::Superseded);
+            }
+            TransactionPosition::Nothing => None,
+            TransactionPosition::Open(first) => Some(first),
         };
-        self.append_marker(&mut log, store, (producer, first), outcome)
+        self.append_marker(&mut log, store, producer, first, outcome)
     }
 
-    /// Aborts a transaction that its coordinator does not know, unless it has changed since the question. A further batch
-    /// may belong to the producer's next transaction.
-    pub fn abort_orphan(self: &Arc<Self>, store: &dyn Store, orphan: OpenTransaction) -> Marking {
+    /// Aborts a transaction that its coordinator does not know, unless the transaction has changed since the coordinator was
+    /// asked. A batch that has arrived since then may belong to the producer's next transaction.
+    pub fn abort_orphan(
+        self: &Arc<Self>,
+        store: &dyn Store,
+        orphan: OpenTransaction,
+    ) -> MarkerAppend {
         let mut log = self.lock_log();
         self.check_leads(&log)?;
         if !self.open_transactions().contains(&orphan) {
             return Ok(None);
         }
-        let transaction = (orphan.producer, Some(orphan.first));
-        self.append_marker(&mut log, store, transaction, Outcome::Abort)
+        self.append_marker(
+            &mut log,
+            store,
+            orphan.producer,
+            Some(orphan.first),
+            Outcome::Abort,
+        )
     }
 
     /// Returns the end that a closed log will have after the markers of its open transactions, once it is drained.
@@ -83,9 +95,10 @@ impl Replica {
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
-        (producer, first): (ProducerId, Option<Offset>),
+        producer: ProducerId,
+        first: Option<Offset>,
         outcome: Outcome,
-    ) -> Marking {
+    ) -> MarkerAppend {
         if self.damaged_transactions().is_some() {
             return Err(PublishError::LeaderUnavailable(Outage::TopicNotOpen));
         }
@@ -107,12 +120,17 @@ impl Replica {
 }
 
 impl State {
-    fn find(&mut self, producer: ProducerId, serial: Serial, epoch: LeaderEpoch) -> Found {
+    fn find(
+        &mut self,
+        producer: ProducerId,
+        serial: Serial,
+        epoch: LeaderEpoch,
+    ) -> TransactionPosition {
         let open = self.table.open.get(&producer);
         if !self.admissions.revoke(producer, serial, epoch)
             || open.is_some_and(|it| it.serial > Some(serial))
         {
-            return Found::Later;
+            return TransactionPosition::Later;
         }
         let ending = self
             .table
@@ -120,9 +138,9 @@ impl State {
             .iter()
             .rfind(|it| it.marker.producer == producer);
         match (open, ending) {
-            (Some(open), _) => Found::Open(open.first),
-            (None, Some(ending)) => Found::Ending(ending.at),
-            (None, None) => Found::Nothing,
+            (Some(open), _) => TransactionPosition::Open(open.first),
+            (None, Some(ending)) => TransactionPosition::Ending(ending.at),
+            (None, None) => TransactionPosition::Nothing,
         }
     }
 }

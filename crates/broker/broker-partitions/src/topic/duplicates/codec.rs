@@ -22,14 +22,14 @@ const VERSION_BY_LOG: u8 = 1;
 const VERSION: u8 = 2;
 
 #[derive(Debug)]
-struct Saved;
+struct SnapshotFormat;
 
-impl Format for Saved {
+impl Format for SnapshotFormat {
     const NAME: &str = "the table of duplicates";
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Saved>;
-type Writer = wire::codec::Writer<Saved>;
+type Reader<'a> = wire::codec::Reader<'a, SnapshotFormat>;
+type Writer = wire::codec::Writer<SnapshotFormat>;
 
 impl DuplicateTracker {
     pub fn encode_if_changed(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
@@ -80,8 +80,8 @@ impl DuplicateTracker {
     }
 }
 
-wire::coded! { Saved: struct Run { log, from, to } }
-wire::coded! { Saved: struct Pair { primary, secondary } }
+wire::coded! { SnapshotFormat: struct Run { log, from, to } }
+wire::coded! { SnapshotFormat: struct Pair { primary, secondary } }
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! Pairs the copies of a message with an id, which two nodes have accepted without knowing of each other.
 //!
-//! The logs' tables of ids lead to a recent copy. An older one is searched for by its timestamp. Either way, a pair is made only
-//! from a batch that was read from the disk, because the offset of a failed write is used again.
+//! A recent copy is found in the logs' tables of ids. An older one is searched for by its timestamp. Either way, a pair is made
+//! only from a batch that was read from the disk, because the offset of a failed write is reused.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,12 +20,14 @@ use crate::replica::Replica;
 use crate::replica::ids::marker::{Fingerprint, accepted_at};
 use crate::topic::GossipTopic;
 
-/// The distances in time at which a search reads in turn. A retry usually follows within seconds.
+/// The growing distances from a message's timestamp within which a search reads, one after the other. A retry usually follows
+/// within seconds.
 const SEARCH_DISTANCES: [Duration; 3] =
     [Duration::from_secs(5), Duration::from_secs(40), ID_WINDOW];
 /// The bytes that one search may read.
 const SEARCH_BYTES_MAX: usize = 8 << 20;
-/// The age up to which the tables of ids hold every copy that is less than a minute older.
+/// The age of a copy beyond which the other logs are searched on disk. Up to this age, the tables of ids still hold every copy
+/// that is less than a minute older.
 const SEARCH_AFTER: Duration = ID_WINDOW.saturating_sub(Duration::from_secs(60));
 
 /// One copy of a message with an id.
@@ -58,12 +60,12 @@ impl MessageCopy {
         self.message
     }
 
-    /// Returns true if the other logs may have forgotten the ids of this copy's time.
+    /// Returns true if this copy is so old that the other logs may have forgotten its id.
     pub fn needs_search(&self, now: Timestamp) -> bool {
         self.accepted.after(SEARCH_AFTER) < now
     }
 
-    /// Returns `None` for another message, and for a new use of the id after its window.
+    /// Pairs two copies. Returns `None` if `other` is a different message, or a new use of the id after its window.
     ///
     /// The earlier copy is the primary, because readers have usually received it by the time that the other is stored.
     fn pair_with(&self, other: &Self) -> Option<Pair> {

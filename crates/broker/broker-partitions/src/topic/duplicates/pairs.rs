@@ -11,7 +11,8 @@ const FIRST_SPOT: Spot = (PartitionIndex(0), Offset::ZERO);
 
 /// Two copies of one batch, in different origin logs.
 ///
-/// Every node must choose the same primary, from an order of all copies. Otherwise each of two nodes could skip one of them.
+/// Every node must choose the same primary, based on a total order of all copies. Otherwise two nodes could each skip a
+/// different copy, and a reader could miss both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Pair {
     pub(super) primary: Spot,

@@ -15,7 +15,8 @@ impl Topic {
 
     /// Returns true if this node can deliver a primary copy of the batch at `spot`. `ends` limits the read of each log.
     ///
-    /// The first of all copies has no primary, so no reader skips it, whichever nodes have advanced the reader's positions.
+    /// The first copy in the order of all copies has no primary. So no reader skips it, no matter which nodes have served the
+    /// reader.
     pub fn has_primary_copy(&self, spot: Spot, ends: Option<&[Offset]>) -> bool {
         let is_readable = |copy: &OtherCopy| {
             let log = self.replica(copy.log);

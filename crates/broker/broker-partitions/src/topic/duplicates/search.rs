@@ -8,7 +8,7 @@ use wire::BatchHeader;
 use super::BatchIdentity;
 use crate::log_reader::{BatchVisibility, LogReader};
 
-/// The reads in a row that may find nothing about a batch, before the search gives it up.
+/// The maximum number of consecutive reads that find nothing about a batch, after which the search for it is abandoned.
 const READS_MAX: usize = 16;
 
 /// The place of a batch among those of all producers.
