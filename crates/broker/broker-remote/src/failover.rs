@@ -1,8 +1,9 @@
 //! Ends calls to a failed node early.
 //!
-//! A paused or isolated node closes no connection, so a call to it would wait for its timeout. A call for a leader or
-//! coordinator ends once another node has that role. A call that only this node can answer ends once the node is
-//! suspected and ignores a ping. A leader without a successor keeps its calls, because it may only be slow.
+//! A paused or isolated node does not close its connections, so a call to it would wait for the full timeout. A call to a
+//! leader or coordinator therefore ends once another node has that role. A call that only one particular node can answer ends
+//! once that node is suspected and ignores a ping. Calls to a leader that has no successor continue, because it may only be
+//! slow.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::{Destination, ErasedRequest, PartitionEpoch, RpcClient, RpcError};
 
 /// The polling interval for membership, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time that a replaced leader still has to respond. A leader that shuts down cleanly does.
+/// The time that a replaced leader still has to respond. A leader that shuts down cleanly responds within it.
 const GRACE: Duration = Duration::from_millis(100);
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Extra round trips allowed for a ping, which may need a new connection.

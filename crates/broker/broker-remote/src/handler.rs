@@ -22,7 +22,8 @@ pub trait RpcHandler: Send + Sync {
     /// Decides whether an edge node may make a request. Match without a wildcard, so that a new message needs a decision.
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Self::Request) -> Result<(), EdgeRefusal>;
 
-    /// Returns the response that denies a request for good, if it has one. Callers take a [`Rejection`] for an outage.
+    /// Returns the response that denies a request permanently, if the request has one. A [`Rejection`] would not do, because
+    /// callers treat it as a temporary outage.
     fn denial(
         _: &Self::Request,
         _: PermissionError,
@@ -48,7 +49,7 @@ pub struct RpcCall<'a> {
 /// The pending response to a request of type `R`.
 pub type Reply<'a, R> = BoxFuture<'a, Result<<R as RpcRequest>::Response, Rejection>>;
 
-/// Ties a large response to its memory, and waits for that if it is not reserved yet. See also
+/// Attaches a large response to its memory reservation, and waits for the memory if it is not reserved yet. See also
 /// [`RpcRequest::covers_response`].
 pub async fn reserve(
     bytes: Bytes,

@@ -128,7 +128,7 @@ impl RpcClient {
         }
     }
 
-    /// Logs a refusal once a minute, and returns the reason if a retry cannot succeed.
+    /// Logs the refusal of an edge node's request, at most once a minute. Returns the reason if a retry cannot succeed.
     pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Option<PermissionError> {
         // An unknown node is most often a hub that has just joined.
         if !self.cluster.catalog().is_edge(edge) {
@@ -196,6 +196,7 @@ impl RpcClient {
         if self.cluster.is_down(to) {
             return Err(RpcError::Unavailable(Outage::Down(to)));
         }
+
         let mut retries = 0..REROUTED_RETRIES_MAX;
         let called = loop {
             let sent = Instant::now();
@@ -206,6 +207,7 @@ impl RpcClient {
             } else {
                 self.cluster.call(to, body, timeout)
             };
+
             let called = tokio::select! {
                 biased;
                 called = call => Ok(called),
@@ -214,6 +216,7 @@ impl RpcClient {
             if !matches!(called, Ok(Ok(_))) {
                 self.counts.calls.failed.add(1);
             }
+
             match called? {
                 Err(CallError::Rerouted) if request.is_repeatable() && retries.next().is_some() => {
                     if let Some(wait) = request.wait_mut() {
@@ -225,6 +228,7 @@ impl RpcClient {
                 called => break called,
             }
         };
+
         called.map_err(|error| {
             let may_have_arrived = error.may_have_arrived();
             let why = Outage::Call(to, Box::new(error));

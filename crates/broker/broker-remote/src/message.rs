@@ -29,7 +29,7 @@ use wire::codec::{Coded, DecodeError, DecodeFault};
 
 use super::codec::{Reader, RpcFormat, Writer};
 
-/// The size from which records travel apart from small messages.
+/// The size from which records are sent over the bulk connection, separately from small messages.
 pub const BULK_BYTES: usize = 128 * 1024;
 
 const VERSION: u8 = 1;
@@ -48,7 +48,7 @@ pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
         Destination::Node
     }
 
-    /// Returns true if the request or its response has [`BULK_BYTES`] or more. Later calls may then pass it.
+    /// Returns true if the request or its response has [`BULK_BYTES`] or more. Later calls may then overtake it.
     fn is_bulk(&self) -> bool {
         false
     }
@@ -62,7 +62,8 @@ pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
         false
     }
 
-    /// Returns true if the request holds more memory than its response needs, which then reserves none.
+    /// Returns true if the request already holds more memory than its response needs. No memory is then reserved for the
+    /// response.
     fn covers_response(&self) -> bool {
         false
     }

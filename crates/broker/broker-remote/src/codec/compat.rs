@@ -1,6 +1,6 @@
 //! The causes of errors, which all releases send as text.
 //!
-//! A cause is written as its message. Reading recognises the texts that a receiver acts on, and keeps any other as
+//! A cause is encoded as its message. Decoding recognises the texts that a receiver acts on, and keeps any other text as
 //! `Reported`. This is the only place that inspects the text of an error.
 
 use broker_api::error::{
