@@ -1,10 +1,10 @@
-//! Decides whether a node may continue its origin log at the end that its disk has.
+//! Decides whether a node may continue its origin log at the end offset that it finds on its disk.
 //!
-//! A record leaves its origin only after the local sync. So the directory that the last boot wrote holds every offset that
-//! anyone has seen, even after a crash. Offsets must jump only if the directory may be an older one.
+//! A record leaves its origin node only after the local sync. So even after a crash, the directory that the last boot wrote
+//! holds every offset that anyone has seen. Offsets must jump only if the directory may be an older copy.
 //!
-//! A boot that suspects an outdated directory starts a new *epoch*, which the node writes into all later batches. A log
-//! whose last batch has that epoch was checked since, however many restarts ago.
+//! A boot that suspects an outdated directory starts a new *epoch*, which the node writes into all later batches. If a log's
+//! last batch has that epoch, the log has been checked since that boot, no matter how many restarts ago that was.
 
 use core::fmt;
 
@@ -18,7 +18,7 @@ pub const FIRST_ORIGIN_EPOCH: LeaderEpoch = LeaderEpoch(1 << 24);
 pub enum DirectoryState {
     /// The node stopped cleanly, or only its process died, or it never ran.
     Current,
-    /// The machine went down under the running node. A restored snapshot of a running machine looks the same.
+    /// The machine went down while the node was running. A restored snapshot of a running machine looks the same.
     Unconfirmed,
     /// The directory is a copy, or replaces a lost one.
     Outdated,
@@ -70,7 +70,8 @@ impl Continuity {
     /// Returns the state for a boot at `now`.
     #[must_use]
     pub fn after_boot(mut self, directory: DirectoryState, now: Timestamp) -> Self {
-        // The lost history has epochs too. Only the clock can exceed those.
+        // The lost history may have used epochs that this directory does not know. Only an epoch derived from the clock is sure
+        // to exceed them.
         let by_clock = OriginEpoch::after(Offset::ZERO, now).get();
         let epoch = LeaderEpoch(self.epoch().0.max(by_clock).saturating_add(1));
         match directory {

@@ -102,6 +102,7 @@ impl Replica {
             self.term = None;
             return;
         }
+
         let term = self.term.take().filter(|_| !is_new);
         let mut term = term.unwrap_or_else(|| LeaderState {
             began: now,
@@ -114,6 +115,7 @@ impl Replica {
             followers: Followers::default(),
             steady_since: now,
         });
+
         if term.isr != agreed.isr {
             term.steady_since = now;
             term.pending_isr.clear();
@@ -122,6 +124,7 @@ impl Replica {
             let left = |node: &NodeId| term.isr.contains(node) && !agreed.isr.contains(node);
             term.followers.forget(left);
         }
+
         term.replicas.clone_from(&agreed.replicas);
         term.isr.clone_from(&agreed.isr);
         self.term = Some(term);
@@ -259,8 +262,8 @@ impl Replica {
 
     /// Returns the followers that commits wait for, and that have not fetched for at least `since`.
     ///
-    /// Members of the ISR are left out if the others could not commit without them. They may only be overloaded, and
-    /// fencing them would turn a delay into refusals.
+    /// Members of the ISR are left out if the other members could not commit without them. They may only be overloaded, and
+    /// fencing them would turn delayed appends into rejected ones.
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
             return Vec::new();
@@ -329,6 +332,7 @@ impl Replica {
     ) -> Option<Vec<NodeId>> {
         let committed = self.committed;
         let term = self.term.as_mut()?;
+
         let mut wanted = Vec::new();
         let mut joining = Vec::new();
         for node in &term.replicas {
@@ -340,6 +344,7 @@ impl Replica {
             };
             let lag_max = LAG_TIME_MAX + if is_in { grace } else { Duration::ZERO };
             let is_new = is_in && now.since(term.began) < lag_max;
+
             if *node != self.me && is_fenced(*node) {
                 term.followers.disqualify(*node);
             } else if *node == self.me || is_new {
@@ -350,11 +355,13 @@ impl Replica {
                 list.push(*node);
             }
         }
+
         term.joining = joining;
         let is_same = wanted.len() == term.isr.len() && wanted.iter().all(|n| term.isr.contains(n));
         if is_same {
             return None;
         }
+
         for node in &wanted {
             if !term.pending_isr.contains(node) {
                 term.pending_isr.push(*node);
@@ -374,6 +381,7 @@ impl Replica {
         if !has_enough && term.isr.len() < half(term.replicas.len()).min(min_isr) {
             return;
         }
+
         let most = if has_enough { self.end } else { term.inherited };
         let counted = term
             .isr

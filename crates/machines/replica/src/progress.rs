@@ -9,7 +9,7 @@ use sorted::SortedMap;
 
 use crate::{LAG_TIME_MAX, TRANSFER_GRACE};
 
-/// The minimum time between two of the end offsets that are remembered for a follower that is behind.
+/// The minimum time between two samples of the leader's end offset that are kept for a lagging follower.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The followers that have fetched in the current leader epoch.
@@ -30,7 +30,8 @@ struct Follower {
     caught_up: Option<Instant>,
     /// The time of the last fetch, and the leader's end offset at that time.
     last_fetch: (Instant, Offset),
-    /// The same for some recent fetches whose end offset the follower has not reached, oldest first.
+    /// The time and the leader's end offset of some recent fetches, for end offsets that the follower has not reached yet.
+    /// Oldest first.
     unreached: VecDeque<(Instant, Offset)>,
     /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
