@@ -71,7 +71,7 @@ pub struct EdgeFeeds {
 
 #[derive(Debug)]
 struct Feed {
-    /// Tells this feed from an earlier one of the same peer and topic, whose replies no longer count.
+    /// Distinguishes this feed from an earlier one for the same peer and topic, whose replies must be ignored.
     start: u64,
     only: Option<PartitionIndex>,
     logs: SortedMap<PartitionIndex, Ends>,
@@ -217,6 +217,7 @@ impl EdgeFeeds {
             let Some(ends) = feed.and_then(|feed| feed.logs.get_mut(&log.index)) else {
                 continue;
             };
+
             match replies.get(place) {
                 Some(PushReply::Refuses) => {
                     self.stop(peer, log.topic);
@@ -225,7 +226,8 @@ impl EdgeFeeds {
                     self.outputs.push_back(Output::Refused { by, topic });
                 }
                 Some(PushReply::Has(end)) if *end != from => {
-                    // An end that has grown during the push stays, unless the peer has lost records.
+                    // If the peer's known end has advanced during the push, keep it, unless the reply shows that the peer has
+                    // lost records.
                     ends.theirs = if *end < from {
                         *end
                     } else {
@@ -240,6 +242,7 @@ impl EdgeFeeds {
                 }
             }
         }
+
         link.schedule_retry(now);
         self.links.insert(peer, link);
     }

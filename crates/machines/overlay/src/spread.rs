@@ -296,23 +296,30 @@ impl Disseminator {
         if topic.members == members {
             return;
         }
+
         let before = core::mem::replace(&mut topic.members, members);
         let members = Arc::clone(&topic.members);
         let is_new = |peer: Peer| peer != me && !before.contains(peer);
         topic
             .announcer
             .members_changed(now, members.iter().any(|it| !before.contains(it)));
+
         for (peer, link) in &mut self.links {
             if is_new(*peer) && members.contains(*peer) {
                 // The peer has (re)joined the topic: clear its suspicion and probes, so that pushes go to it again.
                 link.trust();
             }
         }
-        let known = self.links.keys().copied();
-        let gone = known.filter(|peer| before.contains(*peer) && !members.contains(*peer));
+
+        let gone = self
+            .links
+            .keys()
+            .copied()
+            .filter(|peer| before.contains(*peer) && !members.contains(*peer));
         for peer in gone.collect::<Vec<_>>() {
             self.left(now, peer, id);
         }
+
         self.retry_unassigned(now);
     }
 }

@@ -69,6 +69,7 @@ impl GossipSimulation {
     pub fn new(options: Options) -> Self {
         let members: Arc<Members> = Arc::new((0..options.nodes).map(Peer).collect());
         let mut random = Rng::new(options.seed);
+
         // Stagger the start times, so that the nodes do not all announce at once.
         let mut started = || {
             Instant::ZERO.after(
@@ -80,12 +81,13 @@ impl GossipSimulation {
         };
         let warmed_up = Instant::ZERO.after(options.timings.announce_interval_max * WARM_UP);
         let nodes = (0..options.nodes).map(|id| Node {
-            machine: quiet_machine(Peer(id), &options.timings, &members, (started(), warmed_up)),
+            machine: quiet_machine(Peer(id), &options.timings, &members, started(), warmed_up),
             is_up: true,
             wakes: None,
             sends: 0,
             hops: 0,
         });
+
         let mut swarm = Self {
             nodes: nodes.collect(),
             random,
@@ -95,6 +97,7 @@ impl GossipSimulation {
             written: warmed_up,
             options,
         };
+
         for id in 0..options.nodes {
             swarm.wake_later(Peer(id));
         }
@@ -134,12 +137,14 @@ impl GossipSimulation {
         };
         self.nodes.iter_mut().for_each(|node| node.sends = 0);
         self.written = self.now;
+
         let log = PartitionId {
             topic: TOPIC,
             index: PartitionIndex(origin.0),
         };
         let end = self.end(origin, log).saturating_add(1);
-        self.store(origin, log, (end, RecordSource::Written), (origin, 0));
+        self.store(origin, log, end, RecordSource::Written, origin, 0);
+
         let until = self.now.after(timeout);
         let mut missing = self.nodes.iter().filter(|node| node.is_up).count() - 1;
         while missing > 0
@@ -150,6 +155,7 @@ impl GossipSimulation {
                 missing -= 1;
             }
         }
+
         self.outcome.sends_max = self.nodes.iter().map(|node| node.sends).max().unwrap_or(0);
         core::mem::take(&mut self.outcome)
     }
@@ -196,7 +202,8 @@ fn quiet_machine(
     me: Peer,
     timings: &Timings,
     members: &Arc<Members>,
-    (started, warmed_up): (Instant, Instant),
+    started: Instant,
+    warmed_up: Instant,
 ) -> Disseminator {
     let mut machine = Disseminator::new(me, *timings);
     let members = Input::Members {

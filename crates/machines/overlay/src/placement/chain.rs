@@ -117,14 +117,18 @@ impl Search {
     fn expand(&mut self, layout: &Layout, from: usize, budget: usize) {
         self.reached[from].done = true;
         let (cost, steps) = self.reached[from].at;
+
         for price in 0..=1.min(budget - cost) {
             let at = (cost + price, steps + 1);
-            let nodes = 0..self.reached.len();
-            let mut farther: Vec<_> = nodes.filter(|node| self.reached[*node].at > at).collect();
+            let mut farther: Vec<_> = (0..self.reached.len())
+                .filter(|node| self.reached[*node].at > at)
+                .collect();
+
             for partition in layout.movable(from, price == 0) {
                 if farther.is_empty() {
                     break;
                 }
+
                 farther.retain(|to| {
                     let may = layout.may_replace(partition, from, *to);
                     if may {

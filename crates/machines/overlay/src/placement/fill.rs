@@ -53,11 +53,14 @@ impl Layout {
         let Some(to) = self.nodes.get(left) else {
             return false;
         };
+
         let id = from.id;
         let lacks = from.is_far_below_share();
         if !lacks && to.load <= to.most + to.slack {
             return true;
         }
+
+        // Try to restore the balance with moves that cost nothing, and undo the replacement if there are none.
         let makes_up = |node: &NodeLoad| {
             if lacks {
                 node.id == id
@@ -67,6 +70,7 @@ impl Layout {
         };
         let steps = self.cheapest_chain(&[left], 0, makes_up);
         let made_up = steps.is_some_and(|steps| self.follow(&steps));
+
         if !made_up {
             self.replace(partition, left, new);
         }
@@ -150,9 +154,9 @@ impl<'a> Filler<'a> {
         best.map(|(at, _)| at)
     }
 
-    /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. Nodes
-    /// within it rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither
-    /// could take over replicas from the other.
+    /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. All nodes within
+    /// that distance rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither could
+    /// take over replicas from the other.
     fn near(&self, leader: NodeId) -> u32 {
         let others = self.layout.nodes.iter().filter(|node| node.id != leader);
         let mut distances: Vec<_> = others.map(|node| distance(leader, node.id)).collect();

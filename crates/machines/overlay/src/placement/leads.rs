@@ -21,6 +21,7 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
     for partitions in topics {
         even_out_one(layout, partitions);
     }
+
     let mut all = leads(layout, topics.iter().flatten());
     for _ in 0..ROUNDS_MAX {
         let mut has_changed = false;
@@ -39,6 +40,7 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
                 }
             }
         }
+
         if !has_changed {
             break;
         }
@@ -131,14 +133,15 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     starts
         .into_iter()
         .rev()
-        .find_map(|(count, start)| search(layout, &led, leads, (start, count), &mut reached))
+        .find_map(|(count, start)| search(layout, &led, leads, start, count, &mut reached))
 }
 
 fn search(
     layout: &Layout,
     led: &SortedMap<usize, Vec<usize>>,
     leads: &Leads,
-    (start, count): (usize, usize),
+    start: usize,
+    count: usize,
     reached: &mut SortedSet<usize>,
 ) -> Option<Vec<(usize, usize)>> {
     // For each reached node: the previous leader, and the partition that it passes on.

@@ -84,10 +84,11 @@ impl Announcer {
     }
 
     /// Schedules the next round. Returns true if this round is a periodic refresh, which lists unchanged logs too.
-    fn step(&mut self, now: Instant, (min, max): (Duration, Duration)) -> bool {
+    fn step(&mut self, now: Instant, min: Duration, max: Duration) -> bool {
         let is_quiet = self.changes == self.last;
         let is_refresh = is_quiet && self.interval >= max;
-        // Otherwise a peer that has missed a log's last announcement would wait until all other logs are quiet too.
+        // A busy topic lists all its logs periodically too. Otherwise a peer that has missed a log's last announcement would
+        // not hear of it until all other logs are quiet.
         if !is_quiet && now.since(self.refreshed) >= max {
             self.refreshed = now;
             self.announced.clear();
@@ -130,15 +131,15 @@ impl Disseminator {
         let links = &self.links;
         let me = self.me;
         let is_up = |peer: Peer| links.get(&peer).is_none_or(|link| !link.is_suspect(now));
-        let intervals = (
-            self.timings.announce_interval,
-            self.timings.announce_interval_max,
-        );
+        let interval_min = self.timings.announce_interval;
+        let interval_max = self.timings.announce_interval_max;
+
         for (id, topic) in &mut self.topics {
             if now < topic.announcer.next {
                 continue;
             }
-            let is_refresh = topic.announcer.step(now, intervals);
+
+            let is_refresh = topic.announcer.step(now, interval_min, interval_max);
             for to in topic.next_neighbours(me, is_up) {
                 let announced = topic.announcer.announced.get(&to).copied();
                 let is_all = is_refresh || announced.is_none();
@@ -146,6 +147,7 @@ impl Disseminator {
                 if heads.is_empty() && !is_all {
                     continue;
                 }
+
                 topic
                     .announcer
                     .announced
@@ -196,12 +198,14 @@ impl Disseminator {
         if heads.is_empty() {
             return;
         }
+
         let delay = self.timings.pull_after * depth(&topic.members, source, self.me);
         for (index, end) in heads {
             let log = topic.logs.entry(*index).or_default();
             if *end <= log.end {
                 continue;
             }
+
             let pull_at = now.after(delay);
             match &mut log.wanted {
                 Some(wanted) if wanted.pulled_from.is_some() || wanted.pull_at <= pull_at => {
@@ -264,7 +268,8 @@ fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }
 
-/// Returns those of `ends` that lie beyond a peer's `heads`. With `is_all`, a log that the peer omits is empty there.
+/// Returns the entries of `ends` that lie beyond a peer's `heads`. If `is_all` is set, a log that the peer omits counts as
+/// empty on the peer.
 pub fn ahead_of(
     ends: impl Iterator<Item = (PartitionIndex, Offset)>,
     heads: &[(PartitionIndex, Offset)],

@@ -43,7 +43,7 @@ enum Choice {
     /// No member is usable now, but one may still respond.
     Later,
     NoMembers,
-    /// The subcube gets the records from another one, by anti-entropy.
+    /// The subcube is not pushed to. It gets the records from another subcube through anti-entropy.
     LeftToPulls,
 }
 
@@ -114,6 +114,7 @@ impl Disseminator {
         if end <= log.end {
             return;
         }
+
         let scope = match arrival {
             RecordSource::Pushed(number) => Scope::from_number(number),
             RecordSource::Found => Scope::up_to(0),
@@ -126,6 +127,7 @@ impl Disseminator {
         };
         log.is_pulled = matches!(arrival, RecordSource::Pulled);
         let before = core::mem::replace(&mut log.end, end);
+
         // Track progress only for the levels to which this node has ever had to forward.
         let count = (scope.level as usize).max(log.levels.len());
         log.levels
@@ -134,6 +136,7 @@ impl Disseminator {
             state.extend(end, level <= scope.level);
             state.must_probe |= level == scope.suspect_level;
         }
+
         log.change = topic.announcer.changed(now, self.timings.announce_interval);
         match &mut log.wanted {
             Some(wanted) if wanted.end <= end => log.wanted = None,
@@ -141,6 +144,7 @@ impl Disseminator {
             Some(wanted) => wanted.wait_until(now.after(self.timings.pull_after)),
             None => {}
         }
+
         self.forward(now, id);
     }
 
@@ -151,6 +155,7 @@ impl Disseminator {
             // The push has already timed out.
             return;
         };
+
         let mut is_stuck = false;
         let mut is_behind = false;
         let answers = answers
@@ -172,13 +177,14 @@ impl Disseminator {
                 }
             }
         }
+
         let link = self.links.entry(by).or_default();
         let mut tasks: Vec<ForwardTask> = sending.tasks.iter().map(|(task, _)| *task).collect();
         if is_stuck {
             // The peer responds but stores nothing, for example because its disk is full.
             link.failed_pushes += 1;
             link.suspect(now, &self.timings);
-            // Queued tasks must wait too, or two logs would take turns without a pause.
+            // Release the queued tasks too. Otherwise two logs would be pushed to the peer in turn, without any backoff.
             for task in core::mem::take(&mut link.queue) {
                 if let Some(level) = self.level(task).filter(|it| it.target == Some(by)) {
                     level.target = None;
@@ -186,9 +192,11 @@ impl Disseminator {
                 tasks.push(task);
             }
         } else if !is_behind {
-            // A different end alone is no progress: the push may have started where another peer is stuck.
+            // Reset the count only once the peer has caught up. A changed end alone is no progress, because the push may have
+            // started at the offset where another peer is stuck.
             link.failed_pushes = 0;
         }
+
         for task in tasks {
             self.assign(now, task);
         }
@@ -267,6 +275,7 @@ impl Disseminator {
         let Some(level) = self.level(task).filter(|level| level.needs_target()) else {
             return;
         };
+
         let must_probe = level.must_probe;
         let choice = match self.choose(now, task, must_probe) {
             Choice::To { peer, .. }
@@ -277,6 +286,7 @@ impl Disseminator {
             }
             choice => choice,
         };
+
         match (choice, self.level(task)) {
             (
                 Choice::To {
@@ -305,17 +315,21 @@ impl Disseminator {
         let Some(first) = members.subcube(self.me, task.level).next() else {
             return Choice::NoMembers;
         };
+
         let mut probed = 0;
         let is_usable = |peer: Peer| {
             !self.sick.contains(&peer) && self.links.get(&peer).is_none_or(|it| !it.is_suspect(now))
         };
         let avoids_sick =
             !self.sick.is_empty() && members.subcube(self.me, task.level).any(is_usable);
+
         for peer in members.subcube(self.me, task.level) {
             let link = self.links.entry(peer).or_default();
-            if link.is_suspect(now) || avoids_sick && self.sick.contains(&peer) {
+            let is_avoided = avoids_sick && self.sick.contains(&peer);
+            if link.is_suspect(now) || is_avoided {
                 continue;
             }
+
             if !must_probe || link.is_alive(now, self.timings.ack_timeout) {
                 let suspect_level = level_between(first, peer);
                 return Choice::To {
@@ -323,6 +337,7 @@ impl Disseminator {
                     suspect_level,
                 };
             }
+
             if !link.is_probed() {
                 link.probe(now);
                 self.outputs.push_back(Output::Probe(peer));
@@ -332,6 +347,7 @@ impl Disseminator {
                 break;
             }
         }
+
         if probed == 0 {
             // Every member of the subcube is suspected. Probe them, in case only a response was lost.
             let suspects = members.subcube(self.me, task.level).take(PROBED_AT_ONCE);
@@ -343,6 +359,7 @@ impl Disseminator {
                 }
             }
         }
+
         Choice::Later
     }
 
@@ -353,6 +370,7 @@ impl Disseminator {
         if link.sending.is_some() || link.queue.is_empty() {
             return;
         }
+
         let count = link.queue.len().min(PARTS_MAX);
         let tasks: Vec<ForwardTask> = link.queue.drain(..count).collect();
         let mut parts = Vec::with_capacity(tasks.len());
@@ -365,6 +383,7 @@ impl Disseminator {
                 level.target = None;
                 continue;
             }
+
             sent.push((task, level.covered));
             let scope = Scope {
                 level: task.level - 1,
@@ -380,6 +399,7 @@ impl Disseminator {
         if parts.is_empty() {
             return;
         }
+
         self.outputs.push_back(Output::Push { to, parts });
         if let Some(link) = self.links.get_mut(&to) {
             link.sending = Some(InFlightPush {

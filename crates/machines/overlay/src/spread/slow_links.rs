@@ -21,7 +21,7 @@ impl Disseminator {
         slow.map(|(peer, _)| *peer).collect()
     }
 
-    /// Returns whether to answer a pull with records. They are withheld if they are crossing the same link already.
+    /// Returns whether to answer a pull with records. They are withheld if they are already crossing the same slow link.
     pub fn admit_pull(&mut self, now: Instant, id: PartitionId, peer: Peer) -> bool {
         if !self.is_slow(peer) {
             return true;

@@ -52,6 +52,7 @@ impl GossipSimulation {
             self.fail(event);
             return false;
         }
+
         let had = self.end(to, log) >= end;
         match event.what {
             EventKind::Wake => {
@@ -63,6 +64,7 @@ impl GossipSimulation {
             EventKind::Message { from, message } => self.arrive(from, to, message),
             EventKind::Failed(input) => self.handle_input(to, input),
         }
+
         let has_now = !had && self.end(to, log) >= end;
         if has_now {
             let time = self.now.since(self.written);
@@ -78,8 +80,10 @@ impl GossipSimulation {
         &mut self,
         peer: Peer,
         log: PartitionId,
-        (end, arrival): (Offset, RecordSource),
-        (from, hops): (Peer, u32),
+        end: Offset,
+        arrival: RecordSource,
+        from: Peer,
+        hops: u32,
     ) {
         if end > self.end(peer, log) {
             if let Some(node) = self.node_mut(peer) {
@@ -99,8 +103,8 @@ impl GossipSimulation {
                 let mut answers = Vec::with_capacity(parts.len());
                 for (part, end, hops) in parts {
                     if part.from <= self.end(to, part.log) {
-                        let arrival = (end, RecordSource::Pushed(part.scope));
-                        self.store(to, part.log, arrival, (from, hops + 1));
+                        let arrival = RecordSource::Pushed(part.scope);
+                        self.store(to, part.log, end, arrival, from, hops + 1);
                     }
                     answers.push(PushReply::Has(self.end(to, part.log)));
                 }
@@ -138,7 +142,7 @@ impl GossipSimulation {
             }
             Message::Pulled(log, found) => {
                 if let Some((end, hops)) = found {
-                    self.store(to, log, (end, RecordSource::Pulled), (from, hops + 1));
+                    self.store(to, log, end, RecordSource::Pulled, from, hops + 1);
                 }
                 self.handle_input(to, Input::Pulled(log));
             }
