@@ -1,7 +1,7 @@
-//! Keeps topics within the memory of the hubs, and within the quota and the fair part of their creator.
+//! Keeps topics within the memory of the hubs, and within their creator's quota and fair share.
 //!
-//! The proposer checks this, because a command must have the same effect on all nodes and in all releases. So nothing here
-//! stops a node from starting, or from taking over partitions.
+//! The proposing node checks these limits, not the catalog, because a command must have the same effect on all nodes and in
+//! all releases. So these limits never stop a node from starting, or from taking over partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +21,16 @@ use super::Topics;
 
 /// The memory of a topic or predecessor on every hub.
 const LINK_BYTES: usize = 4096;
-/// The further memory of one in gossip mode, with its origin logs.
+/// The additional memory of a topic in gossip mode, including its origin logs.
 const GOSSIP_BYTES: usize = 8192;
 /// The memory of a partition on every hub.
 const PARTITION_BYTES: usize = 768;
-/// The further memory of a replica that has been written to.
+/// The additional memory of a replica that has been written to.
 const REPLICA_BYTES: usize = 4096 - PARTITION_BYTES;
 const DELETED_LINK_BYTES: usize = 96;
 /// The time for which a proposal counts if its request is cancelled.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Begins the name of a holder that is a topic. No user's name does.
+/// The prefix of a holder name that stands for a topic. No user name starts with it.
 const TOPIC_HOLDER_PREFIX: char = '*';
 
 /// A command that this node has admitted, and that the catalog may not have yet.
@@ -45,7 +45,7 @@ pub(crate) struct Proposal {
 /// A limit that the topics of all users share.
 struct Limit {
     name: &'static str,
-    /// `None` stands for a hub's memory. The catalog enforces the other capacities.
+    /// `None` means that the capacity is a hub's memory. The catalog enforces the other capacities.
     capacity: Option<usize>,
     is_bytes: bool,
     amount: fn(&TopicTotals) -> usize,
@@ -98,7 +98,8 @@ static LIMITS: [Limit; 6] = [
 ];
 
 impl Topics {
-    /// Checks that there is room for what a command adds. The result counts until it is [settled](Self::settle).
+    /// Checks that there is room for what a command adds. The returned proposal reserves that room until it is
+    /// [settled](Self::settle).
     pub(crate) fn admit(
         &self,
         name: &TopicName,
@@ -106,14 +107,17 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<Option<Arc<Proposal>>, TopicError> {
         let tenant = permit.tenant();
-        // Read under the lock, the catalog has all settled proposals.
+
+        // The catalog is read under this lock, so that it includes every proposal that has been settled.
         let mut proposals = self.proposals.lock();
         let catalog = self.node.catalog();
         let now = Instant::now();
+
         let growth = catalog.growth_of(command);
         if growth == TopicTotals::default() {
             return Ok(None);
         }
+
         proposals.retain(|it| it.expires > now);
         let [mut pending, mut own] = [TopicTotals::default(); 2];
         // Of the creations that race for a name, only one succeeds.
@@ -124,8 +128,9 @@ impl Topics {
                 own += more;
             }
         }
-        let mut held = None;
-        let mut held = || *held.get_or_insert_with(|| held_by(&catalog, &tenant, name, own));
+
+        let mut cached = None;
+        let mut held = || *cached.get_or_insert_with(|| held_by(&catalog, &tenant, name, own));
         if let Some(limit) = tenant.limit(Quota::Topics)
             && growth.topics > 0
             && held().topics as u64 >= limit
@@ -133,15 +138,17 @@ impl Topics {
             let shortage = Shortage::Quota(Quota::Topics, limit);
             return Err(TopicError::Quota(shortage.to_string()));
         }
+
         let is_user = tenant.name().is_some();
         for limit in LIMITS.iter().filter(|it| is_user || it.capacity.is_none()) {
             let budget = self.budget(&catalog, limit, pending);
             let fits = |held| (limit.amount)(&growth) <= tenant.room(budget, held);
-            // The first test spares most requests the visit of all topics.
+            // The first test is cheap, and saves most requests the scan of all topics that `held` needs.
             if !fits(budget.capacity) && !fits((limit.amount)(&held())) {
                 return Err(limit.refusal(budget, &growth));
             }
         }
+
         let proposal = Arc::new(Proposal {
             name: name.clone(),
             command: command.clone(),
@@ -169,7 +176,8 @@ impl Topics {
         }
     }
 
-    /// Lets the catalog count each user's deleted topics, once half of all ids are used. Until then, a rollback stays possible.
+    /// Raises the cluster version once half of all topic ids are used, so that the catalog counts each user's deleted topics.
+    /// It waits that long because raising the version prevents a rollback to the previous release.
     pub(crate) async fn start_counting_ids(&self) {
         let totals = self.node.catalog().topic_totals(self.node.id());
         if totals.links + totals.deleted_links > TOPICS_EVER_MAX / 2 {
@@ -178,8 +186,8 @@ impl Topics {
         }
     }
 
-    /// Returns the name under which a topic's message ids, producers and delayed messages count: that of its creator. A topic
-    /// counts by itself if an administrator has created it, probably for another user.
+    /// Returns the name to which a topic's message ids, producers and delayed messages are charged: that of its creator.
+    /// A topic that an administrator has created, probably for another user, is charged under its own name.
     pub fn holder_of(&self, id: TopicId, name: &TopicName) -> String {
         let catalog = self.node.catalog();
         match catalog.creator_of(id) {
@@ -216,7 +224,8 @@ impl Topics {
         all
     }
 
-    /// Returns a budget as the hub with the least room has it. A hub that has not announced its memory counts like this node.
+    /// Returns the budget of the hub with the least room. A hub that has not announced its memory is assumed to have as much as
+    /// this node.
     fn budget(&self, catalog: &Catalog, limit: &Limit, pending: TopicTotals) -> Budget {
         let each = catalog.hubs().map(|hub| {
             let memory = hub
@@ -248,8 +257,10 @@ impl Limit {
     }
 }
 
-/// Returns the totals by which a request is judged: the user's, with its `pending` ones. An existing topic grows towards its
-/// creator, so without one, or with another, the user counts as holding everything.
+/// Returns the totals that count as the user's for a request, including the `pending` ones.
+///
+/// The growth of an existing topic is charged to its creator. If the topic has no creator, or a different one, the requesting
+/// user is therefore treated as holding all topics.
 fn held_by(
     catalog: &Catalog,
     tenant: &Tenant,

@@ -1,7 +1,7 @@
 //! A topic together with its predecessors, for clients that address records by partition and offset only.
 //!
-//! Partition *n* of a chain is partition *n* of each link, oldest first. A successor continues the offsets of its
-//! predecessors, so a partition and an offset identify a link.
+//! Each of these topics is a *link* of the chain. Partition *n* of a chain is partition *n* of each link, oldest first.
+//! A successor continues the offsets of its predecessors, so a partition and an offset identify a link.
 
 mod commits;
 
@@ -38,10 +38,10 @@ pub struct ChainLog {
     pub first: Offset,
 }
 
-/// One partition of one link, which may not have started.
+/// One partition of one link. Unlike in a [`ChainLog`], its start offset may still be unknown.
 #[derive(Debug, Clone, Copy)]
 struct LinkLog<'a> {
-    /// The link's place in its chain.
+    /// The link's index in its chain.
     place: usize,
     link: &'a Arc<Topic>,
     span: LogSpan,
@@ -142,7 +142,7 @@ impl Chain {
             .logs_in(index)
             .filter_map(|LinkLog { link, span, .. }| {
                 let span = match span {
-                    // An origin log that is written before its start is known has jumped.
+                    // An origin log that was written to before its start offset was known begins at the link's jump offset.
                     LogSpan::Pending { limit } if link.known_end(index) > Some(Offset::ZERO) => {
                         let first = link.agreed().jump_offset();
                         LogSpan::Open { first, limit }

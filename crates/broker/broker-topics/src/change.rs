@@ -76,7 +76,7 @@ impl Topics {
         })
     }
 
-    /// Earlier releases take every name that starts with two underscores for an internal one.
+    /// Raises the cluster version for a name that starts with two underscores. Earlier releases treat such a topic as internal.
     async fn require_version_for(&self, name: &TopicName) -> Result<(), TopicError> {
         if name.as_str().starts_with("__") {
             self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
@@ -84,8 +84,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Raises the version for a claim of MQTT names. Checks the claim first, so that a mistake does not close the way
-    /// back to the last release. The catalog decides between claims that race.
+    /// Raises the cluster version for a claim of MQTT names. Validates the claim first, so that an invalid one does not prevent
+    /// a rollback to the previous release. The catalog decides between concurrent claims.
     async fn prepare_claim(&self, name: &TopicName, filter: &str) -> Result<(), TopicError> {
         self.refresh().await?;
         let catalog = self.node.catalog();
@@ -205,7 +205,7 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Deletes a topic. With `chain`, fails if its name has passed to a topic with another id.
+    /// Deletes a topic. If `chain` is given, fails if the name now belongs to a topic with another id.
     pub async fn delete_topic(
         &self,
         name: &TopicName,
@@ -264,7 +264,8 @@ impl Topics {
         let id = topic.id;
         let catalog = self.node.catalog();
         let is_requested = catalog.properties_of(id).contains_key(REQUESTED_MIN_ISR);
-        // A size that Kafka has requested earlier would return at the next change of mode or partitions.
+        // Remove a minimum ISR size that a Kafka client requested earlier. It would otherwise take effect again at the next
+        // change of mode or partitions.
         let command = if is_requested && changes.in_sync_min.is_some() {
             requesting_in_sync_min(id, None, changes)
         } else {

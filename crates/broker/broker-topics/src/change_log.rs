@@ -70,6 +70,7 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
             .map(|it| it.id)
             .collect(),
     };
+
     let mut deleted = Vec::new();
     let mut created = Vec::new();
     let mut partitions = PartitionChanges::new(after, me);
@@ -94,6 +95,7 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
             _ => {}
         }
     }
+
     // Deletions first: a new topic may have taken the name of a deleted one.
     deleted.append(&mut created);
     let mut lines = capped(deleted, "topics were created, changed or deleted");

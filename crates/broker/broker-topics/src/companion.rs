@@ -1,6 +1,7 @@
 //! Creates, repairs and deletes the companion of a topic, which holds its retained MQTT messages.
 //!
-//! One command changes both. While a node of release 0.4.0 is in the cluster, the controller lets the companion follow its topic.
+//! One command changes both topics. While a node of release 0.4.0 is in the cluster, the controller instead adjusts the
+//! companion to its topic afterwards.
 
 use std::sync::Arc;
 
@@ -36,8 +37,8 @@ impl Topics {
         created.await.map(drop)
     }
 
-    /// Makes a companion of an ordinary topic that has a companion's name. An earlier release, or a node without a majority, may have
-    /// created it.
+    /// Converts an ordinary topic that has a companion's name into a companion. An earlier release, or a node without a majority,
+    /// may have created such a topic.
     pub async fn repair_companion(&self, companion: &Topic) -> Result<(), TopicError> {
         if self.node.catalog().is_compacted(companion.id) {
             return Ok(());
@@ -92,7 +93,8 @@ impl Topics {
         name.as_str() == DEFAULT_TOPIC || self.node.catalog().mqtt_claim_by_name(name).is_some()
     }
 
-    /// Returns true if a new topic gets its companion at once. Until MQTT is in use, a client may create that with settings of its own.
+    /// Returns true if a new topic is created together with its companion. That is not done until MQTT is in use, so that a
+    /// client can create the companion with its own settings.
     pub(super) fn needs_companion(&self, new: &NewTopic, permit: Permit<'_>) -> bool {
         let has_sessions = self.node.catalog().topic_by_id(MQTT_SESSIONS_ID).is_some();
         let is_in_use = has_sessions || matches!(permit, Permit::Node);
@@ -120,7 +122,8 @@ impl Topics {
             return self.agree(name, both, permit).await.map(drop);
         }
 
-        // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
+        // Delete the companion first. Otherwise a failure between the two steps would leave its retained messages to the next
+        // topic of this name.
         self.remote
             .require_version(VERSION_OF_PROVISIONAL_TOPICS)
             .await?;
@@ -129,7 +132,7 @@ impl Topics {
         }
         self.agree(name, delete(topic), permit).await?;
 
-        // A client's publish may be about to create another one, or have done so.
+        // A concurrent publish may be about to create a new companion, or may already have created one.
         let id = self.node.catalog().next_companion_id(topic);
         self.agree(name, Command::DiscardTopic { id }, Permit::Node)
             .await?;
@@ -141,7 +144,7 @@ impl Topics {
     }
 }
 
-/// The node's defaults do not apply to a companion.
+/// Sets the defaults of a companion. The node's topic defaults do not apply to it.
 fn fill_in_defaults(settings: &mut TopicSettings) {
     let defaults = COMPANION_SETTINGS;
     *settings = TopicSettings {

@@ -68,15 +68,18 @@ impl Topics {
     ) -> Result<ConfiguredTopic, TopicError> {
         let id = self.new_topic_id();
         let name = definition.name.clone();
+
         if intent == ChangeMode::Validate || self.by_name(&name).is_some() {
             self.refresh().await?;
         }
         if self.by_name(&name).is_some() {
             return Err(TopicError::Exists((&name).into()));
         }
+
         let assignment = std::mem::take(&mut definition.assignment);
         let (new, mut expected) = self.check_definition(id, definition)?;
         let properties = expected.configuration.properties.clone();
+
         if intent == ChangeMode::Validate {
             let copies = expected.replication_factor.max(1);
             let places = match new.mode {
@@ -88,6 +91,7 @@ impl Topics {
             let command = change::definition(id, new, places, self.node.time(), properties);
             return self.check_room(&name, &command, permit).map(|()| expected);
         }
+
         let created = self
             .create_with(id, new, properties, &assignment, permit)
             .await?;
@@ -96,7 +100,7 @@ impl Topics {
         Ok(expected)
     }
 
-    /// Validates a definition, except that its name is free. Returns the request, and the topic that it would create.
+    /// Validates a definition, without checking that its name is free. Returns the request, and the topic that it would create.
     fn check_definition(
         &self,
         id: TopicId,
@@ -234,8 +238,11 @@ impl Topics {
         Ok(())
     }
 
-    /// Records that a failed topic gets copies of the messages of `source`, so that the denials of `source` cover it. A node
-    /// that cannot change the catalog leaves that to the next copy, because an isolated site must keep working.
+    /// Records that a failed topic receives copies of the messages of `source`, so that the deny rules of `source` apply to
+    /// it too.
+    ///
+    /// Does nothing on a node that cannot change the catalog, because an isolated site must keep working. The next copy
+    /// tries again.
     pub async fn add_failed_source(
         &self,
         failed: &Topic,
@@ -265,6 +272,7 @@ impl Topics {
         self.refresh().await?;
         let topic = self.topic(name)?;
         let present = self.chain(&topic).partitions();
+
         if !topic.needs_leaders() {
             let logs = self.node.catalog().slots();
             return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
@@ -275,6 +283,7 @@ impl Topics {
         if count > PARTITIONS_PER_TOPIC_MAX {
             return Err(TopicError::Partitions(count));
         }
+
         // While nodes are down, the new partitions start with fewer replicas. The balancer adds the others.
         let id = topic.id;
         let first = topic.partition_count();
@@ -283,9 +292,11 @@ impl Topics {
         let places = places.map_err(|refusal| refused(ProposeError::Refused(refusal), name))?;
         let places = overridden(places, assignment);
         let command = Command::AddPartitions { id, first, places };
+
         if intent == ChangeMode::Validate {
             return self.check_room(name, &command, permit);
         }
+
         self.remote.require_version(VERSION_OF_KAFKA).await?;
         self.agree(name, command, permit).await?;
         self.applied.failure(id).map_or(Ok(()), Err)
@@ -329,7 +340,7 @@ impl Topics {
     }
 }
 
-/// Returns an update that touches only what differs, so that concurrent changes of other settings stay.
+/// Returns an update of only the settings that differ, so that it does not overwrite concurrent changes of other settings.
 fn difference(id: TopicId, before: &TopicConfiguration, after: &TopicConfiguration) -> TopicUpdate {
     let old = &before.settings;
     let new = &after.settings;

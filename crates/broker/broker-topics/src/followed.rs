@@ -10,9 +10,9 @@ use sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub struct FollowedTopicChanges {
-    /// The number of changes so far. Raised under the lock.
+    /// The number of changes so far. Incremented while `topics` is locked.
     count: RevisionCounter,
-    /// The topics of the latest ones.
+    /// The topics of the most recent changes.
     topics: Mutex<VecDeque<TopicId>>,
 }
 

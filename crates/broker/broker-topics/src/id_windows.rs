@@ -34,7 +34,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Prepares the deletion of the messages before `end`. That must go ahead even if this fails, because it may free the disk.
+    /// Saves the ids of the messages before `end`, which are about to be deleted. A failure is only logged, because the deletion
+    /// must proceed anyway: it may be what frees the disk.
     pub async fn save_ids_before(&self, replica: &Arc<Replica>, end: Offset) {
         if !replica.has_unsaved_ids(end) || self.node.health() == Health::Full {
             return;
@@ -82,7 +83,8 @@ impl Topics {
         }
     }
 
-    /// Pairs the messages that these newly opened origin logs share with others. A crash may have lost their pairs.
+    /// Finds the messages of newly opened origin logs that are duplicated in other logs, and records the pairs again. A crash may
+    /// have lost them.
     pub(super) async fn pair_remembered_ids(&self, topic: &Arc<Topic>, opened: &[PartitionIndex]) {
         let logs = opened.iter().filter_map(|index| topic.replica(*index));
         let logs = Vec::from_iter(logs.filter(|log| log.oldest_id().is_some()));
@@ -101,7 +103,7 @@ impl Topics {
     /// Expires old ids, and saves the windows that have moved.
     pub(super) async fn advance_id_windows(&self) {
         let replicas = self.snapshots.with_ids.live();
-        // The disk may have been full before a deletion.
+        // Retry the ids that were not saved before a deletion because the disk was full.
         for replica in &replicas {
             self.save_ids_before(replica, replica.start()).await;
         }
@@ -125,10 +127,11 @@ impl Topics {
     }
 }
 
-/// Adds the ids from `start` on to `table`. Their window begins anew, because the log holds no trustworthy time.
+/// Adds the ids from `start` on to `table`. Their deduplication window restarts, because the log has no trustworthy times.
 pub(super) fn replay_ids(
     store: &dyn Store,
-    (id, bounds): (PartitionId, Bounds),
+    id: PartitionId,
+    bounds: Bounds,
     start: Offset,
     table: &mut MessageIdTable,
 ) -> Result<(), ReadError> {

@@ -37,7 +37,7 @@ impl ReplicaViewCache {
         self.0.lock().views.get(&(topic, node)).cloned()
     }
 
-    /// Changes a node's view. If the cache is full, evicts the views that have gone longest without news.
+    /// Changes a node's view. If the cache is full, evicts the least recently updated views.
     pub fn update(&self, topic: TopicId, node: NodeId, change: impl FnOnce(&mut ReplicaView)) {
         let Views { views, weight } = &mut *self.0.lock();
         let view = views.entry((topic, node)).or_insert_with(|| {

@@ -62,7 +62,7 @@ const EDGE_ROUND_TRIPS: u32 = 8;
 pub struct Topics {
     node: Arc<Node>,
     remote: RpcClient,
-    maps: RwLock<Maps>,
+    maps: RwLock<TopicMaps>,
     /// Advanced when a topic is opened. A provisional topic does not change the catalog's revision.
     inserted: RevisionCounter,
     /// Topics that do not exist yet, but have waiting readers.
@@ -76,7 +76,7 @@ pub struct Topics {
 }
 
 #[derive(Debug, Default)]
-struct Maps {
+struct TopicMaps {
     by_name: SortedMap<TopicName, Arc<Topic>>,
     by_id: SortedMap<TopicId, Arc<Topic>>,
     gossip: SortedMap<TopicId, GossipTopic>,
@@ -86,7 +86,7 @@ struct Maps {
     led: SortedMap<TopicId, Arc<Topic>>,
 }
 
-impl Maps {
+impl TopicMaps {
     /// Removes the name, unless it already belongs to another topic.
     fn forget_name(&mut self, topic: &Topic) {
         let named = self.by_name.get(&topic.name);
@@ -188,7 +188,7 @@ impl Topics {
         index(&mut maps.led, topic.leads_followers());
     }
 
-    /// Registers a topic. One that is being restored gets its name only when it is inserted again.
+    /// Registers a topic. A hidden topic, which is being restored, cannot be found by name until it is inserted again.
     pub fn insert(&self, topic: &Arc<Topic>, is_hidden: bool) {
         let mut maps = self.maps.write();
         maps.by_id.insert(topic.id, Arc::clone(topic));
@@ -289,8 +289,8 @@ impl Topics {
             || self.stamps_publisher(topic)
     }
 
-    /// Returns true if a topic stamps its records with their publisher. The topic for its retained MQTT messages does so too,
-    /// because a late will can make the node publish one of them again.
+    /// Returns true if a topic stamps its records with their publisher. The companion of such a topic stamps too, because a late
+    /// will can make the node republish one of its retained MQTT messages.
     pub fn stamps_publisher(&self, topic: &Topic) -> bool {
         if !topic.may_stamp {
             return false;

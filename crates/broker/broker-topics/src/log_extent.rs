@@ -32,7 +32,7 @@ impl LogExtent {
         }
     }
 
-    /// Returns the offset from which an open transaction holds readers back.
+    /// Returns the last stable offset, if an open transaction keeps readers from passing it.
     pub fn held_from(&self) -> Option<Offset> {
         self.skipped
             .iter()

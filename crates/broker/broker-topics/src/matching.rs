@@ -1,4 +1,4 @@
-//! Finds the topics that names and patterns select, and tells new topics from those that a reader could have known.
+//! Finds the topics that names and patterns select, and distinguishes new topics from those that existed when a reader began.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use super::Topics;
 
-/// The wait for a revision that is probably on its way to this node, before the cluster is asked for it.
+/// The time to wait for a revision that is probably about to arrive, before the node asks the cluster for it.
 const APPLY_WAIT: Duration = Duration::from_millis(200);
-/// The clock difference between nodes up to which a new topic is never taken for an old one.
+/// The largest clock skew between nodes at which a new topic is never mistaken for an old one.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// A callback that returns whether the caller may read a topic now.
@@ -147,7 +147,7 @@ impl Topics {
 }
 
 impl MatchedTopics<'_> {
-    /// Waits until other topics match, or the node shuts down. Cancel safe.
+    /// Waits until the set of matching topics changes, or the node shuts down. Cancel safe.
     pub async fn changed(&mut self) {
         while !self.service.node.is_closed() {
             self.changes.changed().await;
@@ -170,7 +170,7 @@ impl CatalogWatcher {
     }
 }
 
-/// Fails if one read may not follow all these topics.
+/// Fails if these topics exceed the number of topics or partitions that one read may follow.
 pub fn check_followed<'a>(topics: impl Iterator<Item = &'a Arc<Topic>>) -> Result<(), GroupError> {
     let (count, partitions) = topics.fold((0, 0), |(count, partitions), topic| {
         (count + 1, partitions + topic.partitions.len())

@@ -97,13 +97,17 @@ impl Topics {
     ) -> BoxFuture<'a, Result<bool, TopicError>> {
         Box::pin(async move {
             self.node.registration.check_not_replaced()?;
+
             // Serializes creations, and keeps the reconciler out.
             let _inventory = self.applied.inventory.lock().await;
             let view = self.node.catalog();
-            if name.is_internal() || view.topic(name).is_some() || view.is_id_used(id) {
+            let is_unavailable =
+                name.is_internal() || view.topic(name).is_some() || view.is_id_used(id);
+            if is_unavailable {
                 return Ok(false);
             }
-            // These topics have no creator, so a user holds those to which it may write.
+
+            // Provisional topics have no creator, so a user is charged for all those that it may write to.
             let entries = self.node.provisional.entries();
             let is_held = |it: &&ProvisionalEntry| permit.may_write(&it.topic.name);
             let budget = Budget::new(PROVISIONAL_TOPICS_MAX, entries.len());
@@ -111,6 +115,7 @@ impl Topics {
             if is_full(entries.len()) && is_full(entries.iter().filter(is_held).count()) {
                 return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
             }
+
             let topic = ProvisionalTopic {
                 id,
                 name: name.clone(),

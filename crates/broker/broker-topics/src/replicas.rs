@@ -101,37 +101,40 @@ impl Topics {
         prefill: Option<PrefillHook>,
     ) -> BoxFuture<'a, Result<(), ReplicaOpenError>> {
         Box::pin(async move {
-            let Some(work) = self.work(topic, agreed, mine, inventory) else {
+            let Some(plan) = self.plan_open(topic, agreed, mine, inventory) else {
                 return Ok(());
             };
-            let row = work.row.clone();
-            let holder = work.holder.clone();
+
+            let row = plan.row.clone();
+            let holder = plan.holder.clone();
             let store = Arc::clone(&self.node.store);
             let metadata = self.node.metadata.clone();
-            let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
+            let done = unblock(move || plan.carry_out(&*store, &metadata, prefill)).await;
             let held = match done {
                 Ok(held) => held?,
                 Err(_) => return Err(TopicError::Stopped(StoreFailure::Stopping).into()),
             };
+
             let before = inventory.rows.insert(row.id, row);
             for (index, held, transactions) in held {
                 let id = topic.partition_id(index);
                 inventory.saved_producers.remove(&id);
                 inventory.id_windows.remove(&id);
                 let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
-                self.open_replica(topic, id, (held, transactions), is_inherited, &holder);
+                self.open_replica(topic, id, held, transactions, is_inherited, &holder);
                 if inventory.copies.contains(&id)
                     && let Some(copy) = topic.replica(index)
                 {
                     copy.commit_copied();
                 }
             }
+
             self.pair_remembered_ids(topic, mine).await;
             Ok(())
         })
     }
 
-    fn work(
+    fn plan_open(
         &self,
         topic: &Topic,
         agreed: &catalog::Topic,
@@ -143,21 +146,29 @@ impl Topics {
         if mine.is_empty() && !is_configured {
             return None;
         }
+
         let mut held = before.map(|row| row.held.clone()).unwrap_or_default();
-        let new = mine.iter().copied().filter(|index| held.insert(*index));
-        let new: Vec<PartitionIndex> = new.collect();
+        let new: Vec<PartitionIndex> = mine
+            .iter()
+            .copied()
+            .filter(|index| held.insert(*index))
+            .collect();
         let open = mine.iter().map(|index| {
             let id = topic.partition_id(*index);
             let producers = inventory.saved_producers.get(&id).cloned();
             (id, producers, inventory.id_windows.get(&id).copied())
         });
+
         let now = self.node.time();
-        let restarted = new.iter().filter(|_| topic.needs_leaders());
-        let restarted = restarted.map(|index| {
-            let start = self.start_of_new(topic, *index, now);
-            (topic.partition_id(*index), start)
-        });
-        let restarted = restarted.filter(|(_, start)| *start > Offset::ZERO);
+        let restarted = new
+            .iter()
+            .filter(|_| topic.needs_leaders())
+            .map(|index| {
+                let start = self.start_of_new(topic, *index, now);
+                (topic.partition_id(*index), start)
+            })
+            .filter(|(_, start)| *start > Offset::ZERO);
+
         let led = new.iter().filter_map(|index| {
             let agreed = topic.partition(*index)?.agreed();
             let id = topic.partition_id(*index);
@@ -165,6 +176,7 @@ impl Topics {
                 .is_led_by(self.node.id())
                 .then_some((id, agreed.leader_epoch))
         });
+
         Some(OpenPlan {
             restarted: restarted.collect(),
             led: led.collect(),
@@ -231,11 +243,13 @@ impl Topics {
         &self,
         topic: &Topic,
         id: PartitionId,
-        (mut held, transactions): (RecoveredState, Option<TransactionTable>),
+        mut held: RecoveredState,
+        transactions: Option<TransactionTable>,
         is_inherited: bool,
         holder: &str,
     ) {
         held.marks = self.ages.of(id, held.bounds);
+
         let shared = &self.shared;
         let is_own = !topic.needs_leaders() && self.node.own_slot() == Some(id.index);
         let context = ReplicaContext {
@@ -265,11 +279,13 @@ impl Topics {
             rollback: (topic.needs_leaders() && !topic.name.is_internal())
                 .then(|| Box::new((Arc::clone(&shared.rollback), self.existing_since(topic)))),
         };
+
         let cache = ReplicaCaches {
             tail: TailCache::new(Arc::clone(&shared.fresh_bytes)),
             partial: PartialBatchCache::new(Arc::clone(&shared.partial)),
         };
         let replica = Arc::new(Replica::new(id, held, cache, context));
+
         if replica.snapshot.has_producers.load(Ordering::Relaxed) {
             self.snapshots.replicas.add(&replica);
         }
@@ -279,10 +295,12 @@ impl Topics {
         if let Some(table) = transactions {
             self.track_transactions(&replica, table);
         }
+
         if is_inherited {
             replica.inherit();
         }
         replica.require(topic.in_sync_min());
+
         if let Some(partition) = topic.partition(id.index) {
             partition.attach_replica(replica, self.node.now());
         }
@@ -298,53 +316,66 @@ impl OpenPlan {
         prefill: Option<PrefillHook>,
     ) -> Result<Vec<(PartitionIndex, RecoveredState, Option<TransactionTable>)>, ReplicaOpenError>
     {
-        let noted = |error| ReplicaOpenError::from(MetadataError::from(error));
+        let metadata_error = |error| ReplicaOpenError::from(MetadataError::from(error));
+
         if self.is_configured {
             metadata
                 .configure_topic(self.row.id, &self.row.settings)
-                .map_err(noted)?;
+                .map_err(metadata_error)?;
         }
         if self.has_new_replicas || self.is_configured {
             store.create_partitions(&self.row.held_ids(), self.settings)?;
         }
+
         for (id, at) in self.restarted {
             let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
             if bounds.end == Offset::ZERO {
                 store.set_end(id, at)?;
             }
         }
+
         if let Some(prefill) = prefill {
             prefill(store, &self.led, self.row.partitions, self.now)?;
         }
+
         if self.has_new_replicas {
-            metadata.hold(&self.row).map_err(noted)?;
+            metadata.hold(&self.row).map_err(metadata_error)?;
         }
         if self.is_configured {
-            metadata.mark_applied(self.row.id).map_err(noted)?;
+            metadata.mark_applied(self.row.id).map_err(metadata_error)?;
         }
-        let open = self.open.into_iter();
-        let found = open.map(|(id, saved, id_window_start)| {
-            let ids = (
-                MessageIdTable::new(Arc::clone(&self.ids), &self.holder),
-                id_window_start,
-            );
+
+        let found = self.open.into_iter().map(|(id, saved, id_window_start)| {
+            let ids = MessageIdTable::new(Arc::clone(&self.ids), &self.holder);
             let snapshot = match saved {
-                Some(_) => metadata.transactions(id).map_err(noted)?,
+                Some(_) => metadata.transactions(id).map_err(metadata_error)?,
                 None => None,
             };
-            let held = find(store, metadata, id, saved, ids, self.duplicates.as_deref())?;
+
+            let held = find(
+                store,
+                metadata,
+                id,
+                saved,
+                ids,
+                id_window_start,
+                self.duplicates.as_deref(),
+            )?;
             let replay = |it| transaction_table::replay(store, (id, held.bounds), Some(it), false);
-            let table = snapshot.map(replay).transpose();
-            let table = table.map_err(|error| unreadable(id, &error))?;
+            let table = snapshot
+                .map(replay)
+                .transpose()
+                .map_err(|error| unreadable(id, &error))?;
             Ok((id.index, held, table))
         });
         found.collect()
     }
 }
 
-/// Returns a bound on the number of offsets that a partition can have assigned. One that lost all its records restarts after
-/// them, so a returning reader sees a gap and misses no new record. This allows for four million records a
-/// second, and stays exact in a JSON number for sixty years.
+/// Returns an upper bound on the number of offsets that a partition can have assigned.
+///
+/// A partition that has lost all its records restarts at this offset, so a returning reader sees a gap and misses no new record.
+/// The bound allows for four million records a second, and stays exact in a JSON number for sixty years.
 fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
     let age = now.as_millis().saturating_sub(created.as_millis());
     let minutes = u64::try_from(age / 60_000).unwrap_or(0) + 1;
@@ -356,23 +387,26 @@ fn find(
     metadata: &MetadataDb,
     id: PartitionId,
     saved: Option<SavedProducers>,
-    (mut ids, id_window_start): (MessageIdTable, Option<Offset>),
+    mut ids: MessageIdTable,
+    id_window_start: Option<Offset>,
     duplicates: Option<&DuplicateTracker>,
 ) -> Result<RecoveredState, ReplicaOpenError> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
     let producers = saved.map(|it| replay(store, bounds, &it)).transpose()?;
+
     // A window beyond the log's end belongs to another log.
     let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
     if let Some(start) = id_window_start {
         let deleted = metadata.read_deleted_ids(id, bounds.start, |it| ids.restore(it));
         deleted.map_err(MetadataError::from)?;
-        replay_ids(store, (id, bounds), start, &mut ids).map_err(|error| unreadable(id, &error))?;
+        replay_ids(store, id, bounds, start, &mut ids).map_err(|error| unreadable(id, &error))?;
     }
     if let Some(duplicates) = duplicates {
         let replayed = duplicates.replay(store, id, bounds);
         replayed.map_err(|error| unreadable(id, &error))?;
     }
+
     Ok(RecoveredState {
         bounds,
         bytes,

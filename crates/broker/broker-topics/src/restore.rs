@@ -47,6 +47,7 @@ impl Topics {
             initial_partitions: catalog.initial_partitions(link.id),
             logs: vec![Default::default(); chain.partitions_in(link) as usize],
         });
+
         let mut properties = public_properties(&catalog, topic.id);
         for (name, value) in catalog.properties_of(topic.id) {
             if name.starts_with(catalog::FAILED_SOURCE_PREFIX) || name == STAMP {
@@ -56,6 +57,7 @@ impl Topics {
         if let Some(filter) = catalog.mqtt_claim_of(topic.id) {
             properties.insert(MQTT_CLAIM_PROPERTY.into(), filter.to_string());
         }
+
         SavedTopic {
             name: topic.name.clone(),
             settings: topic.agreed().settings.clone(),
@@ -79,6 +81,7 @@ impl Topics {
         if name.is_internal() {
             return Err(TopicError::Reserved);
         }
+
         self.remote
             .require_version(VERSION_OF_DENSE_OFFSETS)
             .await?;
@@ -88,11 +91,14 @@ impl Topics {
         if saved.properties.iter().any(|(name, _)| name == STAMP) {
             self.remote.require_version(VERSION_OF_STAMPS).await?;
         }
+
         self.refresh().await?;
         let replication = self.fitted(saved.replication);
         if saved.links.last().is_some_and(|it| it.mode == Mode::Gossip) {
             self.create_subscriptions_topic().await?;
         }
+
+        // Each round derives one command from the catalog, so an interrupted restore continues where it stopped.
         loop {
             let catalog = self.node.catalog();
             let mut links = Vec::new();
@@ -103,12 +109,16 @@ impl Topics {
                 links = catalog.before(current.id);
                 links.push(current.id);
             }
-            let Some(command) = self.next_step(&catalog, (saved, backup), replication, &links)?
+
+            let Some(command) = self.next_step(&catalog, saved, backup, replication, &links)?
             else {
                 let failure = links.iter().find_map(|id| self.applied.failure(*id));
                 return failure.map_or(Ok((links, replication)), Err);
             };
-            if let (Command::DefineTopic(new), true) = (&command, saved.is_signed) {
+
+            if let Command::DefineTopic(new) = &command
+                && saved.is_signed
+            {
                 let sign = Command::Sign {
                     id: new.id,
                     is_on: true,
@@ -137,11 +147,13 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns the next command that completes the `links` which exist, or `None` if none is missing.
+    /// Returns the next command that restores the topic, given the `links` that already exist. Returns `None` once it is
+    /// complete.
     fn next_step(
         &self,
         catalog: &Catalog,
-        (saved, backup): (&SavedTopic, &str),
+        saved: &SavedTopic,
+        backup: &str,
         replication: ReplicationSettings,
         links: &[TopicId],
     ) -> Result<Option<Command>, TopicError> {
@@ -151,6 +163,7 @@ impl Topics {
         };
         let next = self.new_topic_id();
         let missing = saved.links.get(links.len());
+
         let Some(current) = links.last().and_then(|id| catalog.topic_by_id(*id)) else {
             let first = missing.ok_or(TopicError::Unavailable(Outage::CatalogBehind))?;
             let places = places(next, 0..initial_partitions(first))?;
@@ -173,15 +186,18 @@ impl Topics {
                 properties,
             }))));
         };
+
         if let Some(command) = close_predecessor(catalog, saved, links) {
             return Ok(Some(command));
         }
+
         let Some(link) = saved.links.get(links.len() - 1) else {
             return Ok(None);
         };
         let id = current.id;
         let first = current.partitions.len() as u32;
         let count = link.logs.len() as u32;
+
         let switch = |mode, places, at| Command::SwitchMode {
             id,
             next,
@@ -258,7 +274,8 @@ pub(crate) fn public_properties(catalog: &Catalog, topic: TopicId) -> Properties
     properties
 }
 
-/// A gossip link counts as grown from one partition, because a key may be in any of its logs.
+/// Returns the partition count with which a link is created. A gossip link is created with one partition and then grown,
+/// because a key may be in any of its logs.
 fn initial_partitions(link: &SavedChainLink) -> u32 {
     let count = link.logs.len() as u32;
     match link.mode {

@@ -72,7 +72,7 @@ impl Retention {
         self.retain_and_roll(None).await;
     }
 
-    /// Also finishes the segment of this log, if it has records before the offset.
+    /// Runs one retention pass. Also rolls the segment of the log in `rolled`, if the segment has records before that offset.
     async fn retain_and_roll(self: &Arc<Self>, rolled: Option<(PartitionId, Offset)>) {
         self.watchdog.sample_clock();
         let this = Arc::clone(self);
@@ -247,7 +247,8 @@ impl Retention {
         }
     }
 
-    /// Waits until the pass after one that `began` is due. A short deadline of a compacted topic shortens the interval.
+    /// Waits until the next pass is due, given the time at which the last one `began`. A compacted topic with a short deadline
+    /// shortens the interval.
     pub async fn until_next_pass(&self, began: tokio::time::Instant) {
         let interval = self.node.options.retention_interval;
         let mut next = began;
@@ -271,12 +272,14 @@ impl Retention {
         if unsaved.is_empty() && !last.is_none_or(is_due) {
             return;
         }
+
         let seen = ClockReading {
             time: self.watchdog.clocks.latest(self.node.now()),
             uptime: self.node.clock.uptime(),
         };
         let lifetime = self.topics.ages.lifetime.lock().encode(now, &seen);
         let logs: Vec<PartitionId> = unsaved.iter().map(|(id, _)| *id).collect();
+
         let written = self
             .node
             .metadata

@@ -85,7 +85,8 @@ impl Router<'_> {
         moves.collect()
     }
 
-    /// Routes a partition that only a predecessor had like the partition that takes its records.
+    /// Routes a partition in leader mode. One that exists only in a predecessor gets the route of the partition that now receives
+    /// its records.
     pub fn led(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
         let index = PartitionIndex(index.0.checked_rem(topic.partition_count())?);
         let state = topic.partition(index)?.agreed();
@@ -99,7 +100,7 @@ impl Router<'_> {
     }
 
     /// Returns the route of a partition that this node should not serve: one that it does not lead, or any gossip
-    /// partition with a healthy replica while this node is sick.
+    /// partition with a healthy replica while this node is unhealthy.
     pub fn elsewhere(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
         if topic.needs_leaders() {
             return (!topic.is_local(index)).then(|| self.led(topic, index))?;
@@ -111,8 +112,9 @@ impl Router<'_> {
         (!self.sick.contains(&route.leader?)).then_some(route)
     }
 
-    /// Returns an in-sync replica of each of these partitions that has one in a rack: this node, else the leader. If this
-    /// node has stopped receiving a partition's records, returns the leader, so that its readers go there.
+    /// Returns an in-sync replica in `rack` for each partition that has one there. Prefers this node, then the leader.
+    ///
+    /// If this node has stopped receiving a partition's records, returns the leader, so that readers move there.
     pub fn in_rack(
         &self,
         topic: &Topic,
@@ -144,7 +146,8 @@ impl Router<'_> {
         indexes.iter().filter_map(nearest).collect()
     }
 
-    /// Prefers the log's origin, then an assigned replica, then this node. Sick nodes come after the other live ones.
+    /// Routes an origin log. Prefers its origin, then an assigned replica, then this node. Unhealthy nodes come after the other
+    /// live ones.
     fn origin_log(&self, assigned: &[NodeId], index: PartitionIndex) -> PartitionRoute {
         let origin = origin_of(&self.catalog, index);
         let candidates = origin.iter().chain(assigned).copied();
@@ -165,7 +168,8 @@ impl Router<'_> {
         }
     }
 
-    /// Clients of an edge node stay there, because it may lose its uplink. Clients of a hub cannot reach an edge node.
+    /// Returns true if this node's clients may be sent to `node`. Clients of an edge node stay there, because it may lose its
+    /// uplink. Clients of a hub cannot reach an edge node.
     fn has_door(&self, node: NodeId) -> bool {
         node == self.me() || !self.topics.node.is_edge_link(node)
     }

@@ -34,7 +34,7 @@ pub(super) struct Snapshots {
     /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
-    /// Held while snapshots are saved. Those of transactions build on each other.
+    /// Held while snapshots are saved, because each snapshot of transactions builds on the previous one.
     pub(super) saving: tokio::sync::Mutex<()>,
 }
 
@@ -121,6 +121,7 @@ impl Topics {
         self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
         let mut replicas = self.snapshots.replicas.live();
         replicas.retain(|it| is_due(it));
+
         let mut saved = self.changed_duplicates();
         let mut bytes = 0;
         let mut rest = replicas.iter();
@@ -141,8 +142,12 @@ impl Topics {
                     });
                 }
             }
-            let written = self.node.metadata.run(move |db| db.save_producers(&saved));
-            let written = written.await;
+
+            let written = self
+                .node
+                .metadata
+                .run(move |db| db.save_producers(&saved))
+                .await;
             if let Err(error) = written.and(self.save_transactions(transactional).await) {
                 tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
                 // Mark the replicas as dirty again.
@@ -152,6 +157,7 @@ impl Topics {
                 }
                 return false;
             }
+
             saved = Vec::new();
             bytes = 0;
         }

@@ -217,7 +217,7 @@ impl TopicLinks for Topics {
     }
 }
 
-/// Returns the minimum ISR size of a topic's predecessor. Earlier releases left it behind at a change to gossip mode.
+/// Returns the minimum ISR size of a topic's predecessor. Earlier releases did not carry it over at a change to gossip mode.
 fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
     let is_led = |id: &TopicId| {
         catalog
@@ -233,7 +233,8 @@ fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
         .filter(|_| is_current)
 }
 
-/// Returns the creation time of a successor whose offsets after a jump also exceed those of an origin log that jumps now.
+/// Returns a creation time for a successor. It is late enough that the successor's jump offset exceeds the offsets of any origin
+/// log that jumps now.
 pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     catalog::successor_time(before, now.after(Duration::from_secs(1)))
 }

@@ -43,14 +43,13 @@ impl Topics {
     /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this partition.
     pub async fn note_transactions(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
         if replica.has_transactions() {
-            Ok(())
-        } else {
-            Box::pin(self.begin_transactions(replica)).await
+            return Ok(());
         }
+        Box::pin(self.begin_transactions(replica)).await
     }
 
     async fn begin_transactions(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
-        // A restart asks for this snapshot only where it finds one of producers.
+        // A restart looks for a transaction snapshot only in partitions that have a producer snapshot.
         self.begin_snapshots(replica).await?;
         let _saving = self.snapshots.saving.lock().await;
         if !replica.has_transactions() {
@@ -106,7 +105,7 @@ impl Topics {
         }
     }
 
-    /// The caller holds the lock for saving.
+    /// Counts the offsets without a message from each of `offsets`. The caller must hold the `snapshots.saving` lock.
     async fn count_hidden(
         &self,
         replica: &Replica,

@@ -1,4 +1,4 @@
-//! Translates between a reader's one offset in a partition of a chain, and its commits in the partition's logs.
+//! Translates between the single offset that a reader has in a partition of a chain, and its commits in the partition's logs.
 
 use std::sync::Arc;
 
@@ -28,7 +28,8 @@ impl Chain {
         }
     }
 
-    /// Returns the log that stores a commit: that of the last record read. `None` if the chain lacks the partition.
+    /// Returns the log in which a commit is stored, which is the log of the last record read. Returns `None` if the chain lacks
+    /// the partition.
     pub fn log_to_commit(&self, index: PartitionIndex, offset: Offset) -> Option<PartitionId> {
         let last_read = Offset::new(offset.get().saturating_sub(1))?;
         let link = Some(self.link_at(index, last_read));
@@ -61,7 +62,7 @@ impl ChainCommits<'_> {
         for LinkLog { link, span, .. } in self.chain.logs_in(index) {
             let id = link.partition_id(index);
             if let Some(&commit) = self.commits.get(&id) {
-                // Other members commit 0 for "nothing read", which would send this one back to the first link.
+                // Other members commit offset 0 for "nothing read". That must not send the reader back to the first link.
                 found = Some((id, span.raise(commit).max(previous_end)));
                 if !span.is_finished_at(commit) {
                     break;
@@ -72,7 +73,8 @@ impl ChainCommits<'_> {
         found
     }
 
-    /// Returns the ends of the partitions that were gone when the group began, and that it will never read.
+    /// Returns the end offsets of the partitions that exist only in links before the group's first one. The group will never
+    /// read those partitions.
     pub fn ends_of_passed(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         (0..self.chain.partitions())
             .map(PartitionIndex)
@@ -89,8 +91,8 @@ impl ChainCommits<'_> {
         (self.first_link? < oldest.place).then(|| oldest.span.raise(Offset::ZERO))
     }
 
-    /// Returns the changes that make the other logs agree with new commits in the logs `committed`: later ones are unread,
-    /// and earlier ones are finished.
+    /// Returns the commit changes that keep the other logs consistent with new commits in the logs `committed`. Later logs lose
+    /// their commits, and earlier logs are committed to their ends.
     pub fn implied_by(
         &self,
         committed: &SortedMap<PartitionIndex, PartitionId>,

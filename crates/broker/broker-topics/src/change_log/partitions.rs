@@ -13,7 +13,7 @@ const NAMED_MAX: usize = 5;
 pub(super) struct PartitionChanges<'a> {
     catalog: &'a Catalog,
     me: NodeId,
-    groups: SortedMap<Change, Affected>,
+    groups: SortedMap<Change, AffectedPartitions>,
 }
 
 /// A kind of partition change. Lines are logged in the order of the variants.
@@ -44,7 +44,7 @@ enum Change {
 }
 
 #[derive(Debug, Default)]
-struct Affected {
+struct AffectedPartitions {
     count: usize,
     /// The first few partitions, sorted by name with internal topics last.
     named: Vec<(bool, TopicName, usize)>,
@@ -102,7 +102,7 @@ impl<'a> PartitionChanges<'a> {
 }
 
 impl Change {
-    fn line(self, affected: &Affected) -> Line {
+    fn line(self, affected: &AffectedPartitions) -> Line {
         let count = count(affected.count);
         let names = affected.names();
         match self {
@@ -131,7 +131,7 @@ impl Change {
     }
 }
 
-impl Affected {
+impl AffectedPartitions {
     fn add(&mut self, topic: &TopicName, index: usize) {
         self.count += 1;
         let entry = (topic.is_internal(), topic.clone(), index);

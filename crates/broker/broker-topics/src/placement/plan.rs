@@ -28,8 +28,9 @@ pub(crate) fn wanted(catalog: &Catalog, topic: &catalog::Topic, default_copies: 
 
 /// Returns the changes to propose now. Empty if all replicas are in place or already moving.
 pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<PartitionChange> {
-    let members = catalog.hubs().filter(|node| may_hold(node));
-    let members: Vec<PlacementNode<'_>> = members
+    let members: Vec<PlacementNode<'_>> = catalog
+        .hubs()
+        .filter(|node| may_hold(node))
         .map(|node| PlacementNode {
             id: node.id,
             rack: node.rack.as_deref(),
@@ -38,6 +39,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
     if members.is_empty() {
         return Vec::new();
     }
+
     // Balance user partitions separately, because internal partitions are numerous and mostly idle.
     let mut by_factor: SortedMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = SortedMap::new();
     for topic in catalog.topics() {
@@ -49,14 +51,19 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
         let key = (topic_is_of_users, copies);
         by_factor.entry(key).or_default().extend(states);
     }
+
     let mut changes = Vec::new();
     for ((_, copies), partitions) in by_factor {
-        let present = partitions.iter();
-        let present: Vec<_> = present
+        let present: Vec<_> = partitions
+            .iter()
             .map(|(id, state)| (*id, state.replicas.clone()))
             .collect();
-        let moves = plan(&present, copies, &members).into_iter();
-        let mut moves: HashMap<_, _> = moves.map(|it| (it.partition, it.replicas)).collect();
+        let mut moves: HashMap<_, _> = plan(&present, copies, &members)
+            .into_iter()
+            .map(|it| (it.partition, it.replicas))
+            .collect();
+
+        // A partition is moving while it has more live replicas than it should.
         let live =
             |it: &PartitionState| it.replicas.iter().filter(|id| is_up(catalog, **id)).count();
         let mut moving = partitions.iter().filter(|it| live(it.1) > copies).count();
@@ -67,6 +74,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
             let Some(next) = step(catalog, id, state, &target) else {
                 continue;
             };
+
             let begins_move = next.replicas.len() > copies && state.replicas.len() <= copies;
             if begins_move && moving >= MOVING_MAX {
                 continue;
@@ -75,6 +83,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
             changes.push(next);
         }
     }
+
     changes
 }
 
@@ -90,6 +99,7 @@ fn step(
         .iter()
         .filter(|id| state.is_held_by(**id) || is_up(id));
     let mut replicas: Vec<NodeId> = reachable.copied().collect();
+
     let has_arrived = target.iter().all(|id| state.isr.contains(id));
     // A leader is removed only after it has transferred leadership, so that no append fails.
     let leader_leaves = state.leader.is_some_and(|leader| !target.contains(&leader));
@@ -97,13 +107,16 @@ fn step(
         let leaving = state.replicas.iter().filter(|id| !target.contains(id));
         replicas.extend(leaving);
     }
+
     let down = state.replicas.iter().filter(|id| !is_up(id)).count();
-    // A replica that is catching up will make room for more, so there is no need to risk blocked appends.
+    // While a replica is catching up, allow no extra replicas for those that are down, because they could block appends. The
+    // cap rises anyway once that replica joins the ISR.
     let is_copying = state
         .replicas
         .iter()
         .any(|id| is_up(id) && !state.isr.contains(id));
     postpone_excess_replicas(&mut replicas, state, if is_copying { 0 } else { down });
+
     let isr = state.isr.iter().filter(|id| replicas.contains(id));
     let change = PartitionChange {
         partition,

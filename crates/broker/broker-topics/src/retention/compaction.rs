@@ -50,7 +50,7 @@ impl Retention {
         let mut repairs = 0;
         loop {
             let began = Instant::now();
-            // A repair may have brought back superseded records, which must go before their tombstones do.
+            // A repair may have brought back superseded records, which must be removed before their tombstones are.
             if std::mem::replace(&mut repairs, self.node.counts.repairs.get()) != repairs {
                 state.values_mut().for_each(|it| it.clean = Offset::ZERO);
             }
@@ -84,34 +84,40 @@ impl Retention {
         log: &Arc<Replica>,
         state: &mut CompactionState,
     ) -> Result<(), String> {
-        // Records within the lag are neither removed, nor do they supersede older ones.
+        // Records within the compaction lag are not removed, and do not supersede older ones.
         let lag = self
             .duration_of(topic, COMPACTION_LAG)
             .filter(|lag| !lag.is_zero());
         let aged = lag.map_or(Offset::MAX, |lag| self.topics.older_than(log, lag));
-        // A restart rebuilds the recent message ids from their records.
+        // Keep the records with recent message ids, because a restart rebuilds the ids from them.
         let aged = aged.min(log.oldest_id().unwrap_or(Offset::MAX));
+
         let parts = self.finished_parts(log, aged).await?;
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
         let finished = std::mem::replace(&mut state.finished, finished).min(finished);
+
         let bytes = |is_wanted: &dyn Fn(&FinishedPart) -> bool| -> u64 {
             let wanted = parts.iter().filter(|part| is_wanted(part));
             wanted.map(|part| part.bytes).sum()
         };
         let clean = bytes(&|part| part.offsets.end <= state.clean);
         let new = bytes(&|part| part.offsets.end > state.clean && part.offsets.end <= finished);
+
         let is_full = self.node.health() == Health::Full;
         let deadline = self.duration_of(topic, COMPACTION_DEADLINE);
         let is_overdue = deadline.is_some_and(|it| self.topics.older_than(log, it) > state.clean);
         // Waiting for enough new data bounds the write amplification.
         let is_worthwhile = new as f64 >= (clean + new) as f64 * self.dirty_ratio(topic);
-        if new == 0 || !(is_worthwhile || is_overdue || is_full) {
+        let is_due = is_worthwhile || is_overdue || is_full;
+        if new == 0 || !is_due {
             return Ok(());
         }
+
         // Snapshot the producer state first: a restart cannot rebuild it from rewritten batches.
         if !self.topics.save_producers().await {
             return Err("could not save the producer state".to_owned());
         }
+
         let before = log.bytes();
         while state.clean < finished {
             let from = state.clean.max(log.start());
@@ -123,6 +129,7 @@ impl Retention {
             if end <= state.clean {
                 return Err("the scan of the log made no progress".to_owned());
             }
+
             log.supersede_until(end);
             let pass = CompactionPass {
                 topic: Arc::clone(topic),
@@ -133,9 +140,12 @@ impl Retention {
             self.rewrite(&pass, finished).await?;
             state.clean = end.min(finished);
         }
+
         let measured = Arc::clone(log);
-        let measured = self.node.on_disk(move |store| measured.measure(store));
-        measured.await.map_err(|error| error.to_string())?;
+        self.node
+            .on_disk(move |store| measured.measure(store))
+            .await
+            .map_err(|error| error.to_string())?;
         tracing::info!(topic = %topic.name, partition = %log.id.index, before, after = log.bytes(), "compacted");
         Ok(())
     }
@@ -169,11 +179,12 @@ impl Retention {
     /// it deletes. Merges small adjacent parts.
     ///
     /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
-    /// Tombstones are therefore kept. Aborted records always go.
+    /// Tombstones are therefore kept. Aborted records are always removed.
     async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
         let mut run = MergeRun::default();
         let mut is_complete = true;
+
         let _rewriting = pass.log.lock_rewrites().await;
         for part in self.finished_parts(&pass.log, finished).await? {
             let weighed = self.surviving(pass, part.offsets.clone(), |survivors| {
@@ -184,16 +195,19 @@ impl Retention {
                 Ok((bytes, survivors.is_changed()))
             });
             let (bytes, is_changed) = weighed.await?;
+
             let is_enough = pass.is_full || run.bytes + bytes > segment_bytes;
             if is_enough || run.offsets.end != part.offsets.start {
                 is_complete &= self.replace(pass, std::mem::take(&mut run)).await?;
                 run.offsets.start = part.offsets.start;
             }
+
             run.offsets.end = part.offsets.end;
             run.bytes += bytes;
             run.parts += 1;
             run.is_changed |= is_changed;
         }
+
         let end = run.offsets.end;
         if !(self.replace(pass, run).await? && is_complete) {
             return Err("the disk is full".to_owned());
@@ -235,10 +249,12 @@ impl Retention {
         let log = Arc::clone(&pass.log);
         let id = pass.log.id;
         let start = pass.log.start();
+
         // Keep tombstones if the deleted key may also occur in another log or in a predecessor topic.
         let holds_all_keys = !pass.is_full
             && self.topics.keeps_keys_together(&topic)
             && self.topics.predecessors_of(&topic).is_empty();
+
         let retention = topic.effective().retention;
         // On a full disk, keep expired records: an older record of the key may survive, and would become the newest.
         let retention = retention.filter(|_| !pass.is_full);
@@ -246,6 +262,7 @@ impl Retention {
             .duration_of(&topic, TOMBSTONE_RETENTION)
             .unwrap_or_default();
         let tombstone_retention = holds_all_keys.then(|| asked.max(TOMBSTONE_RETENTION_MIN));
+
         let older_than = |age: Option<Duration>| {
             age.map_or(Offset::ZERO, |age| self.topics.older_than(&pass.log, age))
         };
@@ -253,6 +270,7 @@ impl Retention {
             drop_tombstones_before: older_than(tombstone_retention),
             drop_before: older_than(retention),
         };
+
         let is_companion = topic.name.as_str().ends_with(RETAINED_SUFFIX);
         let expired_by = is_companion.then(|| self.node.time());
         let read = self.node.try_on_disk(move |store| {

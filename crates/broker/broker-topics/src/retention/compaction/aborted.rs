@@ -10,7 +10,7 @@ use broker_partitions::topic::Topic;
 use super::{CompactionPass, Retention};
 
 impl Retention {
-    /// Keeps every message.
+    /// Rewrites a log without its aborted records. Keeps all other messages, even superseded ones.
     pub async fn remove_aborted(
         self: &Arc<Self>,
         topic: &Arc<Topic>,

@@ -36,6 +36,7 @@ impl OffsetMap {
         let end = offsets.end;
         let _pin = log.pin_outcomes();
         let mut batches = LogReader::new(store, log.id, offsets, BatchVisibility::Stored);
+
         while !newest.is_full()
             && let Some(batch) = batches.next()
         {
@@ -44,11 +45,13 @@ impl OffsetMap {
                 // This batch is not committed yet.
                 break;
             }
+
             if let Some(marker) = Marker::read(&batch) {
                 newest
                     .markers
                     .insert(marker.producer, batch.header().base_offset);
             }
+
             if !log.delivers(&batch.header()) {
                 continue;
             }
@@ -59,6 +62,7 @@ impl OffsetMap {
                 }
             }
         }
+
         newest.end = batches.position().min(end);
         Ok(newest)
     }
@@ -81,8 +85,8 @@ impl OffsetMap {
         newest.is_some_and(|newest| offset < *newest)
     }
 
-    /// Returns whether the marker at `offset` says nothing that a later one does not. A replica that has the transaction's
-    /// batches but misses the marker commits them at the later one.
+    /// Returns whether `marker` is a commit marker that a later marker of the same producer makes redundant. A replica that
+    /// has the transaction's batches but lacks this marker commits them when it reaches the later one.
     pub(super) fn replaces_marker(&self, marker: Marker, offset: Offset) -> bool {
         let last = self.markers.get(&marker.producer);
         marker.outcome == Outcome::Commit && last.is_some_and(|last| offset < *last)

@@ -23,7 +23,8 @@ impl SuccessorKeys {
 }
 
 impl Retention {
-    /// Returns true if this node has records of a closed predecessor, and can rewrite all that it will ever have.
+    /// Returns true if this node has records of a closed predecessor, and each of its replicas can be rewritten up to its
+    /// final offset.
     pub async fn can_compact_predecessor(&self, link: &Topic) -> bool {
         if !self.topics.is_final(link) {
             return false;
@@ -32,7 +33,7 @@ impl Retention {
         for log in link.replicas() {
             let end = self.topics.span(link, log.id.index).limit();
             if log.start() < end {
-                // A restart rebuilds the recent message ids from their records.
+                // Keep the records with recent message ids, because a restart rebuilds the ids from them.
                 let parts = self.finished_parts(&log, log.oldest_id().unwrap_or(Offset::MAX));
                 let parts = parts.await.unwrap_or_default();
                 if parts.last().is_none_or(|last| last.offsets.end < end) {

@@ -95,23 +95,27 @@ impl<'a> Survivors<'a> {
             self.add_gap(self.next..base, epoch);
         }
         self.next = header.next_offset();
+
         if let Some(gap) = CompactedRange::read(&batch) {
             self.add_gap(gap.offsets, epoch);
             return;
         }
+
         let is_replaced = |marker| self.filter.newest.replaces_marker(marker, base);
         if (self.filter.is_aborted)(&header) || Marker::read(&batch).is_some_and(is_replaced) {
             self.is_changed = true;
             self.add_gap(base..self.next, epoch);
             return;
         }
+
         let is_pinned =
             !BatchVisibility::Published.includes(&header) || (self.filter.is_pinned)(base);
-        let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
-        let Some(runs) = filter_batch else {
+        let filtered = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
+        let Some(runs) = filtered else {
             self.keep(batch);
             return;
         };
+
         self.is_changed = true;
         let mut next = base;
         for run in runs {
@@ -131,21 +135,26 @@ impl<'a> Survivors<'a> {
     /// producer id is dropped, because its sequence numbers would have gaps, and with it the transaction.
     fn filter_batch(&self, batch: &Batch) -> Option<Vec<Batch>> {
         let header = batch.header();
-        let records = compress::records(batch).ok()?;
-        let mut records = records.collect::<Result<Vec<_>, _>>().ok()?;
-        let all = records.len();
+        let mut records = compress::records(batch)
+            .ok()?
+            .collect::<Result<Vec<_>, _>>()
+            .ok()?;
+        let original_count = records.len();
         records.retain(|(offset, record)| {
             *offset >= self.start && self.filter.is_kept(*offset, record)
         });
-        if records.len() == all && header.producer.is_none() {
+        if records.len() == original_count && header.producer.is_none() {
             return None;
         }
+
+        // The offsets in a batch are consecutive, so each run of surviving records becomes a batch of its own.
         let mut runs: Vec<Batch> = Vec::new();
         let mut open: Option<(Offset, BatchBuilder)> = None;
         let finish = |(base, builder): (Offset, BatchBuilder)| {
             let batch = compress::build(builder, header.compression)?;
             Some(batch.placed_at(base, header.leader_epoch))
         };
+
         for (offset, record) in records {
             let is_added = open.as_mut().is_some_and(|(base, builder)| {
                 let follows = offset == base.saturating_add(builder.record_count().into());
@@ -158,6 +167,7 @@ impl<'a> Survivors<'a> {
                 runs.extend(before.map(finish).unwrap_or_default());
             }
         }
+
         runs.extend(open.map(finish).unwrap_or_default());
         Some(runs)
     }
@@ -201,6 +211,7 @@ impl Iterator for Survivors<'_> {
                 self.next = self.end;
                 continue;
             }
+
             match self.store.read(self.id, from, READ_BYTES) {
                 Ok(batches) if !batches.is_empty() => {
                     let end = self.end;
@@ -220,6 +231,7 @@ impl Iterator for Survivors<'_> {
                 }
             }
         }
+
         if self.ready.is_empty() {
             self.close_gap();
         }
