@@ -69,6 +69,7 @@ impl Admin {
         let (started, since) = self.started;
         let waits_for = self.node.registration.waits_for();
         let stranded = self.node.cluster.stranded();
+
         NodeStatus {
             node: me,
             cluster: catalog.cluster(),
@@ -118,7 +119,7 @@ impl Admin {
         let last = last.map_or_else(|| Arc::clone(&topic), |(predecessor, _)| predecessor);
         let has_origin_logs =
             !last.needs_leaders() || earlier.iter().any(|(it, _)| !it.needs_leaders());
-        // The topic that holds the offset comes first, so that an offset out of range deletes nothing.
+        // Start with the topic that holds the offset, so that an offset out of range fails before anything is deleted.
         let remaining = self.delete_records_of(&last, index, before).await?;
         for (predecessor, end) in earlier {
             Box::pin(self.delete_records_of(&predecessor, index, end)).await?;

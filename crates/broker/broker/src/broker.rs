@@ -62,14 +62,14 @@ impl Broker {
         })
     }
 
-    /// Uploads what this edge node has from a cluster which was lost, and the restored one lacks. Waits for the hubs and the
-    /// restore as long as it takes. Fails only if the former data cannot be read.
+    /// Uploads the messages that this edge node has from a lost cluster, and that the restored cluster lacks. Waits for the hubs
+    /// and the restore without a timeout. Fails only if the former data cannot be read.
     #[inline]
     pub fn upload_former(&self, former: FormerNode) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 
-    /// Uploads the gossip messages that this edge node has, and its hubs have lost. Waits for them as long as it takes.
+    /// Uploads the gossip messages that this edge node has and its hubs have lost. Waits for the hubs without a timeout.
     #[inline]
     pub fn upload_lost(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.services.upload_lost())
@@ -87,6 +87,7 @@ impl Broker {
                 ..
             } = &*self.services;
             groups.share_last_progress().await;
+
             let me = node.id();
             let catalog = node.catalog();
             let is_shared = catalog
@@ -95,10 +96,14 @@ impl Broker {
             let Some(registered) = catalog.node(me).filter(|_| is_shared) else {
                 return;
             };
+
             node.begin_leave();
-            let led = replication.led_replicas();
-            let led = led.filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me));
-            let led: Vec<_> = led.map(|(_, replica, _)| replica).collect();
+            let led: Vec<_> = replication
+                .led_replicas()
+                .filter(|(_, _, agreed)| agreed.isr.iter().any(|node| *node != me))
+                .map(|(_, replica, _)| replica)
+                .collect();
+
             // Fencing also removes this node from every ISR, so that no leader waits for it.
             let fence = Command::Fence {
                 id: me,

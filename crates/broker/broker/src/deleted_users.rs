@@ -1,9 +1,9 @@
 //! Frees the connections, transactions, group members, leases and MQTT sessions of deleted users.
 //!
-//! Every node does so for what it holds or coordinates. It acts as soon as it sees a deletion, before a new user can get the same
-//! name. It also compares its holders with the catalog regularly, for a deletion that it has missed, or whose objects it has
-//! taken over from another coordinator. If the name is in use again by then, the coordinators replay their logs, whose records
-//! name the [account](broker_partitions::node::accounts).
+//! Every node frees the resources that it holds or coordinates. It acts as soon as it sees a deletion, before a new user can get
+//! the same name. It also regularly compares the users that hold resources with the catalog. That finds deletions that it has
+//! missed, and resources that it has taken over from another coordinator. If the name is in use again by then, the coordinators
+//! replay their logs, whose records name the [account](broker_partitions::node::accounts).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,8 @@ impl Services {
     async fn check_holders(&self) {
         loop {
             let mut users = self.unknown_holders(&self.node.catalog());
-            // This node may not know a new user yet. A restore adds the sessions before their users.
+            // Confirm with an up-to-date catalog, because this node may not know a new user yet. Wait for a running restore too,
+            // because it adds the sessions before their users.
             if !users.is_empty()
                 && let Ok(catalog) = self.node.cluster.fresh().await
                 && catalog
@@ -58,8 +59,10 @@ impl Services {
         }
     }
 
-    /// Returns the users that the catalog lacks, and that hold something to free. What stays must not count, such as the
-    /// memory of retained names. A session that is not counted ends with its connection.
+    /// Returns the users that are not in the catalog, but still hold resources that can be freed.
+    ///
+    /// Resources that outlive their user, such as the memory of retained names, must not count. A session that is not counted
+    /// here ends with its connection.
     fn unknown_holders(&self, catalog: &Catalog) -> SortedSet<String> {
         let mut tenants = self.node.tenants.all();
         let members = self.groups.holders();

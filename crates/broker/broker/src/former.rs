@@ -1,4 +1,4 @@
-//! Uploads the messages that an edge node has from a cluster which was lost, as far as the restored one lacks them.
+//! Uploads the messages that an edge node has from a lost cluster, if the restored cluster lacks them.
 //!
 //! A restore keeps the creation times, partitions and offsets of a topic's links, so they show where the backup has ended in
 //! each origin log. The node uploads the rest of every log that it has, also those of the lost hubs. `lost.rs` does the same
@@ -46,7 +46,7 @@ pub struct FormerNode {
     pub store: Arc<dyn Store>,
 }
 
-/// A gossip topic of the former cluster, between two of its changes.
+/// One link of a gossip topic in the former cluster: the topic between two changes of its mode or partitions.
 struct FormerTopic {
     id: TopicId,
     name: TopicName,
@@ -58,11 +58,13 @@ impl Services {
     /// Returns once all is uploaded, or if the former data cannot be read.
     pub(crate) async fn upload_former(&self, former: FormerNode) -> Result<(), String> {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
+
         let directory = former.directory.clone();
         let id = former.id;
         let read = unblock(move || read_metadata(&directory, id)).await;
         let (rows, subscriptions) = read.map_err(|_| "the node is stopping")??;
         let mut topics = Vec::from_iter(rows.iter().filter_map(|it| former.gossip_topic(it)));
+
         let mut has_subscribed = false;
         let mut has_delayed = true;
         for round in 0.. {
@@ -73,8 +75,9 @@ impl Services {
                         .change_subscriptions(self.node.id(), &subscriptions, true);
                 has_subscribed = subscribed.await.is_ok();
             }
+
             for topic in std::mem::take(&mut topics) {
-                // The links of one topic go in their order.
+                // The links of one topic are uploaded in order, so this one waits if an earlier one has failed.
                 if topics.iter().any(|it| it.name == topic.name) {
                     topics.push(topic);
                 } else if let Err(error) = self.upload_topic(&former, &topic).await {
@@ -82,16 +85,19 @@ impl Services {
                     topics.push(topic);
                 }
             }
+
             if has_delayed && topics.is_empty() {
                 let target = |name| async move { self.restored_topic(&name).await }.boxed();
                 failure = self.scheduler.take_over(&former.store, &target).await.err();
                 has_delayed = failure.is_some();
             }
+
             if has_subscribed && !has_delayed {
                 break;
             }
             self.until_next_round(round, failure).await;
         }
+
         self.finish_upload();
         Ok(())
     }
@@ -190,7 +196,7 @@ impl Services {
             return Ok(());
         }
         if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index)) {
-            // Other sites would upload the same messages, and nothing would notice that.
+            // Other sites would upload the same messages, and a topic in leader mode would not detect the duplicates.
             return Err(
                 "it is in leader mode; change it to gossip mode, at least for the upload".into(),
             );
@@ -213,7 +219,8 @@ impl Services {
 }
 
 impl FormerNode {
-    /// A topic that the catalog does not know is a provisional one, unless the catalog was erased.
+    /// Returns `None` for a topic in leader mode. A topic that the catalog does not know counts as a gossip topic: it is a
+    /// provisional one, unless the catalog was erased.
     fn gossip_topic(&self, row: &TopicRow) -> Option<FormerTopic> {
         let known = self.catalog.topic_by_id(row.id);
         let name = known.map_or_else(|| row.name.clone(), |it| self.catalog.public_name(it));

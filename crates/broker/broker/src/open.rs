@@ -68,34 +68,41 @@ impl Restorer {
         let read = |what| move |source| OpenError::Control { what, source };
         let owner = metadata.owner().map_err(read("reading the identity"))?;
         let boot = self.check_owner(&owner)?;
+
         metadata
             .set_opened()
             .map_err(read("noting that it is used"))?;
         metadata
             .set_topic_defaults(&self.options.topic_defaults)
             .map_err(read("writing the defaults for topics"))?;
+
         let rows = metadata.topics().map_err(read("reading topics"))?;
         let saved = metadata
             .saved_producers()
             .map_err(read("reading producers"))?;
-        let id_windows = metadata.id_windows();
-        let id_windows = id_windows.map_err(read("reading message id windows"))?;
+        let id_windows = metadata
+            .id_windows()
+            .map_err(read("reading message id windows"))?;
         let copies = metadata.copies().map_err(read("reading copies"))?;
         let ages = metadata.ages().map_err(read("reading ages"))?;
         let provisional = metadata
             .unresolved_provisional()
             .map_err(read("reading provisional topics"))?;
+
         self.check_partitions(&rows)?;
         self.apply_settings(&rows, &metadata)?;
+
         let saved = saved.into_iter().map(|saved| (saved.partition, saved));
         let (directory, is_copy) = DataDirectory::open(data);
-        let continuity = metadata.record_boot(&self.boot(&owner, is_copy));
-        let continuity = continuity.map_err(read("noting the start"))?;
+        let continuity = metadata
+            .record_boot(&self.boot(&owner, is_copy))
+            .map_err(read("noting the start"))?;
         let registration =
             RegistrationState::new(Arc::clone(&self.cluster), owner.storage, boot, continuity);
         registration
             .is_copy_unchecked
             .store(is_copy, Ordering::SeqCst);
+
         Ok(RestoredState {
             metadata,
             registration,

@@ -260,20 +260,22 @@ impl Reconciler {
         agreed: &Arc<catalog::Topic>,
         inventory: &mut StoreInventory,
     ) -> Result<(), ReplicaOpenError> {
-        let known = self.topics.any_by_id(agreed.id);
-        if let Some(topic) = &known
+        let existing = self.topics.any_by_id(agreed.id);
+        if let Some(topic) = &existing
             && (Arc::ptr_eq(&topic.agreed(), agreed) || topic.agreed() == *agreed)
             && self.topics.applied.failure(agreed.id).is_none()
         {
             return Ok(());
         }
-        let topic = known
+
+        let topic = existing
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
         if agreed.name.is_predecessor() && !topic.is_closed() {
             topic.state.closed.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
+
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
         let copies = self.node.catalog().replication_of(agreed.id);
         let me = self.node.id();
@@ -285,9 +287,10 @@ impl Reconciler {
         ));
         topic.agree(Arc::clone(agreed), copies, me, now);
         topic.set_deletes_consumed(self.node.catalog().deletes_consumed(agreed.id));
-        if known.is_some() {
+        if existing.is_some() {
             self.topics.index_replicas(&topic);
         }
+
         let gossip_topic = topic.as_gossip();
         let mine = match &gossip_topic {
             Some(topic) => self.unopened_logs(topic, inventory),
@@ -299,12 +302,14 @@ impl Reconciler {
             .open_replicas(&topic, agreed, &mine, inventory, prefill)
             .await;
         self.topics.apply_offsets(&topic);
-        if known.is_none() {
+
+        if existing.is_none() {
             self.topics.insert(&topic, is_hidden);
             self.topics.index_replicas(&topic);
             if let Some(topic) = &gossip_topic {
                 self.gossip.register_topic(topic);
             }
+
             let partitions = self.topics.partitions_of(agreed);
             if !topic.name.is_internal() {
                 self.groups.partitions_changed(&topic, partitions);
@@ -315,9 +320,12 @@ impl Reconciler {
             }
             tracing::debug!(topic = %topic.name, id = %topic.id, partitions, "topic is known");
         } else {
-            if !is_hidden && topic.is_listed() && self.topics.by_name(&topic.name).is_none() {
+            let was_hidden =
+                !is_hidden && topic.is_listed() && self.topics.by_name(&topic.name).is_none();
+            if was_hidden {
                 self.reveal(&topic);
             }
+
             // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
             if has_grown || agreed.name.is_predecessor() {
@@ -326,6 +334,7 @@ impl Reconciler {
                 self.groups.partitions_changed(&topic, partitions);
             }
         }
+
         opened
     }
 

@@ -20,21 +20,21 @@ use wire::codec::DecodeError;
 use crate::services::Services;
 
 static ROUTES: &[&dyn Route] = &[
-    &To(|it| &it.remote),
-    &To(|it| &it.directory),
-    &To(|it| &it.watchdog),
-    &To(|it| &it.retention),
-    &To(|it| &it.replication),
-    &To(|it| &it.gossip),
-    &To(|it| &it.publish),
-    &To(|it| &it.adoption),
-    &To(|it| &it.read),
-    &To(|it| &it.groups),
-    &To(|it| &it.transactions),
-    &To(|it| &it.scheduler),
-    &To(|it| &it.mqtt),
-    &To(|it| &it.backups),
-    &To(|it| &it.admin),
+    &RouteTo(|it| &it.remote),
+    &RouteTo(|it| &it.directory),
+    &RouteTo(|it| &it.watchdog),
+    &RouteTo(|it| &it.retention),
+    &RouteTo(|it| &it.replication),
+    &RouteTo(|it| &it.gossip),
+    &RouteTo(|it| &it.publish),
+    &RouteTo(|it| &it.adoption),
+    &RouteTo(|it| &it.read),
+    &RouteTo(|it| &it.groups),
+    &RouteTo(|it| &it.transactions),
+    &RouteTo(|it| &it.scheduler),
+    &RouteTo(|it| &it.mqtt),
+    &RouteTo(|it| &it.backups),
+    &RouteTo(|it| &it.admin),
 ];
 
 static ROUTES_BY_TAG: LazyLock<Vec<Option<&dyn Route>>> = LazyLock::new(|| {
@@ -61,8 +61,8 @@ trait Route: Sync {
     fn codecs(&self) -> [reread::Codec; 2];
 }
 
-/// The route to the handler that this function selects.
-struct To<H>(fn(&Services) -> &Arc<H>);
+/// A route to the handler that the function selects among the services.
+struct RouteTo<H>(fn(&Services) -> &Arc<H>);
 
 /// A decoded request, whose handler starts when `response` is polled.
 struct AcceptedRequest<'a> {
@@ -123,7 +123,7 @@ impl Services {
     }
 }
 
-impl<H: RpcHandler + 'static> Route for To<H> {
+impl<H: RpcHandler + 'static> Route for RouteTo<H> {
     fn has_tag(&self, tag: u8) -> bool {
         has_tag::<H::Request>(tag)
     }

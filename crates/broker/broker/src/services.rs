@@ -79,6 +79,7 @@ impl Services {
         for entry in restored.provisional {
             node.provisional.put(entry);
         }
+
         let remote = RpcClient::new(node.cluster.clone(), node.counts.clone());
         let access = AccessControl::new(node.clone(), remote.clone());
         let directory = NodeDirectory::open(node.clone(), remote.clone()).await?;
@@ -96,6 +97,7 @@ impl Services {
             watchdog: watchdog.clone(),
             compacting: tokio::sync::Mutex::default(),
         });
+
         let replication = Replication::new(
             node.clone(),
             remote.clone(),
@@ -109,6 +111,7 @@ impl Services {
             directory.clone(),
             data,
         );
+
         let read = Arc::new(ReadService {
             node: node.clone(),
             remote: remote.clone(),
@@ -133,6 +136,7 @@ impl Services {
             topics: topics.clone(),
             publish: publish.clone(),
         });
+
         let groups = Groups::new(read.clone(), publish.clone(), access.clone());
         let transactions = Transactions::new(
             node.clone(),
@@ -149,6 +153,7 @@ impl Services {
             read.clone(),
             groups.clone(),
         );
+
         let backups = Arc::new(Backups {
             node: node.clone(),
             remote: remote.clone(),
@@ -160,6 +165,7 @@ impl Services {
             mqtt: mqtt.clone(),
             directory: restored.directory,
         });
+
         let reconciler = Arc::new(Reconciler {
             node: node.clone(),
             access: access.clone(),
@@ -191,6 +197,7 @@ impl Services {
             former_upload: Default::default(),
             started: (node.clock.wall(), node.now()),
         });
+
         reconciler.open_topics().await?;
         let services = Arc::new(Self {
             node,
@@ -214,6 +221,7 @@ impl Services {
             admin,
             reconciler,
         });
+
         let tasks = Tasks::default();
         services.start_busy_tasks(&tasks);
         services.start_rare_tasks(&tasks, &switching);

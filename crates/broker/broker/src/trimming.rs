@@ -49,17 +49,17 @@ pub(crate) struct Trimmer {
 
 /// The topics that need trimming in one revision of the catalog.
 #[derive(Debug, Default)]
-struct Watched {
+struct TopicsToTrim {
     revision: u64,
     consumed: Vec<TopicId>,
     emptied: Vec<TopicId>,
-    /// The time of each topic's last deletion, with true once this node's copies of predecessors have followed it.
+    /// The time of each topic's last record deletion, and whether this node has applied it to its copies of predecessors.
     deletions: SortedMap<TopicId, (Option<Timestamp>, bool)>,
 }
 
 impl Trimmer {
     pub(crate) async fn trim_regularly(self: Arc<Self>) {
-        let mut watched = Watched::default();
+        let mut watched = TopicsToTrim::default();
         loop {
             let began = Instant::now();
             let interval = if self.trim(&mut watched).await {
@@ -83,7 +83,7 @@ impl Trimmer {
     }
 
     /// Runs one pass. Returns true if a partition was close to its size limit.
-    async fn trim(&self, watched: &mut Watched) -> bool {
+    async fn trim(&self, watched: &mut TopicsToTrim) -> bool {
         let catalog = self.node.catalog();
         if std::mem::replace(&mut watched.revision, catalog.revision()) != catalog.revision() {
             watched.consumed = catalog.topics_with(RETENTION_POLICY).collect();
@@ -96,14 +96,17 @@ impl Trimmer {
             watched.deletions = deletions.collect();
             self.groups.keep_awaited_groups();
         }
+
         self.make_room_on_edge().await;
         // Before registration, the catalog may be stale.
         if self.node.registration.check().is_err() {
             return false;
         }
+
         for (id, (_, is_followed)) in &mut watched.deletions {
             *is_followed = *is_followed || self.trim_copies(*id).await;
         }
+
         let is_disk_full = self.node.health() == Health::Full;
         let mut cuts = Vec::from_iter(watched.emptied.iter().flat_map(|id| self.emptied_cuts(*id)));
         let (consumed, is_urgent) = self.consumed_cuts(&watched.consumed, is_disk_full).await;
@@ -111,6 +114,7 @@ impl Trimmer {
         if is_disk_full {
             cuts.extend(self.leaders_cuts().await);
         }
+
         self.delete(cuts).await;
         if is_disk_full {
             // Reclaims the small segments too.
@@ -152,7 +156,7 @@ impl Trimmer {
                 .into_iter()
                 .filter_map(|(index, it)| Some((index, it.ok()?.start)));
             let starts = SortedMap::from_iter(starts);
-            // A copy that is still being made may get deleted records yet.
+            // A copy that is still being pulled may yet receive records that the leader has deleted.
             let has_start =
                 |it: &Arc<Replica>| starts.get(&it.id.index).is_some_and(|at| *at <= it.end());
             is_complete &= copies.iter().all(has_start);
@@ -164,12 +168,13 @@ impl Trimmer {
 
     async fn consumed_cuts(&self, topics: &[TopicId], is_disk_full: bool) -> (Vec<Cut>, bool) {
         let catalog = self.node.catalog();
-        // A restore adds the groups before it reveals the topic.
+        // Skip topics that are being restored: their groups are complete only once the topic is revealed.
         let is_due = |id: &&TopicId| {
             let has_records = |it: &Arc<Replica>| it.start() < it.end();
             catalog.restoring(**id).is_none() && self.replicas_of(**id).iter().any(has_records)
         };
         let due = Vec::from_iter(topics.iter().filter(is_due).copied());
+
         let mut cuts = Vec::new();
         let mut is_urgent = false;
         for ids in due.chunks(TOPICS_PER_SURVEY_MAX) {
@@ -183,6 +188,7 @@ impl Trimmer {
                 let Some(finished) = consumption.finished else {
                     continue;
                 };
+
                 let finished = SortedMap::from_iter(finished);
                 self.remove_aborted(&topic, &finished).await;
                 let replicas = self.replicas_of(*id).into_iter();
@@ -194,6 +200,7 @@ impl Trimmer {
                     } else {
                         self.kept_from(&topic, &replica)
                     };
+
                     // No other node needs them any more, so they must not count as discarded.
                     self.gossip.note_replicated(replica.id, before.min(kept));
                     cuts.push((replica, before.min(kept)));
@@ -283,7 +290,7 @@ fn is_short(topic: &Topic, replica: &Replica) -> bool {
     limit.is_some_and(|max| replica.bytes() > max / 2)
 }
 
-/// Returns the part of a replica that lies before its partition's offset, unless there is none.
+/// Returns the replica with the offset before which to delete its records, or `None` if it has nothing to delete.
 fn cut(replica: Arc<Replica>, before: &SortedMap<PartitionIndex, Offset>) -> Option<Cut> {
     let before = replica.stable_end().min(*before.get(&replica.id.index)?);
     (replica.start() < before).then_some((replica, before))

@@ -107,17 +107,24 @@ impl Admin {
         if let Some(topic) = topic.as_gossip() {
             return self.describe_logs(&topic).await;
         }
+
         let is_opening =
             |it: &Partition| it.replica().is_none() && it.agreed().is_led_by(self.node.id());
         if topic.known_partitions().any(is_opening) {
-            // Like the other leaders, this node first applies the catalog. A failure shows as a silent partition.
+            // Like the other leaders, this node first applies the catalog. After a failure, the partition is reported as
+            // not responding.
             let revision = self.node.catalog().revision();
             let _ = self.topics.catch_up(revision, Destination::Node).await;
         }
+
         let mut partitions: Vec<_> = topic.known_partitions().map(Partition::describe).collect();
-        let elsewhere = partitions.iter().filter(|p| p.held.is_none());
-        let elsewhere: Vec<PartitionIndex> = elsewhere.map(|p| p.index).collect();
+        let elsewhere: Vec<PartitionIndex> = partitions
+            .iter()
+            .filter(|p| p.held.is_none())
+            .map(|p| p.index)
+            .collect();
         let mut found = broker_read::rpc::log_extents(&self.remote, topic.id, elsewhere).await;
+
         for partition in &mut partitions {
             match found.remove(&partition.index) {
                 Some(Ok(log)) => {
@@ -138,19 +145,26 @@ impl Admin {
         let nodes = self.gossip.storing_nodes(topic);
         let mut in_sync = nodes.clone();
         in_sync.retain(|id| self.gossip.is_in_sync(*id, topic));
+
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
-            let replicas = nodes.iter().copied();
-            // A drained node gives up its log, and an edge node that is away is no missing replica.
-            let writer = leader.and_then(|id| catalog.node(id));
-            let writer = writer.filter(|it| it.state == catalog::NodeState::Active);
-            let replicas = replicas
+            // A drained node gives up its log. An edge node that is offline does not count as a missing replica.
+            let writer = leader
+                .and_then(|id| catalog.node(id))
+                .filter(|it| it.state == catalog::NodeState::Active);
+            let replicas: SortedSet<NodeId> = nodes
+                .iter()
+                .copied()
                 .chain(writer.map(|it| it.id))
-                .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
-            let replicas: SortedSet<NodeId> = replicas.collect();
+                .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id))
+                .collect();
+
             let is_writer_only = |id: &NodeId| !nodes.contains(id) && self.node.is_up(*id);
-            let isr = replicas.iter().copied();
-            let isr = isr.filter(|id| in_sync.contains(id) || is_writer_only(id));
+            let isr = replicas
+                .iter()
+                .copied()
+                .filter(|id| in_sync.contains(id) || is_writer_only(id));
+
             PartitionDescription {
                 index: log.index,
                 leader,
@@ -228,6 +242,7 @@ fn note(
             "it takes no messages: the disk of node {leader} is full"
         ));
     }
+
     for id in state.replicas.iter().filter(|id| !state.isr.contains(id)) {
         let lag = lags.iter().find(|lag| lag.node == *id);
         let node = names.label(*id);
@@ -241,6 +256,7 @@ fn note(
             None => format!("node {node} is catching up"),
         });
     }
+
     if state.replicas.len() < wanted.min(catalog.hubs().count()) {
         let existing = state.replicas.len();
         notes.push(format!("only {existing} of {wanted} copies exist yet"));
@@ -254,5 +270,6 @@ fn note(
             },
         );
     }
+
     (!notes.is_empty()).then(|| notes.join("; "))
 }

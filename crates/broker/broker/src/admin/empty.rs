@@ -22,7 +22,8 @@ impl Admin {
     pub(crate) async fn empty(&self, name: &TopicName) -> Result<EmptyTopicOutcome, FetchError> {
         self.topics.refresh().await?;
         let chain = self.topics.chain(&self.topics.topic(name)?);
-        // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
+
+        // Find all end offsets before the first deletion, so that nothing is deleted if a partition is unavailable.
         let mut led = Vec::new();
         let mut logs = SortedMap::new();
         let mut emptied = EmptyTopicOutcome::default();
@@ -37,9 +38,11 @@ impl Admin {
                 raise(&mut logs, self.origin_ends(&chain, link).await);
             }
         }
+
         if !logs.is_empty() {
             self.record_origin_starts(chain.current(), logs).await?;
         }
+
         led.retain(|(_, (_, end))| *end > Offset::ZERO);
         for chunk in led.chunks(TRIMMED_AT_ONCE) {
             let deletions = chunk
@@ -50,6 +53,7 @@ impl Admin {
                 return Err(error);
             }
         }
+
         self.trim_everywhere(chain.current()).await;
         Ok(emptied)
     }
@@ -89,7 +93,7 @@ impl Admin {
             .await
     }
 
-    /// Counts the records before and after `ends`, which stop at open transactions.
+    /// Counts the records before `ends` as deleted, and those that an open transaction holds back after `ends` as kept.
     async fn count_led(
         &self,
         link: &Topic,
@@ -118,7 +122,7 @@ impl Admin {
         others.retain(|it| self.node.is_up(*it));
         let asked = others.into_iter().map(|node| {
             let limit = self.remote.request_timeout(node);
-            rpc::replicas(&self.remote, node, (link.id, Mode::Gossip), limit)
+            rpc::replicas(&self.remote, node, link.id, Mode::Gossip, limit)
         });
         for (logs, _) in join_all(asked).await.into_iter().flatten() {
             raise(&mut ends, logs.iter().map(|it| (it.index, it.extent.end)));

@@ -31,7 +31,7 @@ pub(super) struct HealthCheck<'a> {
 }
 
 impl Admin {
-    /// Checks that this node has what it must keep if another node fails now.
+    /// Checks that this node's replicas are in sync, so that the cluster can tolerate the failure of another node.
     pub(crate) async fn check_in_sync(&self) -> Result<(), SyncObstacle> {
         // No other node relies on the replicas of an edge node.
         if self.node.cluster.is_edge() {

@@ -27,10 +27,10 @@ const GROUP_BYTES_MAX: usize = 1 << 20;
 const SAMPLES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct History(Mutex<State>);
+pub(crate) struct History(Mutex<HistoryState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct HistoryState {
     series: SortedMap<MetricScope, VecDeque<MetricSample>>,
     /// The samples of all topics in the last two steps, even of those without a history.
     latest: VecDeque<Vec<(TopicName, MetricSample)>>,
@@ -54,22 +54,24 @@ impl History {
             samples.retain(|it| it.time > time.before(LENGTH) && it.time <= time);
             !samples.is_empty()
         });
+
         let series_max = SAMPLES_MAX / HISTORY_STEPS;
-        // Half of the room is for each kind, so that many groups do not crowd out the topics.
+        // Groups and topics each get half of the capacity, so that many groups do not crowd out the topics.
         let mut groups = series.range(MetricScope::Group(String::new())..).count();
         for (subject, figures) in samples {
             let is_group = matches!(subject, MetricScope::Group(_));
             if !series.contains_key(&subject) {
-                let (known, max) = if is_group {
+                let (count, max) = if is_group {
                     (groups, series_max * STEPS_PER_GROUP_SAMPLE as usize / 2)
                 } else {
                     (series.len() - groups, series_max / 2)
                 };
-                if known >= max {
+                if count >= max {
                     continue;
                 }
                 groups += usize::from(is_group);
             }
+
             series
                 .entry(subject)
                 .or_default()
@@ -141,6 +143,7 @@ impl Admin {
             }),
         };
         *before = now;
+
         let mut samples = vec![(MetricScope::Cluster, of_node)];
         let mut topics = Vec::new();
         for (name, [published, delivered]) in self.node.counts.take_active_topics() {
@@ -152,6 +155,7 @@ impl Admin {
             samples.push((MetricScope::Topic(name.clone()), figures));
             topics.push((name, MetricSample { time, figures }));
         }
+
         self.history.add(time, samples);
         let latest = &mut self.history.0.lock().latest;
         latest.truncate(1);

@@ -40,7 +40,8 @@ impl Admin {
             }
             starts.extend(join_all(running).await);
         }
-        // Kafka Streams does this every few seconds, in topics without retention, where it cannot be taken for that.
+        // Record the deletion only in topics with retention, where it could be mistaken for expiry. Kafka Streams deletes records
+        // every few seconds, but in topics without retention.
         if self.topics.has_retention(&topic) {
             self.note_deletion(&topic).await;
         }
@@ -53,13 +54,14 @@ impl Admin {
         index: PartitionIndex,
         before: Option<Offset>,
     ) -> Result<Offset, FetchError> {
-        // All ends are known before the first deletion, so that an offset out of range deletes nothing.
+        // Find all end offsets before the first deletion, so that nothing is deleted if the offset is out of range.
         let mut ends = Vec::new();
         for link in chain.links() {
             if index.0 < chain.partitions_in(link) {
                 ends.push((link, self.end_in(link, index).await?));
             }
         }
+
         let Some(end) = ends.iter().map(|(_, end)| *end).max() else {
             let topic = chain.current().name.to_string();
             return Err(FetchError::Partition {
@@ -67,6 +69,7 @@ impl Admin {
                 partition: index,
             });
         };
+
         let wanted = before.unwrap_or(end);
         if wanted > end {
             let partition = index;
@@ -78,12 +81,14 @@ impl Admin {
                 end,
             });
         }
+
         for (link, end) in ends {
             // A node deletes only its own replica of an origin log.
             let is_elsewhere = !link.needs_leaders() && link.replica(index).is_none();
             if is_elsewhere || end == Offset::ZERO || self.topics.span(link, index).is_empty() {
                 continue;
             }
+
             let local_end = link.replica(index).filter(|_| !link.needs_leaders());
             let before = wanted.min(local_end.map_or(end, |replica| replica.end()));
             let left = self.delete_records_of(link, index, before).await?.held;

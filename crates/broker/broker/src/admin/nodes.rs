@@ -62,7 +62,8 @@ impl Admin {
         self.node.registration.check()?;
         let catalog = self.node.cluster.fresh().await;
         let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
-        // Tried first, so that a mistake does not close the way back to the last release.
+        // Try the command on a copy of the catalog first, so that an invalid one does not raise the cluster version. That would
+        // prevent a rollback to the previous release.
         let command = Command::ConfineNode { id, changes };
         let mut tried = Catalog::clone(&catalog);
         tried.apply(&command).map_err(|refusal| match refusal {
@@ -88,6 +89,7 @@ impl Admin {
         permit: Permit<'_>,
     ) -> Result<(), NodeError> {
         self.node.registration.check()?;
+
         let command = match change {
             NodeChange::State(state) => Command::SetNodeState { id, state },
             NodeChange::Remove { lose_partitions } => {
@@ -117,6 +119,7 @@ impl Admin {
                 }
             }
         };
+
         permit.propose(&self.node, command).await??;
         Ok(())
     }
@@ -134,7 +137,7 @@ impl Admin {
         }
     }
 
-    /// The catalog checks the same for partitions with a leader.
+    /// Fails if the node is the only assigned replica of a gossip topic. The catalog checks the same for topics in leader mode.
     fn check_no_only_replica(&self, id: NodeId) -> Result<(), NodeError> {
         let mut topics = self.topics.gossip_topics().into_iter();
         match topics.find(|it| !it.name.is_internal() && self.topics.assigned_replicas(it) == [id])
@@ -146,7 +149,7 @@ impl Admin {
 
     fn is_running(&self, id: NodeId) -> bool {
         let catalog = self.node.catalog();
-        // An edge node is not fenced when it is away, and only hubs see whether it is.
+        // An edge node is not fenced while it is offline, and only hubs can see that it is offline.
         let is_away = catalog.is_edge(id) && !self.node.cluster.is_edge() && !self.node.is_up(id);
         catalog.node(id).is_some_and(|node| !node.fenced) && !is_away
     }

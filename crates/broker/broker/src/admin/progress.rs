@@ -104,14 +104,16 @@ impl Admin {
         let me = self.node.id();
         let now = self.node.time();
         let last_known = &self.topics.last_known;
+
         let asked = nodes.iter().map(async |node| {
             if *node == me {
                 Some(self.local_replicas(topic.id))
             } else {
-                rpc::replicas(&self.remote, *node, (topic.id, topic.mode()), limit).await
+                rpc::replicas(&self.remote, *node, topic.id, topic.mode(), limit).await
             }
         });
         let responses = join_all(asked).await;
+
         for (node, response) in nodes.into_iter().zip(responses) {
             survey.asked.insert(node);
             let view = match response {
@@ -121,6 +123,7 @@ impl Admin {
                         followers.map(|it| ((it.node, it.partition), (it.end, now.before(it.age)))),
                     );
                     survey.reachable.insert(node);
+
                     let view = ReplicaView::reported(logs, now);
                     if node != me {
                         last_known.update(topic.id, node, |it| it.clone_from(&view));
@@ -189,17 +192,20 @@ impl Survey {
                     .get(partition)
                     .map_or(0, |log| log.records(Offset::ZERO..log.extent.end)),
             });
+
         let behind = |node: NodeId, index: PartitionIndex| {
             let log = fullest.get(&index)?;
             let is_reachable = self.reachable.contains(&node);
-            // An unreachable writer had these records first, even if its last report is older.
+            // A log's writer has all its records, even if it is unreachable and its last report shows fewer.
             if !is_reachable && layout.writers.get(&index) == Some(&Some(node)) {
                 return Some(0);
             }
+
             let reported = self.views.get(&node).and_then(|view| view.end(index));
             let by_leader = self.followers.get(&(node, index)).map(|(end, _)| *end);
             Some(log.records(reported.max(by_leader)?..log.extent.end))
         };
+
         let nodes = layout.nodes.iter().map(|(node, (role, logs))| {
             let by_leaders = logs
                 .iter()

@@ -144,8 +144,9 @@ impl RpcHandler for Admin {
                     before,
                 } => {
                     let topic = self.topics.led_topic(topic, &[partition])?;
-                    let led = topic.led(partition.index);
-                    let led = led.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
+                    let led = topic
+                        .led(partition.index)
+                        .ok_or_else(|| Rejection::not_leader(&self.node, None))?;
                     let deleted = self.delete_local_records(&topic, led, before).await;
                     deleted.map_or_else(Response::FetchFailed, Response::Deleted)
                 }
@@ -229,7 +230,8 @@ pub(super) async fn lags(
 pub(super) async fn replicas(
     remote: &RpcClient,
     node: NodeId,
-    (topic, mode): (TopicId, Mode),
+    topic: TopicId,
+    mode: Mode,
     limit: Duration,
 ) -> Option<NodeReplicas> {
     if mode == Mode::Gossip {

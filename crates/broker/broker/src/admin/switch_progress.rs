@@ -30,6 +30,7 @@ impl Admin {
         let before = catalog.before(topic.id);
         let predecessor = catalog.topic_by_id(*before.last()?)?;
         let succession = catalog.succession(predecessor.id)?;
+
         let closing = closing_nodes(&catalog, predecessor, succession);
         let states = catalog
             .nodes()
@@ -37,13 +38,18 @@ impl Admin {
         let list = Box::pin(self.groups_reading(&topic.name));
         let list = timeout(self.remote.report_timeout(), list);
         let (nodes, list) = tokio::join!(join_all(states), list);
+
         let chain = self.topics.chain(topic);
-        let groups = list.iter().flat_map(|list| &list.groups);
-        let groups = groups.filter(|group| is_visible(&group.name));
-        let groups = groups.map(|group| (group.name.clone(), earlier_records(&chain, group)));
-        let mut groups: Vec<_> = groups.filter(|(_, left)| *left != Some(0)).collect();
+        let mut groups: Vec<_> = list
+            .iter()
+            .flat_map(|list| &list.groups)
+            .filter(|group| is_visible(&group.name))
+            .map(|group| (group.name.clone(), earlier_records(&chain, group)))
+            .filter(|(_, left)| *left != Some(0))
+            .collect();
         let groups_total = groups.len();
         groups.truncate(LISTED_GROUPS_MAX);
+
         let has_all_groups = list.is_ok_and(|list| list.silent.is_empty());
         Some(SwitchProgress {
             from: predecessor.mode,

@@ -66,7 +66,8 @@ impl<'a> AuditEntry<'a> {
         self.outcome = Some("unknown");
     }
 
-    /// `failure` says whether a change that has failed may have been applied.
+    /// Records the outcome. `failure` is `None` after a success. Otherwise it says whether the change may have been applied
+    /// anyway.
     pub(super) const fn end(&mut self, failure: Option<bool>) {
         match failure {
             None => self.outcome = Some("done"),

@@ -12,7 +12,8 @@ use super::access::describe_rule;
 use super::audit::AuditEntry;
 use super::{Call, Client};
 
-/// The number of ordinary users, and of rules, that get a log line each. For a whole fleet, those would take longer than the restore.
+/// The maximum number of ordinary users, and of rules, that get a log line each. Logging a whole fleet would take longer than
+/// restoring it.
 const NAMED_MAX: usize = 1000;
 
 impl Client {
@@ -63,8 +64,10 @@ impl Client {
                 vec![self.audit("restored MQTT sessions", sessions.len())]
             }
             Request::Finish { access, .. } => {
-                let users = access.users.iter();
-                let users = users.filter(|it| catalog.user(&it.name).is_none());
+                let users = access
+                    .users
+                    .iter()
+                    .filter(|it| catalog.user(&it.name).is_none());
                 let (admins, others): (Vec<_>, Vec<_>) = users.partition(|user| {
                     login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
                 });
@@ -74,21 +77,31 @@ impl Client {
                         format_args!("{}, administrator", user.name),
                     )
                 });
-                let users = others.iter().take(NAMED_MAX);
-                let users = users.map(|it| self.audit("restored a user", &it.name));
-                let rules = access.rules.iter().take(NAMED_MAX);
-                let rules = rules.map(|it| self.audit("restored a rule", describe_rule(it)));
-                let rests = [
+
+                // Only the first `NAMED_MAX` other users and rules get an entry each. The rest are only counted.
+                let users = others
+                    .iter()
+                    .take(NAMED_MAX)
+                    .map(|it| self.audit("restored a user", &it.name));
+                let rules = access
+                    .rules
+                    .iter()
+                    .take(NAMED_MAX)
+                    .map(|it| self.audit("restored a rule", describe_rule(it)));
+                let totals = [
                     ("restored further users", others.len()),
                     ("restored further rules", access.rules.len()),
                 ];
-                let rests = rests.into_iter().filter(|(_, count)| *count > NAMED_MAX);
-                let rests = rests.map(|(change, count)| self.audit(change, count - NAMED_MAX));
+                let rests = totals
+                    .into_iter()
+                    .filter(|(_, count)| *count > NAMED_MAX)
+                    .map(|(change, count)| self.audit(change, count - NAMED_MAX));
+
                 let issuers = access
                     .issuers
                     .iter()
-                    .filter(|it| catalog.issuer(&it.name).is_none());
-                let issuers = issuers.map(|it| self.audit("restored an issuer", &it.name));
+                    .filter(|it| catalog.issuer(&it.name).is_none())
+                    .map(|it| self.audit("restored an issuer", &it.name));
                 let quotas = access
                     .quotas
                     .iter()
@@ -96,6 +109,7 @@ impl Client {
                 let confinements = access.confinements.iter().map(|it| {
                     self.audit("restored a confinement", format_args!("node {}", it.node))
                 });
+
                 admins
                     .chain(users)
                     .chain(rules)

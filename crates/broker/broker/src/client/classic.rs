@@ -138,6 +138,7 @@ impl Client {
         let member = fence.as_ref().map(|fence| fence.member.clone());
         let topics = offsets.0.len();
         let is_commit = transaction.is_none();
+
         let request = match transaction {
             None => ClassicRequest::Commit {
                 group: group.clone(),
@@ -154,6 +155,7 @@ impl Client {
         let ClassicResponse::Failures(failed) = self.call_as_member(request).await? else {
             return Err(unexpected_answer());
         };
+
         if failed.0.len() < topics {
             self.note_member(&group, member.as_ref(), is_commit);
         }
@@ -174,6 +176,7 @@ impl Client {
         call(granted, |services| async move {
             let denied = |it| self.remove_denied(Describe, it, || Err(OffsetError::Denied));
             let mut all = partitions.as_mut().map(denied).unwrap_or_default();
+
             let asked = partitions.clone().filter(|_| must_be_stable);
             let request = if must_be_stable {
                 ClassicRequest::FetchStableOffsets { group, partitions }
@@ -185,10 +188,12 @@ impl Client {
                 ClassicResponse::StableOffsets { offsets, unstable } => (offsets, unstable),
                 _ => return Err(unexpected_answer()),
             };
+
             for (topic, offsets) in found.0.into_iter().filter(|it| self.may_describe(&it.0)) {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
                 all.0.insert(topic, SortedMap::from_iter(offsets));
             }
+
             for (topic, indexes) in unstable.0.iter().filter(|it| self.may_describe(it.0)) {
                 let is_asked = |index: &_| {
                     asked
@@ -286,7 +291,8 @@ impl Client {
         PartitionMap(SortedMap::from_iter(removed))
     }
 
-    /// Re-encodes a subscription or assignment that names hidden topics without them, and without its user data.
+    /// Removes hidden topics from a member's subscription and assignment. One that named such a topic is re-encoded without its
+    /// user data.
     fn hide_topics(&self, member: &mut MemberDescription) {
         if let Some(mut subscription) = decode_subscription(&member.metadata) {
             let mut named = subscription.topics.iter().chain(subscription.owned.keys());

@@ -12,7 +12,7 @@ use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
 
 impl<'a> Client {
-    /// Creates a topic. No node ever sees a compacted topic as plain, or without its properties.
+    /// Creates a topic with its whole configuration at once. No node ever sees it without its compaction or its properties.
     #[inline]
     pub fn define_topic(
         &'a self,

@@ -1,9 +1,11 @@
 //! Keeps a queue's failed topic from bypassing the right to write to the queue's topic.
 //!
-//! A redrive recognises a queue's copies by their headers alone. Publishing such a record to the failed topic therefore
-//! adds a message to the queue. So would one that is in flight while its topic becomes the failed topic. Only a queue that
-//! has another failed topic lets it pass, so that failed messages can be archived. No client may add a message to a topic
-//! that stamps its records in this way, because the copy could name any publisher.
+//! A redrive recognises a queue's copies by their headers alone. Publishing a record with those headers to the failed topic
+//! therefore adds a message to the queue, and needs the right to write to the queue's topic. The same holds for any other topic,
+//! because it may become the failed topic while the record is in flight. The exception is a queue that already has a different
+//! failed topic, so that failed messages can be archived.
+//!
+//! No client may add a message in this way to a topic that stamps its records, because the copy could name any publisher.
 
 use broker_api::error::{
     AccessDenied, COPY_SOURCES_MAX, GroupError, Outage, PermissionError, PublishError,
@@ -36,7 +38,7 @@ impl Client {
         Ok(())
     }
 
-    /// Checks copies that are published later, when any topic may have become a failed topic.
+    /// Checks copies that are scheduled for later. Any topic may have become a failed topic by then, so there is no exception.
     pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), AccessDenied> {
         let sources = self.unwritable_sources(copies)?;
         sources.first().map_or(Ok(()), |it| Err(self.denied(it)))
@@ -58,7 +60,7 @@ impl Client {
         })))
     }
 
-    /// Returns false also if the caller may not write to the topic.
+    /// Returns true if the caller may write to the topic, and the topic stamps its records with their publisher.
     fn is_stamping(&self, name: &TopicName) -> bool {
         self.authorize(Write, Topic(name)).is_ok_and(|services| {
             let topic = services.topics.by_name(name);

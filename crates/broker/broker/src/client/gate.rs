@@ -65,7 +65,8 @@ impl Client {
         self.check(operation, resource).is_ok()
     }
 
-    /// Returns true if a rule denies the caller to describe a resource. The status and the metrics name all others.
+    /// Returns true if a rule explicitly denies the caller the right to describe a resource. The status and the metrics show all
+    /// other resources by name.
     pub fn is_hidden(&self, resource: Resource<'_>) -> bool {
         let access = &self.services.access;
         access.is_hidden(&self.login, &self.caller.principal, resource)
@@ -390,7 +391,7 @@ impl Client {
             .collect()
     }
 
-    /// Returns a number that changes after a topic or a right has.
+    /// Returns a number that changes whenever a topic or a right changes.
     pub fn topics_revision(&self) -> u64 {
         self.services.topics.applied.revision()
     }

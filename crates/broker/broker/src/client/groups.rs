@@ -44,7 +44,8 @@ impl Client {
         self.poll_as_member(poll, options.into())
     }
 
-    /// Has no type parameter, or each door would compile its own copy of the group code.
+    /// Implements [`Self::group_poll`] without a type parameter, so that each door does not compile its own copy of the
+    /// group code.
     fn poll_as_member(
         &self,
         mut poll: GroupPollRequest,

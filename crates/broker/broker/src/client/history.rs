@@ -1,4 +1,4 @@
-//! The recent figures of the cluster, a topic or a group, and the clients that are connected.
+//! The recent metrics of the cluster, a topic or a group, and the clients that are connected.
 
 use broker_api::error::AccessDenied;
 use broker_api::{ClientConnection, MetricSample, MetricScope};

@@ -15,7 +15,7 @@ use super::Operation::Read;
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 
-/// The roles that a durable subscription stores with its user, in the metadata of a commit.
+/// The maximum size of the roles that a durable subscription stores with its user, in the metadata of a commit.
 const STORED_ROLES_BYTES_MAX: usize = model::limits::COMMIT_METADATA_BYTES_MAX * 3 / 4;
 
 impl Client {

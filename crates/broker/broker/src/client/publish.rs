@@ -169,7 +169,8 @@ impl<'a> Client {
     }
 }
 
-/// Checks a client's timestamps against the topic's bounds. The broker's own publishes, such as delayed messages, have none.
+/// Checks a client's timestamps against the topic's bounds. The bounds do not apply to the broker's own publishes, such as
+/// delayed messages.
 pub(super) fn check_timestamps(
     services: &Services,
     topic: &TopicName,

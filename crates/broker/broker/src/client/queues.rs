@@ -31,8 +31,8 @@ impl Client {
         Box::pin(self.while_allowed(taken, move || granted().map(drop)))
     }
 
-    /// Answers for leases, and returns one result for each once they are on disk. Holding a lease proves the right to
-    /// read its topic.
+    /// Applies a worker's verdict to leases, and returns one result for each once they are on disk. Holding a lease proves the
+    /// right to read its topic.
     pub fn answer(&self, answer: LeaseAnswer) -> QueueCall<'_, Vec<LeaseResult>> {
         let granted = self.authorize(Read, Group(&answer.group));
         call(granted, |services| services.queues.answer(answer))
@@ -180,16 +180,20 @@ impl Client {
         else {
             return Ok(());
         };
-        // The failed topic receives the contents of the queue's topic. Without one, the first take may choose any.
+
+        // The failed topic receives the contents of the queue's topic. If the queue has no topic yet, its first take may
+        // choose any.
         if topic.is_none() && !self.may_on_every_topic(Read)? {
             return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
         }
         self.check_all_keys(Write, name)?;
+
         let permit = self.permit(Right::ToCreateByPublishing(name));
         let prepared = match (services.topics.topic_to_publish(name, permit).await, topic) {
             (Ok(failed), Some(source)) => services.topics.add_failed_source(&failed, source).await,
             (found, _) => found.map(drop),
         };
+
         match prepared {
             Ok(()) => Ok(()),
             Err(TopicError::Denied(why)) => Err(FetchError::Denied(why).into()),

@@ -51,7 +51,8 @@ impl<'a> Client {
         poll(self, request.into())
     }
 
-    /// Counts the caller as waiting for the records that another caller reads. Completes only if it may not read them.
+    /// Counts the caller as a waiting reader while it shares another caller's read. Completes only once the caller may not read
+    /// the topic.
     pub async fn wait_shared(&self, name: &TopicName) -> AccessDenied {
         let _waiting = match self.authorize(Read, Topic(name)) {
             Ok(services) => services.node.counts.count_waiting(),
@@ -60,7 +61,7 @@ impl<'a> Client {
         self.until_denied(|| self.check(Read, Topic(name))).await
     }
 
-    /// Checks and counts the delivery of records, and their bytes, that another caller has read.
+    /// Authorizes and counts a delivery to this caller from a read that it shares. `size` is the number of records and of bytes.
     pub fn deliver_shared(
         &self,
         name: &TopicName,

@@ -1,5 +1,7 @@
-//! Operations of share groups' members, and of the tools that administer the groups. They need the rights that Kafka demands,
-//! except that a member must be allowed to read the topics that it subscribes to, and that a queue of another door keeps its rights.
+//! Operations of share groups' members, and of the tools that administer the groups.
+//!
+//! They need the same rights as in Kafka, with two exceptions. A member must be allowed to read the topics that it subscribes to.
+//! A queue that was created through another door still needs the rights that it needs there.
 
 use broker_api::error::{AccessDenied, FetchError, GroupError, QueueError, TopicRef};
 use broker_api::{
@@ -34,7 +36,7 @@ impl Client {
             else {
                 return Err(wrong_response());
             };
-            // The subscription may be older than a rule, or another user's.
+            // The subscription may predate a rule that denies it, or another user may have made it.
             if let Ok(assigned) = &mut assigned {
                 assigned.topics.retain(|it| self.may_describe(&it.name));
             }
@@ -69,7 +71,7 @@ impl Client {
         })
     }
 
-    /// Answers for leases, then waits for messages and leases them. Both are on disk when it returns.
+    /// Applies the member's verdicts to leases, then waits for messages and leases them. Both are on disk when it returns.
     pub fn share_fetch(&self, mut fetch: ShareFetch) -> ShareCall<'_, ShareFetchOutcome> {
         fetch.wait = self.caller().limit(fetch.wait);
         let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
@@ -132,7 +134,7 @@ impl Client {
         })
     }
 
-    /// Moves a share group without members in some partitions of a topic, and gives up its open messages there.
+    /// Resets the offsets of an empty share group in some partitions of a topic, and discards its open messages there.
     #[inline]
     pub fn share_seek(
         &self,

@@ -65,19 +65,23 @@ impl<'a> Client {
             || changes.is_compacted.is_some()
             || changes.settings != TopicChanges::default();
         let configures = !alters || has_settings || changes.copies.in_sync_min.is_some();
+
         // Check rights and values first, so that a rejected request changes nothing.
         let needed = [(alters, Alter), (configures, AlterConfigs)].into_iter();
         let granted = needed
             .filter(|(is_needed, _)| *is_needed)
             .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
+
         entry.around(call(granted, |()| async move {
             let needed = if alters { Alter } else { AlterConfigs };
             let services = self.authorize(needed, Topic(name))?;
             services.check_changes(name, &changes).await?;
+
             let mut topic = None;
             if let Some(partitions) = changes.partitions {
                 topic = Some(self.repartition(name, partitions).await?);
             }
+
             if changes.copies != ReplicationChanges::default() {
                 // The minimum ISR size moves no data, and counts as a setting.
                 let operation = changes.copies.copies.map_or(AlterConfigs, |_| Alter);
@@ -87,6 +91,7 @@ impl<'a> Client {
                     .configure_copies(name, changes.copies, permit);
                 topic = Some(changed.await?);
             }
+
             if changes.is_compacted.or(changes.deletes_consumed).is_some() {
                 let (services, permit) =
                     self.authorize_change(Right::To(AlterConfigs, Topic(name)))?;
@@ -94,6 +99,7 @@ impl<'a> Client {
                 let plan = services.topics.plan_cleanup(name, &changes).await?;
                 services.topics.apply_update(name, plan, permit).await?;
             }
+
             match topic.filter(|_| !has_settings) {
                 Some(topic) => Ok(topic),
                 None => self.configure_topic(name, changes.settings).await,

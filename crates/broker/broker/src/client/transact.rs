@@ -26,6 +26,7 @@ impl Client {
                 self.check_input(input)?;
             }
             check_contents(&request)?;
+
             let mut by_topic = SortedMap::<_, Vec<Record>>::new();
             for message in &request.messages {
                 let records = by_topic.entry(message.topic.clone()).or_default();
@@ -37,6 +38,7 @@ impl Client {
                 self.check_failed_copies(name, &FailedCopies::among(records))
                     .await?;
             }
+
             let topics = async {
                 if let Some(TransactInput::Commit { cursor, .. }) = &request.input {
                     self.check_cursor(cursor).await.map_err(GroupError::from)?;
@@ -52,6 +54,7 @@ impl Client {
                 Ok::<_, TransactError>(topics)
             };
             let topics = topics.await;
+
             let user = self.caller().principal.user();
             for topic in topics.iter().flatten() {
                 let own = (request.messages.iter_mut()).filter(|it| it.topic == topic.name);
@@ -59,13 +62,18 @@ impl Client {
                     .publish
                     .stamp(topic, user, own.map(|it| &mut it.record));
             }
-            let counts = by_topic.into_iter();
-            let counts = Vec::from_iter(counts.map(|(name, it)| (name, it.len() as u64)));
+
+            let counts = Vec::from_iter(
+                by_topic
+                    .into_iter()
+                    .map(|(name, records)| (name, records.len() as u64)),
+            );
             let transacted = self
                 .as_tenant(Box::pin(
                     services.transactions.transact(id, request, topics),
                 ))
                 .await?;
+
             for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
                 self.record_publish(services, name, None, *count);
             }

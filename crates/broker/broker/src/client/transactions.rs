@@ -24,7 +24,8 @@ use super::Operation::{Describe, Read, Write};
 use super::Resource::{self, Group, Topic};
 use super::{Call, Client, call};
 
-/// Readers of a busy topic are nearly always behind some younger transaction.
+/// The age from which a transaction is reported as holding up a reader. Readers of a busy topic nearly always wait for a
+/// younger one.
 const REPORTED_AGE_MIN: Duration = Duration::from_secs(2);
 
 type TransactionCall<'a, T> = Call<'a, T, TransactionError>;
@@ -47,7 +48,7 @@ impl Client {
             .coordinator_node(id)
     }
 
-    /// Makes the cluster ready for transactions. Returns true if it was not, so that ids had no coordinators.
+    /// Prepares the cluster for transactions. Returns true if it was not prepared before, so that no id had a coordinator.
     pub fn prepare_transactions<'a>(&'a self, id: &TransactionalId) -> TransactionCall<'a, bool> {
         call(self.authorize(Write, resource(id)), |services| {
             services.transactions.prepare()
@@ -111,9 +112,11 @@ impl Client {
                     }
                 }
             }
+
             if !refused.0.is_empty() {
                 return Ok(AddedPartitions::Refused(refused));
             }
+
             let enrol = EnrolRequest {
                 id,
                 producer,

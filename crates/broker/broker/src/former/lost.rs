@@ -1,4 +1,4 @@
-//! Uploads what an edge node has of a history that its hubs have lost, by a start from copied directories or by a recovery.
+//! Uploads the records that an edge node has and its hubs have lost, after a start from copied directories or after a recovery.
 //!
 //! Ids and offsets remain valid then, and gossip sends the node's own logs as usual. Another node's log cannot be completed
 //! in place, because its writer jumps over what it has lost. Such records are uploaded, and removed from the local replica.
@@ -65,11 +65,10 @@ impl Services {
             self.upload_ranges(ranges, Some(own), &target).await?;
         }
         let inventory = &mut *self.topics.applied.inventory.lock().await;
-        if self.reconciler.drop_topic(row.id, inventory).await {
-            Ok(())
-        } else {
-            Err("its uploaded messages cannot be deleted".into())
+        if !self.reconciler.drop_topic(row.id, inventory).await {
+            return Err("its uploaded messages cannot be deleted".into());
         }
+        Ok(())
     }
 
     async fn upload_lost_records(
@@ -77,7 +76,7 @@ impl Services {
         topic: &GossipTopic,
         log: Arc<Replica>,
     ) -> Result<(), UploadError> {
-        // Taken first, so that the hubs' answers cover all that this node has received from them.
+        // Read the local range before asking the hubs, so that their answers cover everything this node has received from them.
         let local = self.publish.stored_range(log.id, log.start()..log.end());
         let hubs = self.node.other_hubs();
         let answers = join_all(hubs.iter().map(|it| self.gossip.logs_on(*it, topic))).await;
@@ -85,6 +84,7 @@ impl Services {
             &Vec::from_iter(answers.iter().flatten().flatten().cloned()),
             &local,
         );
+
         let end = lacking.last().map(|it| it.0);
         let mut lost = Vec::new();
         let catalog = self.node.catalog();
@@ -96,22 +96,26 @@ impl Services {
                 lost.push((from, range));
             }
         }
+
         let Some(&(fork, _)) = lost.first() else {
             return Ok(());
         };
         let Some(&(last, _)) = lost.last() else {
             return Ok(());
         };
-        // A hub that is down may have them. An edge node sends its own log when it has rejoined.
+
+        // A hub that is down may still have the records. So may their writer: an edge node sends its own log when it rejoins.
         let silent = hubs.iter().zip(&answers).find(|(_, it)| it.is_none());
         let sender = writer.filter(|it| Some(last) == end && catalog.is_edge(*it));
         if let Some(node) = silent.map(|(hub, _)| *hub).or(sender) {
             return Err(format!("node {node} may still have them; start or remove it").into());
         }
+
         let ranges = lost.into_iter().map(|(_, range)| range).collect();
         let target = self.topics.topic(&topic.name)?;
         self.upload_ranges(ranges, None, &target).await?;
-        // Local readers would get these records twice.
+
+        // Remove the uploaded records from the local replica, or local readers would get them twice.
         log.until(|| log.is_written()).await;
         let truncated = self.node.try_on_disk(move |store| log.end_at(store, fork));
         truncated.await?;

@@ -21,7 +21,7 @@ use crate::services::Services;
 /// The time that a read waits for other nodes.
 const READ_WAIT: Duration = Duration::from_secs(1);
 
-struct Progress {
+struct CompactionProgress {
     /// The position in the successors before which all keys were removed.
     cursor: Cursor,
     due: Instant,
@@ -37,11 +37,12 @@ impl Services {
         }
     }
 
-    async fn compact_predecessors(&self, progress: &mut HashMap<TopicId, Progress>) {
+    async fn compact_predecessors(&self, progress: &mut HashMap<TopicId, CompactionProgress>) {
         let catalog = self.node.catalog();
         progress.retain(|id, _| catalog.is_compacted(*id));
+
         for id in catalog.compacted_topics() {
-            let Some(after) = catalog.succession(id) else {
+            let Some(succession) = catalog.succession(id) else {
                 continue;
             };
             let Some(link) = self.topics.by_id(id) else {
@@ -51,16 +52,19 @@ impl Services {
             if self.node.cluster.is_edge() && !self.gossip.stores_topic_of(&link) {
                 continue;
             }
+
             let now = Instant::now();
-            let progress = progress.entry(id).or_insert_with(|| Progress {
-                cursor: Cursor::new(after.next, []),
+            let progress = progress.entry(id).or_insert_with(|| CompactionProgress {
+                cursor: Cursor::new(succession.next, []),
                 due: now,
             });
             if progress.due > now || !self.retention.can_compact_predecessor(&link).await {
                 continue;
             }
-            let interval = segment_age(&catalog, id).unwrap_or_default();
-            let interval = interval.min(COMPACTED_SEGMENT_AGE);
+
+            let interval = segment_age(&catalog, id)
+                .unwrap_or_default()
+                .min(COMPACTED_SEGMENT_AGE);
             match self.remove_later_keys(&link, &mut progress.cursor).await {
                 Ok(()) => progress.due = now + interval,
                 Err(why) => {
@@ -79,10 +83,11 @@ impl Services {
         let catalog = self.node.catalog();
         let newest = catalog.after(link.id).last().unwrap_or(link.id);
         let lag = duration_property(catalog.properties_of(newest), COMPACTION_LAG);
-        // Records within the lag supersede nothing.
+        // Records within the compaction lag do not supersede older ones.
         let too_new = lag
             .filter(|it| !it.is_zero())
             .map(|lag| self.node.time().before(lag));
+
         let mut keys = SuccessorKeys::default();
         let mut next = cursor.clone();
         let mut has_more = true;
@@ -95,15 +100,17 @@ impl Services {
                 request.mode = ReadMode::Passive;
             }
             let polled = self.read.poll(request).await.map_err(|it| it.to_string())?;
+
             let is_old =
                 |it: &Delivered| too_new.is_none_or(|time| it.record.timestamp <= Some(time));
-            for it in polled.records.iter().filter(|it| is_old(it)) {
-                if let Some(key) = &it.record.key
-                    && follows(&catalog, link.id, it)
+            for delivered in polled.records.iter().filter(|it| is_old(it)) {
+                if let Some(key) = &delivered.record.key
+                    && follows(&catalog, link.id, delivered)
                 {
                     keys.insert(key);
                 }
             }
+
             let is_aged = polled.records.iter().all(is_old);
             // A steady publisher must not keep the pass going.
             let is_present = |it: &Delivered| it.record.timestamp > Some(began);
@@ -112,6 +119,7 @@ impl Services {
             if is_aged {
                 next = polled.cursor;
             }
+
             if !has_more || keys.is_full() {
                 self.retention
                     .compact_predecessor(link, std::mem::take(&mut keys))
@@ -123,7 +131,8 @@ impl Services {
     }
 }
 
-/// Returns true if a record was written after a link. A read whose topic was absent for a moment starts again at the first link.
+/// Returns true if a record belongs to a successor of `link`. It may not, because a read restarts at the first link if its topic
+/// was briefly absent.
 fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
     let index = record.partition;
     let mut later = catalog.after(link);

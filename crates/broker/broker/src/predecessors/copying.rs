@@ -1,7 +1,9 @@
-//! Gives a node that stores a gossip topic the predecessors in leader mode too, so that it serves the whole topic by itself.
+//! Copies the leader-mode predecessors of a gossip topic to each node that stores the topic, so that the node can serve the whole
+//! topic by itself.
 //!
-//! A closed partition never grows, so the node pulls it once from its leader. The copy is not in the catalog, and counts for no
-//! receipt. Like a replica of an origin log, it expires and is compacted on its own. Gossip brings the other predecessors.
+//! A closed partition never grows, so the node pulls it once from its leader. The copy is not in the catalog, and does not count
+//! towards any acknowledgement. Like a replica of an origin log, it expires and is compacted on its own. Predecessors in gossip
+//! mode arrive through gossip.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -65,10 +65,12 @@ impl Reconciler {
         if catalog.is_id_used(row.id) {
             return Ok(true);
         }
+
         // A standalone node holds all partitions, so this topic came from a cluster.
         if row.held.len() != row.partitions as usize {
             return Ok(false);
         }
+
         let command = Command::CreateTopic {
             id: row.id,
             name: row.name.clone(),

@@ -20,12 +20,14 @@ impl Trimmer {
         self.node.headroom.nearly_reached.notified().await;
     }
 
-    /// Begins with the topics that no client reads here, and with the largest logs.
+    /// Deletes old records until the disk has enough room. Begins with the topics that no client reads here, and with the
+    /// largest logs.
     pub(super) async fn make_room_on_edge(&self) {
         let mut wanted_bytes = self.node.headroom.bytes_short_of_margin();
         if !self.node.cluster.is_edge() || wanted_bytes == 0 {
             return;
         }
+
         let mut logs = Vec::new();
         for topic in self.topics.all().iter().filter(|it| self.may_shorten(it)) {
             let is_read = topic
@@ -36,6 +38,7 @@ impl Trimmer {
             logs.extend(confirmed.map(|it| (is_read, Reverse(it.bytes()), it)));
         }
         logs.order_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
+
         let mut cuts = Vec::new();
         for (_, _, log) in logs {
             let (before, bytes) = self.oldest_confirmed(&log, wanted_bytes).await;
@@ -45,6 +48,7 @@ impl Trimmer {
                 break;
             }
         }
+
         if !cuts.is_empty() {
             tracing::info!(
                 logs = cuts.len(),
@@ -52,13 +56,14 @@ impl Trimmer {
             );
             self.delete(cuts).await;
             self.retention.retain().await;
+
             let headroom = Arc::clone(&self.node.headroom);
             let measured = self.node.on_disk(move |store| headroom.measure(store));
             let _ = measured.await;
         }
     }
 
-    /// Returns false for a topic in which an old record may still be a key's value, or a group's work.
+    /// Returns false for a topic whose old records may still be needed: as the latest value of a key, or by a group.
     fn may_shorten(&self, topic: &Topic) -> bool {
         let catalog = self.node.catalog();
         !catalog.is_compacted(topic.id)
@@ -66,7 +71,8 @@ impl Trimmer {
             && !self.topics.is_provisional(topic.id)
     }
 
-    /// Returns the offset before which a log frees `wanted_bytes`, or as many as it can, and the bytes that it frees for sure.
+    /// Returns the offset before which to delete in order to free `wanted_bytes`, or as much as possible. Also returns the number
+    /// of bytes that this is certain to free.
     async fn oldest_confirmed(&self, log: &Arc<Replica>, wanted_bytes: u64) -> (Offset, u64) {
         let id = log.id;
         let confirmed = self.gossip.confirmed_end(log);

@@ -59,7 +59,7 @@ impl Client {
     pub fn reserve_list(&self, list: ListKind) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
         let node = &self.services.node;
         let catalog = self.services.node.catalog();
-        // The other hubs are taken to coordinate as much as this one.
+        // Assume that each of the other hubs coordinates as many groups as this one.
         let groups = node.budget.groups.used() * catalog.hubs().count();
         let bytes = match list {
             ListKind::Topics => catalog.partition_count() * LISTED_PARTITION_BYTES,
@@ -86,6 +86,7 @@ impl Client {
             };
             let mut names = index.names();
             names.retain(|name| self.may(Describe, Group(name)));
+
             let mut page = if filter.by_lag || filter.only_failed {
                 let matches = |it: &GroupDescription| !filter.only_failed || has_failed(it);
                 let all = groups.describe(&mut index, &names, matches).await;
@@ -100,11 +101,13 @@ impl Client {
                 let described = groups.describe(&mut index, &page.entries, |_| true).await;
                 page.with_entries(self.visible_reports(described))
             };
+
             let is_short = |max: usize| max <= LIST_DIAGNOSED_GROUPS_MAX;
             if filter.names.max.is_some_and(is_short) {
                 groups.diagnose(&mut page.entries).await;
                 self.diagnose_transactions(&mut page.entries).await;
             }
+
             let silent = index.silent;
             GroupPage { page, silent }
         })

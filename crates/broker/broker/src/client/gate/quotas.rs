@@ -25,8 +25,11 @@ impl Client {
         on_behalf_of(self.tenant(), request)
     }
 
-    /// Checks that subscribing `node` to topics leaves other users room for subscriptions that must wait. Profiles name no user,
-    /// so the caller holds those that it may change. The result stands for the new ones until they are stored.
+    /// Checks that subscribing `node` to topics leaves other users room for pending subscriptions. A subscription is
+    /// pending while its topic does not exist or its node is down.
+    ///
+    /// Node profiles do not record who subscribed, so the caller is charged for every pending subscription that it may change.
+    /// The result reserves room for the new subscriptions until they are stored.
     pub(in crate::client) fn reserve_subscriptions(
         &self,
         topics: &[TopicName],
@@ -49,7 +52,7 @@ impl Client {
         };
         let new = topics.iter().filter(is_new).count();
         reserved.set(new, 0);
-        // Read in this order, a concurrent request is never missed.
+        // Read the reservations before the profile, so that a concurrent request is counted in at least one of them.
         let more = tenant.count(Quota::Topics);
         let now = profile();
         let awaited = Vec::from_iter(now.iter().flat_map(|it| it.awaited()));
@@ -73,7 +76,7 @@ impl Client {
         visible.map(|(user, it)| (user.to_owned(), *it)).collect()
     }
 
-    /// Returns the quotas that the user has of its own afterwards.
+    /// Changes a user's quotas. Returns the quotas that are set for that user itself afterwards.
     #[inline]
     pub fn update_quotas(&self, update: QuotaUpdate) -> Call<'_, Quotas, AccessError> {
         let changes = update.changes.iter().map(|(quota, value)| match value {
