@@ -17,9 +17,9 @@ use crate::registry::{Handle, canonical};
 
 /// The period of the limits on log lines.
 const WINDOW: Duration = Duration::from_secs(10);
-/// The lines of one kind that a client gets in a window, so that it cannot hide the others.
+/// The maximum number of lines of one kind per client and window, so that one client cannot crowd out the others.
 const LINES_PER_CLIENT_MAX: usize = 5;
-/// The bytes that a line or a refusal's record shows of a client's text.
+/// The maximum number of bytes of client-supplied text in a log line or a refusal's record.
 const TEXT_BYTES_MAX: usize = 256;
 const REASONS: usize = Reason::ALL.len();
 
@@ -28,7 +28,7 @@ pub(crate) struct Activity {
     connects: AtomicU64,
     disconnects: [AtomicU64; REASONS],
     refusals: [[AtomicU64; REASONS]; RefusedPacket::ALL.len()],
-    windows: Mutex<[Window; LineKind::ALL.len()]>,
+    windows: Mutex<[RateLimitWindow; LineKind::ALL.len()]>,
     has_omitted: Notify,
 }
 
@@ -49,7 +49,7 @@ enum LineKind {
 }
 
 #[derive(Debug, Default)]
-struct Window {
+struct RateLimitWindow {
     ends: Instant,
     /// A hash of the client of each line.
     lines: Vec<i32>,
@@ -99,7 +99,7 @@ impl Activity {
         }
     }
 
-    /// Reports the end of a connection whose own node cannot.
+    /// Reports the end of a connection that its own node cannot report, because that node is lost.
     pub(crate) fn report_lost(&self, event: &Event, now: Instant) {
         count(&self.disconnects, Reason::NodeLost);
         if self.admit(LineKind::Disconnect, &event.client, now) {
@@ -173,9 +173,11 @@ impl Mqtt {
             name: refusal.name.map(excerpt),
             ..refusal
         };
+
         if let Some(counts) = self.activity.refusals.get(refusal.packet as usize) {
             count(counts, refusal.reason);
         }
+
         let (kind, subject) = match refusal.packet {
             RefusedPacket::Connect => (LineKind::RefusedConnection, "connection"),
             RefusedPacket::WebSocket => (LineKind::RefusedConnection, "WebSocket"),

@@ -91,12 +91,14 @@ impl Mqtt {
                 self.precedence(&SessionSummary::of(&client, &it.session), it.is_local)
             });
             let session = latest.ok_or_else(|| missing(outage))?.session;
+
             let until = Instant::now() + REQUEST_TIMEOUT;
             let mut lags = Vec::new();
             for (topic, cursor) in &session.progress.cursors {
                 let lag = timeout_at(until, self.lag_of(topic, cursor)).await;
                 lags.push((topic.clone(), lag.ok().flatten()));
             }
+
             let id = session.header.connection;
             let in_cluster = self.connection_info(partition_of(&client), &client, id);
             let info = (in_cluster.await).merged(self.own_info(LOCAL_PARTITION, &client, id));

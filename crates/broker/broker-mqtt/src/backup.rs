@@ -41,7 +41,7 @@ impl Mqtt {
         Box::pin(async move {
             let index = partition_of(&client);
             self.prepare(index).await?;
-            // Its last node may belong to another cluster.
+            // The session's last node may belong to another cluster, so this node takes its place.
             session.header.connection.owner.node = self.node.id();
             let session = Box::new(session.detached(self.node.time()));
             let request = Request::Restore {

@@ -29,9 +29,11 @@ use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavail
 const WILL_PAUSE: Duration = Duration::from_millis(2);
 /// The time after which a will that cannot be stored is cancelled, so that its client is not locked out.
 const WILL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a resumed session waits for the ends of its topics. Without them it also gets the QoS 0 messages that it missed.
+/// The time that a resumed session waits for the end offsets of its topics. After a timeout, it also gets the QoS 0 messages
+/// that were published while it was offline.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a session from another node waits for its open messages. Without them it may get some twice.
+/// The time that a session from another node waits for its open messages to be replicated here. After a timeout, the client may
+/// get some of them twice.
 const OPEN_MESSAGES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The contents of a CONNECT packet.
@@ -46,8 +48,8 @@ pub struct MqttConnect {
     pub expiry: Option<SessionExpiry>,
     pub will: Option<Will>,
     pub options: Options,
-    /// True if the protocol cannot refuse a single publish. Those that follow one are then not stored, because the client will
-    /// repeat them.
+    /// True if the protocol version cannot refuse a single publish. The publishes after a refused one are then not stored,
+    /// because the client will repeat them.
     pub stops_at_refusal: bool,
     /// Set by the door once the client has gone without another packet.
     pub is_abandoned: Arc<AtomicBool>,
@@ -64,6 +66,7 @@ impl Mqtt {
             let rights = self.rights_of(&caller, Some(&client))?;
             let will = self.allowed_will(&rights, &client, &caller, request.will)?;
             self.check_own_confinement(will.as_ref())?;
+
             let endpoint = Endpoint {
                 address: caller.address.map(canonical),
                 protocol: request.protocol,
@@ -74,6 +77,7 @@ impl Mqtt {
                 Registration::new(self, client, caller.principal.user(), endpoint);
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
+
             let began = Instant::now();
             let is_abandoned = &*request.is_abandoned;
             let mut download = Download::default();
@@ -86,6 +90,7 @@ impl Mqtt {
                     Box::pin(self.verify_open_publishes(client, user, is_abandoned)).await?;
                 }
             }
+
             let connect = ConnectRequest {
                 client: handle.client.clone(),
                 user: caller.user().map(Arc::from),
@@ -97,23 +102,28 @@ impl Mqtt {
             };
             let taken = self.take_session(&mut registration, connect, is_abandoned);
             let mut stored = taken.await?;
+
             let handle = &*registration.handle;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
                 self.verify_packet_ids(&download, &mut stored.progress);
                 Box::pin(self.announce(&handle.client, &stored.header, began)).await;
             }
+
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await
                 .unwrap_or_default();
             Box::pin(self.adopt(&mut stored.progress)).await;
             let mut connection = MqttConnection::new(
                 registration,
-                (caller, rights),
+                caller,
+                rights,
                 *stored,
-                (request.options, request.stops_at_refusal),
+                request.options,
+                request.stops_at_refusal,
                 ends,
             );
+
             if let Err(refusal) = connection.attach_stored() {
                 let at = self.node.time();
                 let reason = refusal.reason.into();
@@ -124,13 +134,16 @@ impl Mqtt {
                 connection.close(Disconnection::WITHOUT_WILL).await;
                 return Err(refusal);
             }
+
             self.report_connect(connection.handle());
             Ok(connection)
         })
     }
 
-    /// Sends each connection id to one coordinator only. The next one does not know which connections have ended, and could
-    /// admit one again whose will is already published under that id.
+    /// Takes the session for a new connection, and evicts its previous connection.
+    ///
+    /// Each connection id is sent to one coordinator only, so a failover needs a new id. The next coordinator does not know which
+    /// connections have ended. It could otherwise readmit one whose will has already been published under that id.
     async fn take_session(
         &self,
         registration: &mut Registration,
@@ -141,13 +154,15 @@ impl Mqtt {
         let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
         let home = registration.handle.home;
         let failover = Failover::lasting(FAILOVER_TIMEOUT);
-        let mut asked = self.epoch_of(home);
+        let mut asked_epoch = self.epoch_of(home);
+
         loop {
             let handle = &*registration.handle;
             // A later connection has the session already, and must not be evicted in turn.
             handle.eviction().map_or(Ok(()), |it| Err(it.refusal()))?;
+
             let epoch = self.epoch_of(home);
-            if std::mem::replace(&mut asked, epoch) != epoch {
+            if std::mem::replace(&mut asked_epoch, epoch) != epoch {
                 if let Some(session) = Box::pin(self.find_admission(handle)).await? {
                     return Ok(session);
                 }
@@ -155,12 +170,14 @@ impl Mqtt {
                 connect.connection = registration.handle.id;
                 continue;
             }
+
             let request = Request::Connect(Box::new(connect.clone()));
             let reply = match self.call_once(home, request).await {
                 Ok(reply) => reply,
                 Err(_) if self.wait_to_retry(home, failover).await => continue,
                 Err(why) => return Err(unavailable(why)),
             };
+
             match reply {
                 Reply::Session(session) => return Ok(session),
                 Reply::Occupied(earlier) => {
@@ -181,6 +198,7 @@ impl Mqtt {
                 }
                 _ => return Err(Eviction::Outdated.refusal()),
             }
+
             if began.elapsed() >= FAILOVER_TIMEOUT {
                 return Err(unavailable(
                     "the previous connection of this client id has not ended, or its will is not published yet",
@@ -198,7 +216,8 @@ impl Mqtt {
         })
     }
 
-    /// Limits the open publishes of a session to those that this node can resend. After a hand-over, the others arrive shortly.
+    /// Limits the open publishes of a session to those that this node can resend. After a hand-over, it first waits briefly
+    /// for the missing records, which are about to arrive.
     async fn adopt(&self, progress: &mut SessionProgress) {
         let began = Instant::now();
         for cursor in Vec::from_iter(progress.cursors.iter().map(|it| it.1.clone())) {
@@ -272,7 +291,7 @@ impl Mqtt {
     }
 }
 
-/// Keeps a connect from taking a session after its client has gone, because that client may have connected again.
+/// Fails if the client has gone. Its connect must then not take the session, because the client may have connected again.
 pub(crate) fn check_awaited(is_abandoned: &AtomicBool) -> Result<(), Refusal> {
     if is_abandoned.load(SeqCst) {
         Err(unavailable(

@@ -55,7 +55,7 @@ pub struct MqttConnection {
     login_expires: Option<Instant>,
     /// The time from which an evicted connection must not publish, because its successor may.
     gives_up_at: Option<Instant>,
-    /// The time at which the session learns how far its feeds have come without a message for it.
+    /// The time at which the session's cursors are next moved past the records that it does not subscribe to.
     next_survey: Instant,
     /// The topic whose retained index a replay last updated, and when. A new subscription or a live message outdates it.
     index_updated: Option<(TopicName, Instant)>,
@@ -79,9 +79,11 @@ enum State {
 impl MqttConnection {
     pub(crate) fn new(
         registration: Registration,
-        (caller, rights): (MqttCaller, Rights),
+        caller: MqttCaller,
+        rights: Rights,
         stored: StoredSession,
-        (options, stops_at_refusal): (Options, bool),
+        options: Options,
+        stops_at_refusal: bool,
         ends: StartCursors,
     ) -> Self {
         let service = &registration.service;
@@ -93,6 +95,7 @@ impl MqttConnection {
             Home::Cluster
         };
         let tenant = service.access.tenant_of(&caller.principal);
+
         let will = stored.header.will.as_ref().filter(|it| it.message.retain);
         let is_restorable = will.is_some_and(|it| {
             it.delay_seconds == 0 && it.message.size() <= RESTORABLE_WILL_BYTES_MAX
@@ -101,6 +104,7 @@ impl MqttConnection {
             (is_restorable && !handle.is_local()).then(|| Box::new(stored.header.clone()));
         let guard = WillGuard::of(&stored.header);
         let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), guard));
+
         let mut this = Self {
             connected_at: service.node.time(),
             is_resumed: stored.header.is_resumed,
@@ -130,6 +134,7 @@ impl MqttConnection {
             state: State::Open,
             registration,
         };
+
         this.feed(Input::Behind(this.sources.backlog.is_behind()));
         this.resume_system_values();
         this
@@ -261,7 +266,7 @@ impl MqttConnection {
                 matches!(eviction, Some(Eviction::Superseded | Eviction::Deleted));
             let update = self.session.last_update();
 
-            // The device may be dead, so it keeps its will unless it connects again.
+            // The device may be dead, so its will is kept, and is published unless the device reconnects in time.
             if eviction == Some(Eviction::Outdated)
                 && disconnection == Disconnection::default()
                 && handle.is_local()
@@ -294,6 +299,7 @@ impl MqttConnection {
             self.count_open_ids()?;
             self.perform_all()?;
             self.end_subscribing();
+
             let mut has_progressed = self.poll_timer(cx)?;
             while let Some(input) = self.jobs.poll(cx)? {
                 let refusal = match &input {
@@ -309,6 +315,7 @@ impl MqttConnection {
                 }
                 has_progressed = true;
             }
+
             has_progressed |= self.take_system_values();
             has_progressed |= self.check_backlog() || self.take_messages();
             has_progressed |= self.poll_memberships(cx);
@@ -332,7 +339,7 @@ impl MqttConnection {
             Output::Detach(subscription) => self.detach(&subscription),
             Output::Settle(lease) => self.memberships.settle(lease),
             job => {
-                // A revoked right must end with the next packet, although idle connections learn of it a moment later.
+                // A revoked right must apply to the very next packet. Idle connections learn of the change only a moment later.
                 if matches!(job, Output::Store(_) | Output::Locate(_)) {
                     self.check_rights()?;
                 }
@@ -391,6 +398,8 @@ impl MqttConnection {
         let Some(at) = deadlines.into_iter().flatten().min() else {
             return Ok(false);
         };
+
+        // A running timer is replaced only if it would fire too late.
         let node = &self.registration.service.node;
         self.timer.take_if(|(set, _)| at < *set);
         let (_, timer) = self
@@ -400,12 +409,14 @@ impl MqttConnection {
             return Ok(false);
         }
         self.timer = None;
+
         let now = node.now();
         if let Some(why) = self.handle().eviction()
             && self.gives_up_at.is_some_and(|it| it <= now)
         {
             return Err(why.refusal());
         }
+
         if login.is_some_and(|it| it <= now) {
             self.refresh()?;
         }
@@ -413,6 +424,7 @@ impl MqttConnection {
             self.next_survey = now.after(SURVEY_INTERVAL);
             self.note_cursors();
         }
+
         self.feed(Input::Tick);
         Ok(true)
     }

@@ -34,7 +34,7 @@ use crate::registry::Handle;
 use crate::topics::CatalogOrder;
 use crate::tracker::Tracker;
 
-/// The wall clock may be set during a longer sleep.
+/// The longest sleep until a deadline. It is limited because the wall clock may be changed in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const CONCURRENT_WILLS_MAX: usize = 256;
 /// Tombstones take at most this fraction of the memory for sessions in the local log, and as much in all logs of the cluster. No
@@ -105,6 +105,7 @@ impl Mqtt {
                 Some(()) = running.next() => continue,
                 job = jobs.recv() => job,
             };
+
             match job {
                 Some(Output::PublishWill(will)) => running.push(Box::pin(async move {
                     if coordinator.is_will_copied(&will.client) {
@@ -138,6 +139,7 @@ impl Coordinator {
             _ => SessionTable::new(LogKind::Cluster, tombstone_bytes / COORDINATORS as usize),
         };
         let table = table.with_links(Arc::new(CatalogOrder(Arc::clone(&node))));
+
         let replayed = log.replay(
             (
                 table.with_tenants(node.tenants.clone()),
@@ -155,6 +157,7 @@ impl Coordinator {
             },
         );
         let replayed = replayed.await?;
+
         let (log, writes) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let (jobs, pending_jobs) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
@@ -176,6 +179,7 @@ impl Coordinator {
             node,
             log,
         });
+
         this.feed(Input::Tick);
         for (client, tombstone) in this.track(|it| std::mem::take(&mut it.legacy_tombstones)) {
             this.feed(Input::End(client, tombstone));
@@ -296,9 +300,11 @@ impl Coordinator {
                 down.retain(|it| !self.node.is_up(*it) || self.node.catalog().node(*it).is_none());
                 self.feed(Input::Round { down });
             }
+
             if !others.is_empty() {
                 next_round.get_or_insert(now + ROUND_INTERVAL);
             }
+
             let deadline = self.machine.lock().coordinator.deadline();
             let millis = deadline.map(|at| (at.as_millis() - self.node.time().as_millis()).max(1));
             let due =
@@ -309,6 +315,7 @@ impl Coordinator {
                     None => pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
                 () = sleep => self.feed(Input::Tick),
@@ -321,10 +328,12 @@ impl Coordinator {
         if self.stopped.initialized() {
             return;
         }
+
         let timers =
             |it: &mqtt::coordinator::Coordinator| (it.deadline(), it.table().owners().count());
         let before = timers(&machine.coordinator);
         machine.coordinator.handle(self.node.time(), input);
+
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
@@ -341,6 +350,7 @@ impl Coordinator {
                 job => drop(machine.jobs.send(job)),
             }
         }
+
         machine.count_memory();
         if timers(&machine.coordinator) != before {
             self.timers_changed.notify_one();

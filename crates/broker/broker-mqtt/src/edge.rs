@@ -67,7 +67,8 @@ impl Mqtt {
         }
     }
 
-    /// Sessions belong to no topic, so any topic of MQTT names suffices.
+    /// Checks that the edge node may have sessions. A session belongs to no topic, so access to any topic with MQTT names
+    /// suffices.
     pub(crate) fn check_sessions(&self, edge: EdgeRights<'_>) -> Result<(), EdgeRefusal> {
         if !edge.is_confined() {
             return Ok(());
@@ -75,13 +76,12 @@ impl Mqtt {
         let routes = self.routes();
         let mut claims = routes.claims.iter();
         if claims.any(|(topic, _)| edge.check_topic(topic).is_ok()) {
-            Ok(())
-        } else {
-            edge.check_topic(&routes.default)
+            return Ok(());
         }
+        edge.check_topic(&routes.default)
     }
 
-    /// A hub publishes the will.
+    /// Checks that the edge node may write to the will's topic, because a hub publishes the will on its behalf.
     fn check_will(&self, edge: EdgeRights<'_>, will: Option<&Will>) -> Result<(), EdgeRefusal> {
         will.map_or(Ok(()), |it| {
             edge.check_topic(self.routes().topic_of(&it.message.name))

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use self::repeats::Unconfirmed;
+use self::repeats::UnconfirmedClients;
 use crate::coordinator::Coordinator;
 use crate::store::remove_stored;
 use crate::topics::{RETENTION, new_topic};
@@ -40,7 +40,7 @@ pub(crate) struct Events {
     pub(crate) dropped: AtomicU64,
     refusals: Mutex<Vec<Record>>,
     has_refusals: Notify,
-    unconfirmed: Unconfirmed,
+    unconfirmed: UnconfirmedClients,
 }
 
 /// Returns true if the topic for events exists, or is about to.
@@ -137,8 +137,10 @@ impl Mqtt {
         }
     }
 
-    /// A hub waits for the first client, so that a new cluster has all its nodes for the topic's replicas. An edge node may be
-    /// offline by then.
+    /// Creates the topic for events once it is needed, and keeps its mode up to date.
+    ///
+    /// A hub waits for the first client, so that all nodes of a new cluster have joined and can hold the topic's replicas.
+    /// An edge node does not wait, because it may be offline by then.
     async fn provide_events_topic(&self) {
         if !self.node.options.mqtt_events {
             return;

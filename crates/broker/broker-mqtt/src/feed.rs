@@ -26,14 +26,15 @@ use crate::lookup::{request, without_unresolved};
 use crate::route::RETRY_INTERVAL;
 
 const LIVE_WAIT: Duration = Duration::from_secs(30);
-/// The age from which a record of a gossip topic belongs to a backlog, and the time for which the first one waits for the others.
+/// The age from which a record of a gossip topic counts as part of a backlog.
 const LATE_AFTER: Duration = Duration::from_secs(1);
+/// The time for which the first record of such a backlog waits for the others.
 const LATE_PAUSE: Duration = Duration::from_millis(500);
 /// A catch-up read waits only while the live read is ahead in a partition that it cannot reach.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
 /// The time for which a catch-up read collects messages before it wakes their subscribers.
 const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
-/// Arrivals are admitted after this long without another one, or after the maximum.
+/// Subscribers that join far behind are admitted once no other has joined for this long, or after the maximum wait.
 const ARRIVAL_GAP: Duration = Duration::from_millis(25);
 const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Each read visits all subscribers that lag, so it should have at least as many records.
@@ -68,7 +69,7 @@ impl Feed {
         self.catch_up_wanted.notify_waiters();
     }
 
-    /// Collects the sessions of a returning fleet, so that they share a pass over the log.
+    /// Admits subscribers that join far behind in groups, so that a reconnecting fleet shares one pass over the log.
     async fn admit_arrivals(&self) -> Infallible {
         let count = || self.fanout.lock().arrivals();
         loop {
@@ -124,7 +125,7 @@ impl Mqtt {
         }
     }
 
-    /// Takes the inboxes of slow subscribers back if memory is short. Returns true if it still is.
+    /// Empties the inboxes of slow subscribers if memory is short. Returns true if it still is.
     pub(crate) fn shed_if_short(&self) -> bool {
         if self.meter.is_short() {
             self.retained_cache.clear();
@@ -180,8 +181,9 @@ impl Mqtt {
                 }
                 continue;
             };
+
             if let Some(polled) = self.read_chunk(feed, &from, LIVE_WAIT).await {
-                // When a link returns, the origin logs arrive one after the other. A pause lets one read merge them.
+                // When a network link recovers, the origin logs arrive one after the other. A pause lets one read merge them.
                 let chunk = self.chunk(topic, &from, &polled);
                 if self.is_late(&chunk)
                     && (last_late.replace(Instant::now()))
@@ -190,6 +192,7 @@ impl Mqtt {
                     sleep(LATE_PAUSE).await;
                     continue;
                 }
+
                 let dispatched = feed.fanout.lock().on_live(chunk);
                 self.counts.unnamed.fetch_add(dispatched.unnamed, Relaxed);
                 if dispatched.needs_catch_up {
@@ -221,7 +224,7 @@ impl Mqtt {
         }
     }
 
-    /// Reads on while its subscribers have room, so that each gets its scattered messages together. Returns their wakers.
+    /// Keeps reading while the subscribers have room, so that each gets its scattered messages together. Returns their wakers.
     async fn read_ahead(&self, feed: &Feed, kind: CatchUpStrategy, mut from: Cursor) -> Vec<Waker> {
         let until = Instant::now() + READ_AHEAD_MAX;
         let mut wakers = Vec::new();
@@ -245,7 +248,7 @@ impl Mqtt {
         }
     }
 
-    /// Returns `None` after a pause if the read has failed.
+    /// Reads the next chunk. If the read fails, pauses and returns `None`.
     async fn read_chunk(&self, feed: &Feed, from: &Cursor, wait: Duration) -> Option<PollResponse> {
         let topic = &feed.source.0;
         let mut polled = match self.poll_any_link(topic, from, wait).await {
@@ -256,6 +259,7 @@ impl Mqtt {
                 return None;
             }
         };
+
         let link = self.topics.by_id(polled.cursor.topic());
         self.drop_unverified_publishers(link, polled.records.iter_mut().map(|it| &mut it.record));
         polled.cursor = without_unresolved(&polled.cursor);
@@ -264,9 +268,11 @@ impl Mqtt {
                 || polled.cursor.has_reached(&without_unresolved(from)),
             "a feed's cursor moved back"
         );
+
         if polled.cursor == *from && !polled.unavailable.is_empty() {
             sleep(RETRY_INTERVAL).await;
         }
+
         for gap in &polled.gaps {
             let partition = gap.partition;
             let from = gap.from;
@@ -274,6 +280,7 @@ impl Mqtt {
             tracing::warn!(%topic, %partition, %from, %to, "records were deleted or damaged before an MQTT session had read them");
             self.counts.missed.fetch_add(to.since(from), Relaxed);
         }
+
         self.shed_if_short();
         Some(polled)
     }
@@ -303,12 +310,14 @@ impl Mqtt {
                 ..request(topic, from, wait)
             })
         };
+
         let polled = match poll(from).await {
             Err(FetchError::ForeignCursor) => poll(&Cursor::awaiting()).await,
             // A read that has waited for its topic begins at the first record.
             polled if self.topics.has_no_topic(from) => polled,
             polled => return polled,
         };
+
         let catalog = self.node.catalog();
         let current = catalog.topic(topic);
         let Some(at) = current.and_then(|it| catalog.restored_at(it.id)) else {

@@ -38,7 +38,8 @@ impl Mqtt {
         self.close_on(node, request).await
     }
 
-    /// A copy that stayed here would bring the session back after the cluster has ended it.
+    /// Uploads a session to the cluster, and deletes the local copy. A copy that stayed here would bring the session back
+    /// after the cluster has ended it.
     pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) -> Result<(), Outage> {
         let local = self.local_coordinator(&client).await?;
         let connection = local.and_then(|it| Some(it.header_of(&client)?.connection));
@@ -54,10 +55,13 @@ impl Mqtt {
                 let _ = self.call_once(LOCAL_PARTITION, end).await;
             }
         }
+
         if !wait_until(MOVE_WILL_TIMEOUT, &|| !self.has_due_will(&client)).await {
             return Box::pin(self.upload(&client, None)).await;
         }
-        // A later mark means that the cluster lacks the final state. Its upload would also take a deletion for the session's end.
+
+        // Delete the local copy only once it is no longer marked as changed. Until then the cluster lacks its final state, and
+        // the pending upload would mistake the deletion for the end of the session.
         for _ in 0..UPLOADS_MAX {
             self.upload_if_marked(&client).await?;
             if !self.mirror.is_marked(&client) {

@@ -43,6 +43,7 @@ impl Mqtt {
         let mut mismatches = 0;
         let mut in_contact_at = Instant::now();
         let mut heard_at = idle_at;
+
         loop {
             let (open, _) = self.connections.known_to(index);
             if open.is_empty() || self.node.cluster.has_majority() {
@@ -55,20 +56,23 @@ impl Mqtt {
                 let unknown = open.iter().filter(|it| !it.is_uploaded.load(SeqCst));
                 unknown.for_each(|it| it.began_alone.store(true, SeqCst));
             }
+
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
                 let owner = self.owner();
                 let digest = digest(open.iter().map(|it| it.id.number));
                 let request = Request::Heartbeat { owner, digest };
                 let reply = self.call_once(index, request).await;
+
                 if reply.is_ok()
                     && std::mem::replace(&mut heard_at, Instant::now()).elapsed() >= SILENCE_MAX
                 {
                     // Clients may have connected since the heartbeat was sent.
                     let (open, _) = self.connections.known_to(index);
                     let local = open.iter().filter(|it| it.is_local());
-                    local.for_each(|it| self.doubt_state(&it.client));
+                    local.for_each(|it| self.schedule_repeat(&it.client));
                 }
+
                 match reply {
                     Ok(Reply::Verdict(true)) => (is_known_idle, mismatches) = (open.is_empty(), 0),
                     Ok(_) => mismatches += 1,
@@ -77,6 +81,7 @@ impl Mqtt {
             } else {
                 heard_at = Instant::now();
             }
+
             if mismatches >= MISMATCHES_BEFORE_RECONCILING {
                 mismatches = 0;
                 self.reconcile(index).await;
@@ -88,7 +93,8 @@ impl Mqtt {
     async fn reconcile(&self, index: PartitionIndex) {
         let (handles, below) = self.connections.known_to(index);
         let mut open = Vec::from_iter(handles.iter().map(|it| it.id.number));
-        // Otherwise the cluster would publish the wills of local connections that ended properly.
+        // Also list the closed local connections whose end is not uploaded yet. Otherwise the cluster would publish their wills,
+        // even if they ended properly.
         open.extend(self.mirror.closed_numbers());
         let is_established = |it: &Arc<Handle>| it.is_established.load(SeqCst);
         let established = Vec::from_iter(handles.into_iter().filter(is_established));

@@ -1,4 +1,5 @@
-//! Carries the facts of a connection to its coordinator, and back to operators. A node of release 0.3.0 gets and gives none.
+//! Carries the details of a connection to its coordinator, and back to operators. A node of release 0.3.0 neither receives nor
+//! reports them.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl Mqtt {
             || (catalog.nodes_older_than(VERSION_OF_CONNECTION_INFO)).all(|it| it.id != node)
     }
 
-    /// Asks a coordinator for the facts of a connection. Returns none if it does not reply soon.
+    /// Asks a coordinator for the details of a connection. The result is empty if it does not reply soon.
     pub(crate) async fn connection_info(
         &self,
         index: PartitionIndex,

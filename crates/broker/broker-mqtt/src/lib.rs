@@ -121,14 +121,14 @@ pub struct Mqtt {
     attachments: Arc<FairPool>,
     /// Limits the reads of single records, so that they cannot overdraw the meter together.
     lookups: Semaphore,
-    /// As many again, so that a small retained message does not wait behind large ones.
+    /// A separate limit for small reads, so that a small retained message does not wait behind large ones.
     small_lookups: Semaphore,
     large_messages: LargeMessages,
     counts: Counts,
     activity: Arc<Activity>,
     events: Arc<Events>,
     system: SystemValues,
-    /// Lets one connection create a topic while a fleet arrives.
+    /// Held while a topic is created, so that only one connection does so when a whole fleet connects.
     creating: tokio::sync::Mutex<()>,
     will_checks: will_checks::WillChecks,
 }

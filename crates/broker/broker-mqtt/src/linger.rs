@@ -1,8 +1,10 @@
 //! Lets the QoS 0 publishes of all connections wait for a common sync (`--mqtt-linger`).
 //!
-//! They wait in their sessions until the end of the node's current period. The rounds that then begin are merged into one publish
-//! for each topic, so that its leader and its followers sync once. Another client's message to the name of a waiting retained one
-//! waits behind it, or the older value would stay.
+//! The publishes wait in their sessions until the end of the node's current period. The rounds that begin then are merged
+//! into one publish for each topic, so that its leader and its followers sync once.
+//!
+//! A waiting retained message *holds* its name. Another client's message to that name waits behind it, because the older value
+//! would otherwise be stored last and win.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +33,11 @@ const OVERHEAD_BYTES: usize = 384;
 const MERGE_DELAY: Duration = Duration::from_millis(10);
 /// Rounds are merged for this fraction (1/n) of a period after its end, because retained messages need a second publish.
 const MERGING_SHARE: u32 = 4;
-/// The time after its period in which a retained message must begin to be stored, or else loses its name. Its connection may
-/// have failed, or may wait for a name in turn.
+/// The time after its period within which storing a retained message must begin, or its hold on the name ends. Its connection
+/// may have failed, or may itself be waiting for a name.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-type Published = Result<PublishOutcome, PublishError>;
+type PublishResult = Result<PublishOutcome, PublishError>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Linger {
@@ -55,7 +57,7 @@ struct Hold {
 
 /// Releases the names that a round's client holds when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct NameHoldGuard<'a> {
     linger: &'a Linger,
     client_hash: i32,
     round: &'a [Publication],
@@ -73,7 +75,7 @@ struct Period {
 struct MergedPublish {
     records: Vec<Record>,
     /// The number of records of each round, and the channel for their outcome. It is dropped if they must be published alone.
-    rounds: Vec<(usize, oneshot::Sender<Published>)>,
+    rounds: Vec<(usize, oneshot::Sender<PublishResult>)>,
 }
 
 impl Mqtt {
@@ -102,8 +104,8 @@ impl Mqtt {
         &'a self,
         client: &[u8],
         round: &'a [Publication],
-    ) -> Turn<'a> {
-        let turn = Turn {
+    ) -> NameHoldGuard<'a> {
+        let turn = NameHoldGuard {
             linger: &self.linger,
             client_hash: murmur2(client),
             round,
@@ -112,7 +114,7 @@ impl Mqtt {
             sleep(first.until.since(self.node.now())).await;
             // Adds up the pauses instead of reading the clock, so that a stall of the whole node does not count.
             let mut waited = Duration::ZERO;
-            // A later hold is that of a later message.
+            // A hold with a later end belongs to a later message, which this round need not wait for.
             while let Some(hold) = turn.foreign_hold().filter(|it| it.until == first.until)
                 && (hold.is_storing || waited < HOLD_MAX)
             {
@@ -129,7 +131,7 @@ impl Mqtt {
         &self,
         publish: Publish,
         may_linger: bool,
-    ) -> BoxFuture<'_, Published> {
+    ) -> BoxFuture<'_, PublishResult> {
         let alone = |publish| {
             self.publish
                 .publish_each(publish, Acks::Usual, Permit::Node)
@@ -154,7 +156,7 @@ impl Mqtt {
         })
     }
 
-    fn merge_round(&self, publish: &Publish) -> oneshot::Receiver<Published> {
+    fn merge_round(&self, publish: &Publish) -> oneshot::Receiver<PublishResult> {
         let (reply, outcome) = oneshot::channel();
         let mut merging = self.linger.merging.lock();
         let merged = merging.entry(publish.topic.clone()).or_default();
@@ -197,7 +199,7 @@ impl Linger {
     }
 }
 
-impl Turn<'_> {
+impl NameHoldGuard<'_> {
     fn names(&self) -> impl Iterator<Item = i32> {
         (self.round.iter()).map(|it| murmur2(it.message.name.as_bytes()))
     }
@@ -220,7 +222,7 @@ impl Turn<'_> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for NameHoldGuard<'_> {
     fn drop(&mut self) {
         let mut held = self.linger.held.lock();
         for name in self.names() {
@@ -258,6 +260,7 @@ impl MergedPublish {
             records,
             mut rounds,
         } = self;
+
         let cancelled = async {
             for (_, reply) in &mut rounds {
                 reply.closed().await;
@@ -269,17 +272,20 @@ impl MergedPublish {
             () = cancelled => return,
             published = service.publish_each(publish, Acks::Usual, Permit::Node) => published,
         };
+
         let (receipts, error) = match published {
             Ok(outcome) => (outcome.receipts, outcome.refusal),
             Err(error) => (Vec::new(), Some(error)),
         };
+
         let is_lasting =
             |it: &PublishError| refusal(it.code(), it).reason != RefusalReason::Unavailable;
         let mut all = receipts.into_iter();
         for (count, reply) in rounds {
             let receipts = Vec::from_iter((0..count).map(|_| all.next().flatten()));
             let stored = receipts.iter().flatten().count();
-            // A lasting refusal may concern another client's message.
+            // A permanent refusal may have been caused by another client's message. Dropping the reply makes the round
+            // retry alone.
             if stored > 0 || !error.as_ref().is_some_and(is_lasting) {
                 let refusal = error.clone().filter(|_| stored < count);
                 drop(reply.send(Ok(PublishOutcome { receipts, refusal })));

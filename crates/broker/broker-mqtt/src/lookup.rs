@@ -114,6 +114,7 @@ impl Mqtt {
         if let Some(found) = shared() {
             return Ok(found);
         }
+
         let is_small = bytes.is_some_and(|it| it <= SMALL_LOOKUP_BYTES)
             && !self.meter.has_twice_its_capacity();
         let turns = if is_small {
@@ -133,9 +134,12 @@ impl Mqtt {
             turn = turn => (turn.ok(), self.meter.clone()),
             meter = self.until_overdraft(tenant) => (None, meter),
         };
+
+        // Another session may have read the message during the wait.
         if let Some(found) = shared() {
             return Ok(found);
         }
+
         let mut sorted = positions.to_vec();
         sorted.order();
         let mut found = SortedMap::new();
@@ -147,6 +151,7 @@ impl Mqtt {
             if found.contains_key(first) {
                 continue;
             }
+
             let following = sorted
                 .get(sorted.partition_point(|it| it < first)..)
                 .unwrap_or_default();
@@ -154,12 +159,13 @@ impl Mqtt {
             let mut records = self.read_run(*first, run.last().unwrap_or(first)).await?;
             let topic = self.topics.by_id(first.link);
             self.drop_unverified_publishers(topic, records.iter_mut().map(|it| &mut it.record));
+
             found.insert(*first, None);
             for record in &records {
                 let at = Position::of(first.link, record);
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
                     let entry = SharedMessage::of(first.link, record, &meter);
-                    // Another user's subscriber must not keep the overdraft.
+                    // Do not share a message that uses this user's overdraft. Another user's subscriber could keep it occupied.
                     let entry = if meter.is_overdraft() {
                         entry
                     } else {
@@ -187,6 +193,7 @@ impl Mqtt {
         else {
             return Ok((Vec::new(), run.len()));
         };
+
         let bytes = request.max_records * RECORD_BYTES_GUESS;
         request.max_bytes = ReadAllowance::new(bytes.clamp(BATCHES_BYTES_MIN, READ_BYTES));
         let read = self
@@ -198,6 +205,7 @@ impl Mqtt {
             }
             _ => return Ok((Vec::new(), run.len())),
         };
+
         let offset = response
             .cursor
             .position(first.partition)
@@ -211,7 +219,8 @@ impl Mqtt {
         Ok((batches.collect(), covered.max(1)))
     }
 
-    /// Returns those of `ids` that a topic has stored after `from`. Unlike a topic's memory of ids, this works after any time.
+    /// Returns the subset of `ids` that a topic has stored after `from`. Unlike the topic's deduplication window, this has
+    /// no time limit.
     pub(crate) async fn find_ids(
         &self,
         topic: &TopicName,

@@ -1,7 +1,8 @@
 //! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
 //!
-//! The cluster keeps a will until this node has published it, and publishes it if this node is lost or late. The local log records
-//! that the cluster has it. So a copy without that will shows, even after a restart, that the cluster has published it.
+//! The cluster keeps a copy of each will until this node has published it. It publishes the will itself if this node is lost or
+//! late. The local log records that the cluster has the will. If the cluster's copy of the session later lacks it, this node
+//! therefore knows, even after a restart, that the cluster has published it.
 
 mod download;
 mod marks;
@@ -34,7 +35,7 @@ pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a connect waits for the cluster's copy. It covers a failover, because the client would otherwise hear that
 /// its session is gone.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of subscriptions up to which a change of them waits for the cluster. Each upload has them all.
+/// The number of subscriptions up to which a change of subscriptions waits for its upload. Each upload contains all of them.
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
 const WILL_GRACE_SECONDS: u32 = 5;
@@ -183,14 +184,15 @@ impl Mqtt {
             local = self.export_own(client).await?;
         }
 
-        // A hand-over may have removed the mark, and then the local session, since the caller read it. That is not the session's end.
+        // Read the mark again. A hand-over may have removed it, and then the local session, since the caller read it. A session
+        // that is missing for that reason has not ended.
         let marked = self.mirror.mark_of(client).and_then(|it| it.closed);
         match (local, closed.filter(|it| marked == Some(*it))) {
             (Some(session), _) => self.offer(client, session).await,
             (None, Some(id)) => {
                 let index = self.prepare_upload(client).await?;
                 if self.call_once(index, deletion(client, id)).await? == Reply::Missing {
-                    self.doubt_state(client);
+                    self.schedule_repeat(client);
                 }
                 Ok(())
             }
@@ -228,12 +230,15 @@ impl Mqtt {
         let handle = self.connections.get(id);
         match &handle {
             Some(handle) => handle.is_offered.store(true, SeqCst),
-            // It has closed since the export, and has marked the session again.
+            // The connection has closed since the export, and has marked the session for another upload.
             None if session.header.is_online() => return Ok(()),
             None => {}
         }
-        let local = self.coordinators.get(LOCAL_PARTITION);
-        let local = local.ok_or(Outage::NoLeader)?;
+
+        let local = self
+            .coordinators
+            .get(LOCAL_PARTITION)
+            .ok_or(Outage::NoLeader)?;
         // In this order, because a will that is due cannot become a copied one.
         let time = self.node.time();
         let is_will_copied = local.is_will_copied(client);
@@ -242,6 +247,7 @@ impl Mqtt {
         if is_closed && !self.mirror.is_final.load(SeqCst) {
             defer_will(&mut session.header, is_will_copied, time);
         }
+
         let is_offline = !session.header.is_online();
         let has_will = session.header.will.is_some();
         let implied = Tombstone::implied_by(&session.header);
@@ -252,6 +258,7 @@ impl Mqtt {
             session,
             is_known,
         };
+
         match self.call_once(index, request).await? {
             Reply::Full => return Err(Outage::NoLeader),
             Reply::Lost if is_closed => self.drop_will(client, id).await?,
@@ -286,7 +293,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Deletes a copy that has lost against a later connection. That one must reconnect if the cluster has `merged` the copy into it.
+    /// Deletes a copy that a later connection has superseded. If the cluster has `merged` the copy into that connection's
+    /// session, the connection is evicted, so that its client reconnects.
     async fn discard_copy(
         &self,
         client: &ClientId,
@@ -304,7 +312,7 @@ impl Mqtt {
         }
 
         self.delete_locally(client, id).await?;
-        self.doubt_state(client);
+        self.schedule_repeat(client);
         Ok(())
     }
 
@@ -327,7 +335,8 @@ impl Mqtt {
         self.call_once(LOCAL_PARTITION, export).await.map(drop)
     }
 
-    /// Drops the will of a closed connection, because the cluster has published it. Keeps one that must replace a later value.
+    /// Drops the will of a closed connection, because the cluster has published it. Keeps the will if it still has to
+    /// replace a later retained value on this node.
     async fn drop_will(&self, client: &ClientId, id: ConnectionId) -> Result<(), Outage> {
         self.mirror.forget_closed(client);
         if Box::pin(self.outlasts_will(client)).await {
@@ -361,7 +370,7 @@ impl Mqtt {
         match self.call_once(LOCAL_PARTITION, request).await? {
             Reply::Occupied(replaced) => {
                 self.evict_own(replaced, Eviction::Superseded).await;
-                self.doubt_state(client);
+                self.schedule_repeat(client);
             }
             Reply::Merged(later) => self.evict_own(later, Eviction::Outdated).await,
             _ => {}
@@ -378,7 +387,8 @@ fn on_uploaded(handle: &Handle, has_will: bool) {
     }
 }
 
-/// Lets the next node keep the ids of a copy's open publishes, if its connection can change them no more.
+/// Sets whether the next node may keep the packet ids of a copy's open publishes. It may only if the connection is closed, and
+/// so can no longer change them.
 fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
     *state = if is_closed && *state != PacketIdState::Unknown {
         PacketIdState::Inherited

@@ -42,7 +42,7 @@ pub(crate) struct Handle {
     pub(crate) began_alone: AtomicBool,
     /// Set once the session's home has accepted the connection.
     pub(crate) is_established: AtomicBool,
-    /// Set once a copy of a local session was sent to the cluster, and once the cluster has accepted one.
+    /// Set once a copy of a local session was sent to the cluster. `is_uploaded` is set once the cluster has accepted one.
     pub(crate) is_offered: AtomicBool,
     pub(crate) is_uploaded: AtomicBool,
     pub(crate) task: AtomicWaker,
@@ -119,6 +119,7 @@ impl Registration {
         let partition = partition_of(&client);
         let (last, all) = &mut *service.connections.0.lock();
         *last += 1;
+
         let handle = Arc::new(Handle {
             client,
             id: ConnectionId {
@@ -145,6 +146,7 @@ impl Registration {
             eviction: OnceLock::new(),
             closed: SetOnce::new(),
         });
+
         all.insert(*last, Arc::clone(&handle));
         Self {
             service: Arc::clone(service),

@@ -34,7 +34,7 @@ use crate::system::is_reserved;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
-/// More than the names of one read can take.
+/// More memory than the names of one read can need.
 const ROOM_BYTES_MIN: usize = 2 << 20;
 
 /// By the name of the companion.
@@ -57,7 +57,7 @@ pub(crate) struct RetainedTable {
     /// The start of the companion, and the time at which it was looked up.
     start: Option<(Cursor, Instant)>,
     expired_at: Option<Instant>,
-    /// The memory that the names need which were left out for lack of it.
+    /// The memory that the names would need which were left out because memory was short.
     lacking_bytes: usize,
 }
 
@@ -85,6 +85,7 @@ impl KeyTable for RetainedTable {
             generation_of: &|link| read.cursor.generation_of(link),
             may_reorder: read.may_reorder,
         };
+
         let mut skipped = 0;
         for record in &read.polled.records {
             let tenant = node.tenants.of_record(&record.record);
@@ -98,10 +99,12 @@ impl KeyTable for RetainedTable {
             }
             self.memory.set(self.index.bytes());
         }
+
         if skipped > 0 {
             let topic = &read.topic.name;
             tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
         }
+
         // These records may have expired long ago.
         self.expired_at.take_if(|_| read.is_backlog);
         self.make_room(node.time());
@@ -159,7 +162,7 @@ impl Mqtt {
             Some(companion) => self.lock_index(&companion, freshness).await.map(Some),
             None => Ok(None),
         };
-        // In this order, a topic without a leader delays no other.
+        // Lock the default topic's index last, so that a topic without a leader does not hold it and delay other topics.
         let own = lock(Some(topic)).await?;
         let inherited = lock(Some(&routes.default).filter(|it| *it != topic)).await?;
         Ok(look(RetainedView {

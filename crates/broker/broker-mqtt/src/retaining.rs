@@ -1,7 +1,7 @@
 //! Stores messages that have the retain flag: first in the companion, and then in their topic.
 //!
-//! In the other order, a subscription that begins between the two writes would get neither. So a message that its topic refuses
-//! is already retained, and its name gets the previous value back.
+//! In the other order, a subscription that begins between the two writes would get neither. A message is therefore already
+//! retained when its topic refuses it, and the previous value of its name must then be restored.
 
 use broker_api::error::{PublishError, TopicError};
 use broker_partitions::node::tenants::{budget_of, with_tenant};
@@ -52,19 +52,13 @@ impl Mqtt {
         let companion = self.companion(&topic.name);
         let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
-            // Its check has just updated the index.
+            // The check of the will has just updated the index.
             Some(RetainedWill::Due(_)) => Freshness::Known,
             _ => Freshness::Current,
         };
         let state = self.lock_index(&companion, freshness).await?;
         let memory = budget_of(&self.node.budget.sessions, state.memory.room());
-        let mut retained = admit(
-            &state.index,
-            (publisher, memory),
-            topic,
-            &messages,
-            outcomes,
-        );
+        let mut retained = admit(&state.index, publisher, memory, topic, &messages, outcomes);
         drop(state);
         let records = retained.iter().map(|it| it.message.clone()).collect();
         let copies = self.append(&companion.name, records, outcomes).await?;
@@ -85,7 +79,8 @@ impl Mqtt {
 
     fn missing_companion(&self, topic: &Topic) -> Refusal {
         let name = &topic.name;
-        // Unlike an outage, this refusal lets the messages take the route that their names have now.
+        // A deleted topic is not reported as an outage, so that the messages are routed again to the topic that has their
+        // names now.
         if self.node.catalog().is_deleted(topic.id) {
             let error = TopicError::Unknown(name.into());
             return refusal(error.code(), error);
@@ -119,7 +114,7 @@ impl Mqtt {
         appended.await.map(drop)
     }
 
-    /// Gives each name whose last message was refused the value before it, unless another client has replaced that message.
+    /// Restores the previous value of each name whose last message was refused, unless another client has replaced that message.
     async fn revert(
         &self,
         topic: &TopicName,
@@ -129,16 +124,19 @@ impl Mqtt {
         let Some(companion) = self.companion(topic) else {
             return Ok(());
         };
+
         let mut by_name = SortedMap::<&str, Vec<_>>::new();
-        for it in retained {
-            let name = &it.message.publication.message.name;
-            by_name.entry(name).or_default().push(it);
+        for replacement in retained {
+            let name = &replacement.message.publication.message.name;
+            by_name.entry(name).or_default().push(replacement);
         }
+
         let is_stored = |it: &&&Replacement<'_>| is_ok(outcomes, it.message.index);
         for (name, all) in by_name {
             let Some(last) = all.last().filter(|it| !is_stored(it)) else {
                 continue;
             };
+
             let latest = self.retained_index(&companion).await?.index.latest(name);
             if let Some(latest) = latest
                 && let Some(current) = self.record_at(latest.position).await?
@@ -146,6 +144,7 @@ impl Mqtt {
             {
                 continue;
             }
+
             let earlier = match (all.iter().rfind(is_stored), last.previous) {
                 (Some(stored), _) => Some(stored.message.record.clone()),
                 (None, Some(position)) => self.record_at(position).await?,
@@ -172,7 +171,8 @@ impl Mqtt {
 /// Returns the messages to retain, and refuses those that exceed the user's memory or the topic's limit.
 fn admit<'a>(
     index: &RetainedIndex,
-    (publisher, memory): (&Publisher, Budget),
+    publisher: &Publisher,
+    memory: Budget,
     topic: &Topic,
     messages: &[Pending<'a>],
     outcomes: &mut [Outcome],
@@ -181,6 +181,7 @@ fn admit<'a>(
     let mut names = 0;
     let mut bytes = 0;
     let mut admitted = Vec::new();
+
     for pending in messages.iter().filter(|it| it.publication.message.retain) {
         let message = &pending.publication.message;
         let previous = value_of(index, pending);
@@ -195,6 +196,7 @@ fn admit<'a>(
         } else {
             Ok(())
         };
+
         let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
         let max = topic.max_message_bytes();
         if size > max {
@@ -206,6 +208,7 @@ fn admit<'a>(
         } else {
             names += usize::from(is_new);
             bytes += cost;
+
             let name = &message.name;
             let mut message = pending.clone();
             match &publisher.will {
@@ -223,8 +226,8 @@ fn admit<'a>(
     admitted
 }
 
-/// Names its copy in each retained message, so that a session can tell whether it is older than a replayed value. A message at its
-/// topic's limits goes without.
+/// Adds a header to each retained message that points to its copy in the companion. A session uses it to tell whether the message
+/// is older than a replayed value. A message that is close to its topic's limits gets no such header.
 fn link_to_copies(messages: &mut [Pending<'_>], copies: Receipts, topic: &Topic) {
     let bytes_max =
         (topic.max_message_bytes()).saturating_sub(BATCH_OVERHEAD_BYTES + LATE_HEADERS_BYTES);

@@ -94,8 +94,10 @@ impl Mqtt {
         })
     }
 
-    /// A session does not store its token's roles. They allowed the will at CONNECT, so it holds while the user could still
-    /// publish it with one of its issuer's roles.
+    /// Returns the rights for the will of a user who logged in with an issuer's token.
+    ///
+    /// A session does not store the token's roles, which allowed the will at CONNECT. So the will stays allowed as long as
+    /// the user could publish it with any role of that issuer.
     fn rights_of_token_user(
         &self,
         catalog: &Arc<Catalog>,
@@ -176,10 +178,9 @@ impl Rights {
             && matches!(&*message.payload, b"0" | b"1")
             && message.properties.is_none();
         if is_own_state && self.may_report_state(topic, name) {
-            Ok(())
-        } else {
-            self.check_write(topic, name)
+            return Ok(());
         }
+        self.check_write(topic, name)
     }
 
     /// Returns true if the client may write any name, and no rule denies this one.
@@ -230,6 +231,7 @@ impl Rights {
         let Some(rights) = &self.0 else {
             return Ok(());
         };
+
         let (filter, names) = match &share {
             Some(share) => (&share.filter, Names::Each(&share.filter)),
             None if rights.tolerates(Read, Names::Some(filter)) => return Ok(()),
@@ -241,6 +243,7 @@ impl Rights {
         {
             return Err(lacking(rights, "read", filter.as_str()));
         }
+
         match share.map(|it| Resource::Group(it.group)) {
             Some(group) if !rights.rules().allow(rights.subject(), Read, group) => {
                 Err(Refusal::new(

@@ -52,7 +52,7 @@ impl Mqtt {
         }
     }
 
-    /// Creates a coordinator's log unless it exists, which ends the possibility of a rollback.
+    /// Creates a coordinator's log unless it exists. After that, the cluster cannot be rolled back to a release without MQTT.
     pub(crate) async fn prepare(&self, index: PartitionIndex) -> Result<(), Outage> {
         let node = &*self.node;
         let remote = &self.remote;
@@ -118,12 +118,14 @@ impl Mqtt {
             if index == LOCAL_PARTITION {
                 return self.serve(index, request, info.unwrap_or_default()).await;
             }
+
             let at = SESSIONS
                 .locate_partition(&self.node.catalog(), index)
                 .ok_or(Outage::NoLeader)?;
             if at.node == self.node.id() {
                 return self.serve(index, request, info.unwrap_or_default()).await;
             }
+
             let coordinator = at.partition;
             let request = request.encode().into();
             let request = match info.filter(|_| self.knows_connection_info(at.node)) {
@@ -137,6 +139,7 @@ impl Mqtt {
                     request,
                 },
             };
+
             let limit = self.remote.request_timeout(at.node) + REPLY_TIMEOUT;
             let invalid = || unexpected_response(at.node).into_cause();
             match at.request(&self.remote, request, limit).await {

@@ -22,7 +22,7 @@ use crate::{Mqtt, refusal};
 
 /// Lets a member that is joining store its subscription, so that its queue is not deleted under it.
 const CLEAN_UP_DELAY: Duration = Duration::from_secs(5);
-/// The delay doubles after each failure, so they last for over an hour.
+/// The number of attempts to delete a queue. The delay doubles after each failure, so they span more than an hour.
 const CLEAN_UP_ATTEMPTS: u32 = 10;
 
 pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
@@ -45,14 +45,16 @@ impl Mqtt {
             if is_first {
                 self.delete_queue(name.clone()).await;
             }
+
             let new = NewQueue {
                 name,
                 topic: Some((topic.clone(), ReadStart::Cursor(Cursor::clone(start)))),
                 settings: Default::default(),
             };
             let request = GroupRequest::Queue(Box::new(QueueRequest::Create(new)));
+
             match self.groups.call_group(request).await {
-                // An operator has changed its settings.
+                // `Exists` means that an operator has changed the queue's settings.
                 Ok(_) | Err(GroupError::Queue(QueueError::Exists)) => {}
                 Err(GroupError::Quota(why)) => return Err(Refusal::new(RefusalReason::Quota, why)),
                 Err(error) if error.code().is_transient() => {
@@ -97,7 +99,7 @@ impl Mqtt {
         are_deleted
     }
 
-    /// Returns `None` if no member is known, but a coordinator has not replied.
+    /// Returns whether any session is a member. Returns `None` if no member is known, but a coordinator has not replied.
     async fn has_members(&self, share: &Filter) -> Option<bool> {
         let indexes = all_logs().filter(|it| self.has_log(*it));
         let replies =

@@ -93,6 +93,7 @@ impl Mqtt {
         } else {
             Some(Box::pin(self.wait_for_lingering(&publisher.client, round)).await)
         };
+
         let time = self.node.time();
         let mut outcomes = vec![Ok(()); round.len()];
         let mut stopped = None;
@@ -106,6 +107,7 @@ impl Mqtt {
                     .rights
                     .check_publish(&publisher.client, topic, message),
             };
+
             let is_fatal = publisher.stops_at_refusal || message.qos == Qos::AtMostOnce;
             if let (Err(why), Some(handle)) = (&*outcome, &publisher.connection)
                 && stopped.is_none()
@@ -116,10 +118,12 @@ impl Mqtt {
                 *outcome = Ok(());
                 continue;
             }
+
             if let Err(why) = self.access.check_confinement(topic) {
                 *outcome = Err(Refusal::new(RefusalReason::NotAuthorized, why));
             }
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
+
             if outcome.is_ok() {
                 let mut record = message.to_record(publisher.client.clone(), time);
                 if publication.id.is_some_and(|it| it.is_of_will()) {
@@ -130,6 +134,7 @@ impl Mqtt {
                     *outcome = Err(too_many_properties());
                     continue;
                 }
+
                 by_topic.entry(topic).or_default().push(Pending {
                     index,
                     publication,
@@ -137,6 +142,7 @@ impl Mqtt {
                 });
             }
         }
+
         for (name, messages) in by_topic {
             let indexes = Vec::from_iter(messages.iter().map(|it| it.index));
             match self
@@ -237,6 +243,7 @@ impl Mqtt {
             if part.is_empty() {
                 continue;
             }
+
             let publish = Publish::new(topic, part.iter().map(|it| it.record.clone()).collect());
             let may_linger = part
                 .iter()
@@ -246,10 +253,13 @@ impl Mqtt {
             let Err(error) = remove_stored(published, &mut part, note) else {
                 continue;
             };
-            // An earlier attempt has stored these. Release 0.4.0 also compares their times of expiry and their copies.
+
+            // An earlier attempt has stored these messages. Release 0.4.0 reports that as an error, because it also compares
+            // their expiry times and the positions of their copies.
             if error == PublishError::IdReused {
                 continue;
             }
+
             let refused = refusal(error.code(), &error);
             if refused.reason == RefusalReason::Unavailable {
                 if !prepare_retry(&error, &mut part) || !failover.wait(&self.node).await {

@@ -142,6 +142,7 @@ impl Mqtt {
             ("subscriptions/count", subscriptions),
             ("retained messages/count", self.retained.messages()),
         ];
+
         let counters = [
             ("messages/received", &system.received.packets),
             ("messages/sent", &system.sent.packets),
@@ -153,6 +154,7 @@ impl Mqtt {
             ("publish/bytes/received", &system.received.payload_bytes),
             ("publish/bytes/sent", &system.sent.payload_bytes),
         ];
+
         let version = concat!("hark version ", env!("CARGO_PKG_VERSION"));
         let uptime = format!("{} seconds", now.since(system.started).as_secs());
         let mut texts = vec![("version", version.to_owned()), ("uptime", uptime)];

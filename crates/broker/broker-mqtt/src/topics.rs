@@ -193,10 +193,10 @@ impl Mqtt {
         rights: &Rights,
     ) -> Result<Arc<Topic>, TopicError> {
         let options = &self.node.options;
-        if self.topics.by_name(name).is_none()
+        let should_create = self.topics.by_name(name).is_none()
             && name.as_str() == DEFAULT_TOPIC
-            && self.topics.would_create(name)
-        {
+            && self.topics.would_create(name);
+        if should_create {
             if !rights.may_create(name) {
                 let denied = PermissionError::AutoCreate(Box::new(name.clone()));
                 return self
@@ -208,14 +208,17 @@ impl Mqtt {
                         error => error,
                     });
             }
+
             if options.default_mode == Mode::Gossip && !self.node.can_propose() {
                 return self.topics.topic_to_publish(name, Permit::Node).await;
             }
+
             let mut new = new_topic(name.clone(), options.default_mode);
             let has_default = options.topic_defaults.retention.is_some();
             new.settings.retention = (!has_default).then_some(RETENTION);
             unless_exists(self.topics.create_topic(new, Permit::Node).await)?;
         }
+
         self.topics.find_topic(name).await
     }
 
@@ -242,7 +245,7 @@ impl Mqtt {
     }
 }
 
-/// Has one partition, because applications rely on the order across names.
+/// Returns the definition of a topic. In leader mode it has one partition, because applications rely on the order across names.
 pub(crate) fn new_topic(name: TopicName, mode: Mode) -> NewTopic {
     NewTopic {
         mode,

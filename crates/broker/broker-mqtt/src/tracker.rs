@@ -1,7 +1,7 @@
-//! Follows the records of one coordinator: keeps the facts of its connections, and queues their events.
+//! Follows the records of one coordinator: keeps the details of its connections, and queues their events.
 //!
-//! All are stored in a header of the records, which release 0.3.0 ignores. So they raise no version, and a new coordinator
-//! knows which events its predecessor may not have published.
+//! This state is stored in a header of the records, which release 0.3.0 ignores. So it needs no new cluster version, and a new
+//! coordinator knows which events its predecessor may not have published.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -138,7 +138,8 @@ impl Tracker {
         self.legacy_tombstones.insert(client.clone(), tombstone);
     }
 
-    /// Returns false for the cluster's copy of a local session, whose node reports all but its own death.
+    /// Returns true if this coordinator publishes the event. For a session in a local log, the node publishes the events
+    /// itself, and the cluster reports only the loss of that node.
     fn is_own(&self, event: &Event) -> bool {
         self.is_local
             || event.endpoint.is_none_or(|it| !it.is_local)

@@ -16,12 +16,12 @@ const PENDING_MAX: usize = 1_024;
 /// The pending checks, in the order in which they are due.
 #[derive(Debug)]
 pub(crate) struct WillChecks {
-    sender: mpsc::Sender<Check>,
-    receiver: Mutex<mpsc::Receiver<Check>>,
+    sender: mpsc::Sender<PendingCheck>,
+    receiver: Mutex<mpsc::Receiver<PendingCheck>>,
 }
 
 #[derive(Debug)]
-struct Check {
+struct PendingCheck {
     due: Instant,
     client: ClientId,
     header: SessionHeader,
@@ -42,12 +42,12 @@ impl Mqtt {
 
         let will = header.will.as_ref().map(|it| &it.message);
         if will.is_some_and(|it| it.retain && it.size() <= RESTORABLE_WILL_BYTES_MAX) {
-            let check = Check {
+            let check = PendingCheck {
                 due: Instant::now() + TRANSIT_TIME_MAX,
                 client: client.clone(),
                 header,
             };
-            // If the queue is full, the first check has to do.
+            // If the queue is full, the second check is skipped.
             drop(self.will_checks.sender.try_send(check));
         }
     }

@@ -50,7 +50,7 @@ impl Mqtt {
         while is_foreign && began.elapsed() < self.rejoin_timeout(is_local) {
             sleep(RETRY_INTERVAL).await;
         }
-        // Otherwise the device's last messages would follow its will.
+        // Wait until late messages are republished. Otherwise the device's last messages would follow its will.
         while is_local
             && self.has_late_messages(&due.will.message.name)
             && began.elapsed() < CATCH_UP_TIMEOUT
@@ -171,8 +171,10 @@ impl Mqtt {
         self.store_will(&due, header, true).await
     }
 
-    /// Stores a will, unless it would replace a newer retained value. One that `may_follow_cluster`, which may have
-    /// published it before, has a date, and so an id of its own.
+    /// Stores a will, unless it would replace a newer retained value.
+    ///
+    /// `may_follow_cluster` means that the cluster may already have published this will. It then gets a date, which gives it a
+    /// message id of its own.
     async fn store_will(
         &self,
         due: &DueWill,
@@ -184,27 +186,31 @@ impl Mqtt {
         let Some(companion) = companion.filter(|_| message.retain) else {
             return self.append_will(due, header, None).await;
         };
+
         let is_dated = !companion.needs_leaders();
         let checked_at = if is_dated {
             None
         } else {
             Some(self.end_of(&companion.name).await?)
         };
+
         let state = self.retained_index(&companion).await?;
         let latest = state.index.latest(&message.name);
         drop(state);
         if let Some(latest) = latest
-            && self.is_overtaken(due, header, (&companion, latest)).await?
+            && self.is_overtaken(due, header, &companion, latest).await?
         {
             tracing::debug!(client = %due.client, name = %message.name, "dropped a late MQTT will, because its name has a newer retained message");
             return Ok(());
         }
+
         // The will replaces the value that this node has, and not one that is still on its way from another.
         let date = match latest.filter(|_| is_dated || may_follow_cluster) {
             Some(latest) => Some(self.date_after(latest, due, header).await?),
             None => is_dated.then_some(header.connected_at),
         };
         self.append_will(due, header, date).await?;
+
         if let Some(from) = checked_at
             && let Err(why) = self
                 .repeat_replaced(due, WillGuard::of(header), &companion.name, &from)
@@ -215,7 +221,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns the date of a will that replaces `latest`. If that is the same will, the repeat gets its date, and so its id.
+    /// Returns the date for a will that replaces `latest`. If `latest` is the same will, returns its date, so that the
+    /// repeat also gets the same message id.
     async fn date_after(
         &self,
         latest: LatestRecord,
@@ -234,8 +241,8 @@ impl Mqtt {
         Ok(latest.timestamp.after(Duration::from_millis(1)))
     }
 
-    /// Returns true if the will that the cluster has published for a client does not replace the value that this node has stored.
-    /// The cluster dates a will by the last value that has reached it.
+    /// Returns true if this node's retained value is still the latest after the cluster has published the client's will. That can
+    /// happen because the cluster dates a will by the last value that has reached it.
     pub(crate) async fn outlasts_will(&self, client: &str) -> bool {
         let began = Instant::now();
         while self.has_own_value(client).await == Some(true) {
@@ -277,6 +284,7 @@ impl Mqtt {
         let Some(rights) = self.rights_of_will(due) else {
             return Ok(());
         };
+
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
             user: due
@@ -296,6 +304,7 @@ impl Mqtt {
             id: Some(due.connection.will_id(date)),
             search_from: self.search_start(due, header).await,
         };
+
         if let Some(Err(why)) = self.store(&publisher, &[will]).await?.pop() {
             tracing::warn!(client = %due.client, %why, "an MQTT will was refused");
         }
@@ -308,7 +317,8 @@ impl Mqtt {
         &self,
         due: &DueWill,
         header: &SessionHeader,
-        (companion, latest): (&Topic, LatestRecord),
+        companion: &Topic,
+        latest: LatestRecord,
     ) -> Result<bool, Refusal> {
         if latest.timestamp <= header.connected_at {
             return Ok(false);

@@ -26,7 +26,7 @@ use crate::throttling::Throttling;
 
 /// The number of buffers that a connection writes before it lets other tasks run.
 const WRITES_PER_TURN: usize = 16;
-/// The reads with which a connection that must end looks for a DISCONNECT that has already arrived.
+/// The maximum number of reads with which a closing connection looks for a DISCONNECT that has already arrived.
 const LAST_READS_MAX: usize = 8;
 /// The time that a client has to read the last packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,7 +37,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// The result of the handshake.
 #[derive(Debug)]
-pub(crate) struct Established {
+pub(crate) struct EstablishedSession {
     pub(crate) session: MqttConnection,
     pub(crate) input: Input,
     pub(crate) decoder: Decoder,
@@ -46,16 +46,16 @@ pub(crate) struct Established {
     pub(crate) connack: BytesMut,
 }
 
-/// The direction from the client.
-struct Receiving<'a> {
+/// The half of a connection that receives packets from the client.
+struct ReceiveHalf<'a> {
     door: &'a Door,
     stream: ReadHalf<&'a mut dyn Transport>,
     input: Input,
     decoder: Decoder,
 }
 
-/// The session, and the direction towards the client.
-struct Sending<'a> {
+/// The half of a connection that drives the session, and sends packets to the client.
+struct SendHalf<'a> {
     session: MqttConnection,
     stream: WriteHalf<&'a mut dyn Transport>,
     output: Output,
@@ -80,9 +80,10 @@ pub(crate) async fn serve<'a>(
     forwarded_for: &[Vec<u8>],
 ) {
     connection.activity.set_protocol("mqtt");
-    // Boxed, so that an idle connection does not keep the memory of its beginning and its end.
+
+    // Boxed, so that an idle connection does not keep the memory that the handshake and the close need.
     let (mut receiving, mut sending, keep_alive) = {
-        let Some(it) = Box::pin(handshake::accept(
+        let Some(established) = Box::pin(handshake::accept(
             door,
             &mut *stream,
             connection,
@@ -92,26 +93,28 @@ pub(crate) async fn serve<'a>(
         else {
             return;
         };
+
         let (reader, writer) = tokio::io::split(stream);
         let mut output = Output::default();
-        output.buffer = it.connack;
-        let receiving = Receiving {
+        output.buffer = established.connack;
+        let receiving = ReceiveHalf {
             door,
             stream: reader,
-            input: it.input,
-            decoder: it.decoder,
+            input: established.input,
+            decoder: established.decoder,
         };
-        let sending = Sending {
-            session: it.session,
+        let sending = SendHalf {
+            session: established.session,
             stream: writer,
             output,
-            limits: it.limits,
+            limits: established.limits,
             unanswered_pings: 0,
             throttling: Throttling::new(&connection.activity),
             may_send: true,
         };
-        (receiving, sending, it.keep_alive)
+        (receiving, sending, established.keep_alive)
     };
+
     let mut end = run(&mut receiving, &mut sending, keep_alive).await;
     if matches!(
         end,
@@ -125,6 +128,7 @@ pub(crate) async fn serve<'a>(
             .await
             .unwrap_or(end);
     }
+
     let (reason, why) = match &end {
         End::Disconnect(_) => (Reason::Normal, None),
         End::Lost => (Reason::ConnectionLost, None),
@@ -135,8 +139,8 @@ pub(crate) async fn serve<'a>(
 }
 
 async fn run(
-    receiving: &mut Receiving<'_>,
-    sending: &mut Sending<'_>,
+    receiving: &mut ReceiveHalf<'_>,
+    sending: &mut SendHalf<'_>,
     keep_alive: Duration,
 ) -> End {
     let door = receiving.door;
@@ -144,19 +148,22 @@ async fn run(
     let mut memory_checked = Instant::now();
     let mut closing = pin!(door.listener().closing());
     let mut alarm = pin!(sleep_until(heard));
+
     loop {
         let may_read = match receiving.pass_packets(sending) {
             Ok(may_read) => may_read,
             Err(end) => return end,
         };
+
         let blocked_since = sending.output.blocked_since();
         let stalled = blocked_since.map(|it| it.max(memory_checked) + door.limits().slow_timeout);
-        // The client is not to blame for the time in which the node does not read.
+        // The keep-alive timer does not run while the node is not reading, because the client cannot be heard then.
         let silent = (may_read && !keep_alive.is_zero()).then(|| heard + keep_alive * 3 / 2);
         let timer = silent.into_iter().chain(stalled).min();
         if let Some(sooner) = timer.filter(|it| *it < alarm.deadline()) {
             alarm.as_mut().reset(sooner);
         }
+
         let queued = sending.backlog();
         let pump = poll_fn(|cx| match sending.pump(cx) {
             Err(end) => Poll::Ready(Some(end)),
@@ -167,6 +174,7 @@ async fn run(
             }
             Ok(()) => Poll::Pending,
         });
+
         tokio::select! {
             biased;
             end = pump => if let Some(end) = end { return end },
@@ -192,15 +200,16 @@ async fn run(
                 None => memory_checked = Instant::now(),
             },
         }
+
         if !may_read {
             heard = Instant::now();
         }
     }
 }
 
-impl Receiving<'_> {
+impl ReceiveHalf<'_> {
     /// Passes the buffered packets on. Returns true if the session has room for more.
-    fn pass_packets(&mut self, sending: &mut Sending<'_>) -> Result<bool, End> {
+    fn pass_packets(&mut self, sending: &mut SendHalf<'_>) -> Result<bool, End> {
         let mut traffic = MqttTraffic::default();
         let passed = self.pass_counted(sending, &mut traffic);
         sending.session.count_received(traffic);
@@ -209,7 +218,7 @@ impl Receiving<'_> {
 
     fn pass_counted(
         &mut self,
-        sending: &mut Sending<'_>,
+        sending: &mut SendHalf<'_>,
         traffic: &mut MqttTraffic,
     ) -> Result<bool, End> {
         loop {
@@ -217,11 +226,13 @@ impl Receiving<'_> {
             if !self.input.has_room(queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
                 return Ok(false);
             }
+
             let Some(frame) = self.input.next_frame().map_err(End::Fault)? else {
                 return Ok(true);
             };
             traffic.packets += 1;
             traffic.bytes += frame.bytes;
+
             match self
                 .decoder
                 .decode(frame, &mut self.input.buffer)
@@ -245,7 +256,7 @@ impl Receiving<'_> {
 
     /// Handles the packets that have already arrived. A client that disconnects and connects again at once must not lose its last
     /// publishes, or have its will published.
-    async fn last_packets(&mut self, sending: &mut Sending<'_>) -> Option<End> {
+    async fn last_packets(&mut self, sending: &mut SendHalf<'_>) -> Option<End> {
         for _ in 0..LAST_READS_MAX {
             timeout(Duration::ZERO, self.input.fill(&mut self.stream))
                 .await
@@ -261,7 +272,7 @@ impl Receiving<'_> {
     }
 }
 
-impl Sending<'_> {
+impl SendHalf<'_> {
     /// Returns the memory of the client's unhandled packets, and the number of unsent ones.
     fn backlog(&self) -> (usize, usize) {
         let session = self.session.session();
@@ -321,6 +332,7 @@ impl Sending<'_> {
                     continue;
                 };
                 let time = *time.get_or_insert_with(|| self.session.time());
+
                 if self
                     .limits
                     .publish_head(&mut self.output.buffer, &outgoing, time)
@@ -338,6 +350,7 @@ impl Sending<'_> {
             }
             has_added = true;
         }
+
         self.session.count_sent(traffic);
         Ok(has_added)
     }
@@ -354,6 +367,7 @@ impl Sending<'_> {
             }
         })
         .await;
+
         let Self {
             session,
             mut stream,
@@ -369,6 +383,7 @@ impl Sending<'_> {
             }
             stream.shutdown().await
         };
+
         let disconnection = if let End::Disconnect(disconnection) = end {
             disconnection
         } else {

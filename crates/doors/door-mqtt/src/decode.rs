@@ -32,7 +32,7 @@ pub(crate) enum Packet {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     version: Version,
-    /// A bridge of version 3 needs the subscription options that version 5 has for it.
+    /// True for a bridge. In version 3 it gets the subscription options that a bridge would request in version 5.
     is_bridge: bool,
     is_persistent: bool,
     aliases: Aliases,
@@ -96,6 +96,7 @@ impl Decoder {
             *first &= !DUP;
             frame.first_byte = *first;
         }
+
         let mut body = frame.body(input);
         let is_valid = match frame.first_byte {
             _ if is_version_5 && !frame.is_minimal() => false,
@@ -113,6 +114,7 @@ impl Decoder {
             }
             _ => true,
         };
+
         Fault::unless(
             is_valid,
             MALFORMED,

@@ -92,6 +92,7 @@ impl ClientLimits {
             }
             _ => return,
         };
+
         put_3(
             to,
             v3::Packet::ConnectAck(v3::ConnectAck {
@@ -176,6 +177,7 @@ impl ClientLimits {
         if self.version == Version::V5 {
             return self.answer_5(to, packet);
         }
+
         let packet = match packet {
             OutboundPacket::PubAck(packet_id, outcome) => {
                 outcome.map(|()| v3::Packet::PublishAck { packet_id })?
@@ -200,6 +202,7 @@ impl ClientLimits {
             OutboundPacket::Disconnect(refusal) => return Err(refusal.into()),
             OutboundPacket::Publish(_) => return Ok(()),
         };
+
         put_3(to, packet);
         Ok(())
     }
@@ -232,6 +235,7 @@ impl ClientLimits {
                     .iter()
                     .find_map(|it| it.as_ref().err())
                     .filter(|_| self.wants_reasons);
+
                 self.put_5(to, first_fault, |reason_string| {
                     let status = granted.iter().map(reason).collect();
                     let properties = Vec::new();
@@ -339,6 +343,7 @@ fn put_head_with_properties(to: &mut BytesMut, outgoing: &OutboundPublish, time:
             subscription_ids: ids.filter_map(NonZeroU32::new).collect(),
         }),
     };
+
     let mut head = BytesMut::new();
     let encoded = v5::Codec::default().encode(v5::Packet::Publish(Box::new(publish)), &mut head);
     // The codec would copy the payload, which all subscribers share. So only the length is written again.

@@ -1,5 +1,5 @@
-//! Finds the boundaries of packets and of their fields. The codec gets only complete packets, because it reserves any announced
-//! length, and [`Fields`] serves the checks that it lacks.
+//! Finds the boundaries of packets and of their fields. The codec gets only complete packets, because it would reserve memory for
+//! any announced length. [`Fields`] is used for the checks that the codec lacks.
 
 use bytes::{BufMut as _, BytesMut};
 

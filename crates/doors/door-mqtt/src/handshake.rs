@@ -17,7 +17,7 @@ use mqtt::presence::{RefusalEvent, RefusedPacket};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::connection::{Established, Transport};
+use crate::connection::{EstablishedSession, Transport};
 use crate::decode::{ConnectPacket, Decoder, decode_connect, version_of};
 use crate::encode::{ClientLimits, ConnAck};
 use crate::fault::{
@@ -26,7 +26,8 @@ use crate::fault::{
 use crate::frame::Version;
 use crate::input::{Input, ReadError};
 
-/// Fits a CONNECT with five fields of the largest size. Later packets may be as large, whatever the topics take.
+/// The size limit of a CONNECT, which fits five fields of the largest size. Later packets may be this large too, even if the
+/// topics have a lower limit.
 const CONNECT_BYTES_MAX: usize = 384 << 10;
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +36,7 @@ const VERSION_BYTES_MAX: usize = 14;
 
 /// The identity that a client has claimed so far, for the report of a refusal.
 #[derive(Debug)]
-struct Applicant {
+struct ClaimedIdentity {
     address: SocketAddr,
     client: Option<ClientId>,
     user: Option<String>,
@@ -47,13 +48,14 @@ pub(crate) async fn accept(
     mut stream: &mut dyn Transport,
     connection: &Connection,
     forwarded_for: &[Vec<u8>],
-) -> Option<Established> {
+) -> Option<EstablishedSession> {
     let before_login = Arc::clone(door.budget());
     let mut input = Input::new(before_login, BytesMut::new(), CONNECT_BYTES_MAX);
     let mut limits = ClientLimits::of(Version::V311);
     let forwarded_for = || forwarded_for.iter().map(Vec::as_slice);
     let visitor_with = |proof| door.visitor(connection, proof, None, forwarded_for());
-    let mut applicant = Applicant::at(visitor_with(None).address);
+    let mut identity = ClaimedIdentity::at(visitor_with(None).address);
+
     let opened = door.unless_closing(async {
         let packet = receive_connect(&mut input, &mut stream, &mut limits.version);
         let packet = timeout(door.limits().header_timeout, packet)
@@ -63,11 +65,13 @@ pub(crate) async fn accept(
         let decoder = Decoder::new(&packet);
         let keep_alive = packet.keep_alive;
         let has_id = packet.connect.client.is_some();
+
         let visitor = visitor_with(packet.proof);
-        applicant.client.clone_from(&packet.connect.client);
-        applicant.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());
+        identity.client.clone_from(&packet.connect.client);
+        identity.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());
         let door = log_in(door, &visitor, &|| visitor_with(None)).await;
         let door = door.map_err(|error| ReadError::Fault(login_fault(&error, &visitor.proof)))?;
+
         let is_abandoned = Arc::clone(&packet.connect.is_abandoned);
         let session = tokio::select! {
             biased;
@@ -78,11 +82,13 @@ pub(crate) async fn accept(
         let budget = Arc::clone(door.budget());
         Ok((session, budget, decoder, keep_alive, has_id))
     });
+
     let opened = opened.await;
     match opened.unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why)))) {
         Ok((session, budget, decoder, keep_alive, has_id)) => {
             connection.activity.set_agent(session.client_id());
             let packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
+
             let mut connack = BytesMut::new();
             let contents = ConnAck {
                 is_resumed: session.is_resumed(),
@@ -90,7 +96,8 @@ pub(crate) async fn accept(
                 packet_bytes_max,
             };
             limits.connack(&mut connack, contents);
-            Some(Established {
+
+            Some(EstablishedSession {
                 session,
                 input: Input::new(budget, input.buffer, packet_bytes_max),
                 decoder,
@@ -101,7 +108,7 @@ pub(crate) async fn accept(
         }
         Err(ReadError::Gone) => None,
         Err(ReadError::Fault(fault)) => {
-            applicant.report(door, &fault);
+            identity.report(door, &fault);
             let mut connack = BytesMut::new();
             limits.refuse_connect(&mut connack, &fault);
             let _ = timeout(REFUSAL_TIMEOUT, end_with(stream, &connack)).await;
@@ -124,7 +131,7 @@ pub(crate) async fn refuse(stream: &mut dyn Transport, why: LimitError) {
 
 /// Logs and counts a connection that the listener does not admit.
 pub(crate) fn report_limit(door: &Door, connection: &Connection, why: LimitError) {
-    Applicant::at(connection.client).report(door, &limit_fault(why));
+    ClaimedIdentity::at(connection.client).report(door, &limit_fault(why));
 }
 
 /// Returns the CONNACK that refuses a client whose input so far is `received`.
@@ -137,7 +144,7 @@ pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
     connack.into()
 }
 
-impl Applicant {
+impl ClaimedIdentity {
     const fn at(address: SocketAddr) -> Self {
         Self {
             address,

@@ -81,7 +81,7 @@ impl Input {
         if queued > self.queue.bytes() {
             let pool = &self.budget.memory().requests;
             let lacking = queued - self.queue.bytes();
-            // The packets exist already. Without memory the connection reads on once they are handled.
+            // The packets have already been received. If no memory is free, the connection stops reading until they are handled.
             let more = pool.take_now(lacking + QUEUE_STEP_BYTES);
             self.queue
                 .add(more.unwrap_or_else(|| pool.take_anyway(lacking)));
@@ -95,6 +95,7 @@ impl Input {
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), ReadError> {
         let busy = |why: LimitError| ReadError::Fault(Fault::new(BUSY, why));
+
         // A buffer may have twice the capacity that it needs.
         let lacking =
             (2 * self.buffer.len()).saturating_sub(2 * UNCOUNTED_BYTES + self.upload.bytes());
@@ -105,6 +106,7 @@ impl Input {
             );
             grow.await.map_err(|_| busy(self.budget.exhausted()))?;
         }
+
         let buffer = &mut self.buffer;
         let read = poll_fn(|cx| {
             let mut scratch = [MaybeUninit::uninit(); READ_BYTES];
@@ -114,11 +116,13 @@ impl Input {
             {
                 return Poll::Ready(Err(ReadError::Gone));
             }
+
             // The codec allocates unless a header fits behind each packet.
             buffer.reserve(bytes.filled().len() + 5);
             buffer.extend_from_slice(bytes.filled());
             Poll::Ready(Ok(()))
         });
+
         tokio::select! {
             biased;
             read = read => read,

@@ -16,11 +16,11 @@ const BUFFER_BYTES: usize = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    /// Nothing may be added while a payload follows it.
+    /// The encoded packets. Nothing may be added while a `payload` is waiting behind them.
     pub(crate) buffer: BytesMut,
     /// The message whose payload follows the buffer, and the bytes of it that are written.
     payload: Option<(Arc<SharedMessage>, usize)>,
-    /// A lower limit than [`BUFFER_BYTES`], for a client with a rate.
+    /// A lower limit than [`BUFFER_BYTES`], for a client with a rate limit.
     pub(crate) step: Option<usize>,
     needs_flush: bool,
     blocked_since: Option<Instant>,
@@ -71,12 +71,14 @@ impl Output {
             Ok(0) => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
             written => Poll::Ready(written),
         };
+
         while !self.buffer.is_empty() {
             self.needs_flush = true;
             let written = ready!(write(&self.buffer))?;
             self.buffer.advance(written);
         }
         self.buffer = BytesMut::new();
+
         while let Some((entry, written)) = &mut self.payload {
             match entry
                 .message
@@ -88,6 +90,7 @@ impl Output {
                 None => self.payload = None,
             }
         }
+
         if self.needs_flush {
             ready!(Pin::new(stream).poll_flush(cx))?;
             self.needs_flush = false;

@@ -1,7 +1,7 @@
-//! Keeps a client that a rate slows down from giving up on its pings.
+//! Keeps the pings of a rate-limited client from timing out.
 //!
-//! Its PINGREQ waits behind its own publishes, mostly on its own machine, where no read can reach it. So it gets a PINGRESP that
-//! the node has not been asked for yet. The specification does not forbid that.
+//! The client's PINGREQ waits behind its own publishes, mostly on its own machine, where the node cannot read it. So the
+//! node sends a PINGRESP before it has received the request. The specification does not forbid that.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) struct Throttling<'a> {
     reads: Option<ThrottledReads>,
 }
 
-/// A series of reads beyond the rate.
+/// A series of reads that exceed the rate limit.
 #[derive(Debug, Clone, Copy)]
 struct ThrottledReads {
     next_pong: Instant,

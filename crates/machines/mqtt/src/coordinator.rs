@@ -67,7 +67,8 @@ impl Coordinator {
             persisted: WriteId(0),
             held: VecDeque::new(),
         };
-        // The log may have had members that are gone since. Their queues were deleted then.
+        // Ignore the shared subscriptions that were vacated during the replay. Their queues were deleted when that first
+        // happened.
         this.table.take_vacated();
         let is_earlier_boot = |it: &NodeRun| it.node == own.node && *it != own;
         let earlier = Vec::from_iter(this.table.owners().filter(is_earlier_boot));
@@ -84,9 +85,10 @@ impl Coordinator {
         self.memory = memory;
     }
 
-    /// Takes wall-clock time, because expiry and will delays continue across restarts.
+    /// Handles one input. `time` is wall-clock time, because expiry and will delays continue across restarts.
     pub fn handle(&mut self, time: Timestamp, input: Input) {
         self.time = time;
+
         let mut reply = None;
         match input {
             Input::Request(token, request) => {
@@ -113,6 +115,7 @@ impl Coordinator {
             Input::Round { down } => self.on_round(&down),
             Input::Tick => {}
         }
+
         self.run_timers();
         reply.into_iter().for_each(|it| self.hold(it));
         for share in self.table.take_vacated() {
@@ -172,7 +175,7 @@ impl Coordinator {
         }
     }
 
-    /// Hands out the wills that are due, and ends the expired sessions that have none.
+    /// Emits the wills that are due, and ends the expired sessions that have no will.
     fn run_timers(&mut self) {
         while let Some((client, header)) = self.table.pop_timer(self.time) {
             let Some(will) = header.will else {

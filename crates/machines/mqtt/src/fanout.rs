@@ -42,7 +42,7 @@ pub struct Fanout {
     live: Option<Cursor>,
     lagging: SortedSet<SubscriberId>,
     arrivals: SortedSet<SubscriberId>,
-    /// Orders takes and reads, to find the subscribers that have waited longest.
+    /// A counter that orders takes and reads, to find the subscribers that have waited longest.
     sequence: u64,
     is_audited: bool,
     late_before: Option<Timestamp>,
@@ -192,8 +192,8 @@ impl Fanout {
         matches!(self.subscribers.get(id.0), Some(Some(it)) if it.has_deliveries())
     }
 
-    /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one, and the flag says whether that needs
-    /// a catch-up read or an admission.
+    /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one. The flag is true if the next delivery
+    /// needs a catch-up read or an admission.
     pub fn take(&mut self, id: SubscriberId, max: usize, waker: &Waker) -> (Vec<Delivery>, bool) {
         let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
             return (Vec::new(), false);
@@ -264,9 +264,10 @@ impl Fanout {
         })
     }
 
-    /// Distributes the result of a catch-up read, to the lagging subscribers that it does not skip records for.
+    /// Distributes the result of a catch-up read to the lagging subscribers, except those for which it would skip records.
     pub fn on_catch_up(&mut self, chunk: &ReadChunk<'_>) -> DispatchOutcome {
         self.sequence += 1;
+
         let mut members = Vec::new();
         for id in &self.lagging {
             if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
@@ -280,6 +281,7 @@ impl Fanout {
                 members.push(*id);
             }
         }
+
         let mut dispatched = self.dispatch(chunk, Some(&members));
         for id in members {
             if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
@@ -295,7 +297,7 @@ impl Fanout {
         dispatched
     }
 
-    /// Empties the inboxes that have been left alone longest, until memory is ample. Their records will be read again.
+    /// Empties the least recently used inboxes until memory is ample. Their records will be read again.
     pub fn shed(&mut self) {
         let all = self.subscribers.iter().enumerate();
         let all = all.filter_map(|(index, it)| {

@@ -141,6 +141,7 @@ impl Message {
             let value = Some(value);
             headers.push(Header { name, value });
         };
+
         let qos = match self.qos {
             Qos::AtMostOnce => "0",
             Qos::AtLeastOnce => "1",
@@ -155,19 +156,21 @@ impl Message {
             let expires = now.after(Duration::from_secs(seconds.into()));
             add(EXPIRES_HEADER, expires.to_string().into());
         }
+
         if let Some(properties) = &self.properties {
             let bytes = |text: &Option<ByteString>| text.clone().map(ByteString::into_bytes);
-            let known = [
+            let standard = [
                 (CONTENT_TYPE, bytes(&properties.content_type)),
                 (RESPONSE_TOPIC, bytes(&properties.response_topic)),
                 (CORRELATION_DATA, properties.correlation_data.clone()),
                 (PAYLOAD_FORMAT, properties.is_utf8.then(|| UTF8.into())),
             ];
-            for (name, value) in known {
+            for (name, value) in standard {
                 value.into_iter().for_each(|value| add(name, value));
             }
             headers.extend(properties.user.iter().map(user_header));
         }
+
         Record {
             key: Some(self.name.as_bytes().clone()),
             value: Some(self.payload.clone()),
@@ -255,6 +258,7 @@ impl ParsedRecord {
             qos: Qos::AtLeastOnce,
             ..Message::default()
         };
+
         let mut properties = Properties::default();
         let mut publisher = None;
         let mut is_will = false;
@@ -282,6 +286,7 @@ impl ParsedRecord {
                 }
             }
         }
+
         message.properties = properties.boxed();
         Some(Self {
             message,

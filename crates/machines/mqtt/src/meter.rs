@@ -46,8 +46,10 @@ impl MemoryMeter {
         }
     }
 
-    /// Returns a meter for the messages of one read, which a user may have although the memory is used up. The user gets no
-    /// other one until they are dropped, so its slow subscribers cannot stop those of other users.
+    /// Returns a meter that lets a user hold the messages of one read although the memory is used up.
+    ///
+    /// The user gets no further overdraft until those messages are dropped. So its slow subscribers cannot stop those of
+    /// other users.
     pub fn overdraw(&self, tenant: &Tenant) -> Option<Self> {
         let id = tenant.name()?.as_ptr().addr();
         let slots = &self.totals.overdrawn_by;
@@ -87,7 +89,8 @@ impl MemoryMeter {
         self.used() >= self.totals.capacity / 4 * 3
     }
 
-    /// Leaves out an entry that is already counted, which would otherwise keep itself from being delivered.
+    /// Returns true if the memory is used up even without `entry`. The entry is already counted, and would otherwise block
+    /// its own delivery.
     pub(crate) fn is_full_without(&self, entry: &SharedMessage) -> bool {
         self.used().saturating_sub(entry.size()) >= self.totals.capacity
     }

@@ -51,7 +51,7 @@ pub struct Disconnect {
     pub reason: Reason,
 }
 
-/// The facts of a session that its header lacks. Nodes of release 0.3.0 report none.
+/// The details of a session that its header lacks. Nodes of release 0.3.0 report none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConnectionInfo {
     pub endpoint: Option<Endpoint>,
@@ -116,6 +116,7 @@ impl Presence {
             StateRecord::Ended(client) => (client, None),
             StateRecord::Updated(..) | StateRecord::Parts(..) => return Change::default(),
         };
+
         let (key, old) = self.entries.remove_entry(client).unzip();
         let same = old
             .as_ref()
@@ -123,6 +124,7 @@ impl Presence {
         let is_online = header.is_some_and(SessionHeader::is_online);
         let stays_online = is_online && same.is_some_and(|it| it.is_online);
         let is_will_copied = same.is_some_and(|it| it.is_will_copied);
+
         let mut change = Change::default();
         change.info.endpoint = same.and_then(|it| it.info.endpoint);
         change.info.last_disconnect = old.as_ref().and_then(|it| it.info.last_disconnect);
@@ -132,6 +134,7 @@ impl Presence {
             change.info.last_disconnect = end;
             change.ended = end.map(|_| old.event(client, end));
         }
+
         let Some(header) = header else { return change };
         change.info = change.info.merged(cause.info_of(header.connection));
         let entry = Entry {
@@ -146,14 +149,15 @@ impl Presence {
             self.online += 1;
             change.began = Some(entry.event(client, None));
         }
-        // The session table keeps its key in the same case, so both share one text.
+
+        // The session table also keeps its old key for a header record, so that both keys share one allocation.
         let key = key.filter(|_| matches!(record, StateRecord::Header(..)));
         self.entries
             .insert(key.unwrap_or_else(|| client.clone()), entry);
         change
     }
 
-    /// Leaves out the endpoint unless `connection` is the session's latest.
+    /// Returns the details of a session. Leaves out the endpoint unless `connection` is the session's latest.
     pub fn info_of(&self, client: &str, connection: ConnectionId) -> ConnectionInfo {
         let info = |entry: &Entry| ConnectionInfo {
             endpoint: (entry.info.endpoint).filter(|_| entry.connection == connection),
@@ -212,7 +216,8 @@ impl ConnectionInfo {
 }
 
 impl Cause {
-    /// Without a request, a coordinator ends only the connections of a node that is silent or has restarted.
+    /// Returns the cause of a change without a request. Such a change ends only the connections of a node that is silent or has
+    /// restarted.
     pub fn timer() -> Self {
         Self {
             reason: Some(Reason::NodeLost),

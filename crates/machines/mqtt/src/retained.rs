@@ -22,7 +22,8 @@ use crate::fanout::is_before;
 const ENTRY_BYTES: usize = 128;
 /// Deletions are worth a pass over the index once they have this fraction of its memory.
 const DELETED_DIVISOR: usize = 64;
-/// An ordered log's deletion is remembered for this time at least, and less than twice, so that a late will cannot undo it.
+/// The time for which a deletion in an ordered log is remembered, so that a late will cannot undo it. Rounding extends it to less
+/// than twice as long.
 const DELETION_MILLIS: i64 = 120_000;
 
 #[derive(Debug, Default)]
@@ -157,7 +158,7 @@ impl RetainedIndex {
         }
     }
 
-    /// Turns the messages that have expired into deletions, and forgets the deletions that have.
+    /// Turns expired messages into deletions, and forgets expired deletions.
     pub fn expire(&mut self, time: Timestamp) {
         if self.totals.next_expiry.is_some_and(|at| at <= time) {
             for name in self.remove_if(|it| it.size == 0 && it.expires <= time) {
@@ -195,7 +196,7 @@ impl RetainedIndex {
         Some(value)
     }
 
-    /// Returns those of the removed names that have runners-up.
+    /// Removes the matching entries, and returns the removed names that have runners-up.
     fn remove_if(&mut self, is_removed: impl Fn(&Retained) -> bool) -> Vec<Box<str>> {
         let mut contested = Vec::new();
         for (name, it) in self.names.extract_if(.., |_, it| is_removed(it)) {

@@ -51,7 +51,7 @@ pub struct Session {
     sent_values: SentValues,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
-    /// True while the messages from the time offline are delivered. Retained ones wait, because they are newer.
+    /// True while the backlog from the session's offline time is delivered. Retained messages wait, because they are newer.
     is_behind: bool,
     is_closing: bool,
     receiver: Receiver,
@@ -66,20 +66,24 @@ impl Session {
         let progress = stored.progress;
         let mut saver = Saver::new(now, header.expiry.is_persistent());
         let seed = header.connection.seed();
+
         let mut window = Window::new(
             progress.outgoing,
             progress.packet_ids,
-            (&header, home),
+            &header,
+            home,
             options.window,
             &mut saver,
         );
         for subscription in stored.subscriptions.values() {
             window.prepare_for(subscription.options.qos);
         }
+
         let mut receiver = Receiver::new(progress.received, progress.intents, seed, options);
         if home != Home::Cluster || !home.knows_held_ids(progress.packet_ids) {
             receiver.distrust_stored_ids();
         }
+
         Self {
             subscription_bytes: stored.subscriptions.values().map(|it| it.size()).sum(),
             subscriptions: stored.subscriptions,
@@ -99,6 +103,7 @@ impl Session {
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.saver.set_time(now);
         self.receiver.lingers_until.take_if(|at| *at <= now);
+
         match input {
             Input::Packet(packet) => self.on_packet(packet),
             Input::Lingering(message, until) => {

@@ -59,7 +59,8 @@ pub struct SessionHeader {
     pub lacks_predecessor: bool,
     /// The number of the connection's latest update.
     pub revision: u64,
-    /// Lies ahead while the client of a [dismissed](crate::coordinator::Input::Dismiss) connection has time to return.
+    /// The time at which the session went offline. It lies in the future while the client of a
+    /// [dismissed](crate::coordinator::Input::Dismiss) connection still has time to reconnect.
     pub offline_since: Option<Timestamp>,
     pub expiry: SessionExpiry,
     /// Stays until it is published or cancelled.
@@ -194,7 +195,8 @@ impl SessionHeader {
             .is_some_and(|at| at <= time || !self.expiry.is_persistent())
     }
 
-    /// Returns true if the session is another user's. One without a user may pass to any, so that a fleet can be given logins.
+    /// Returns true if the session belongs to another user. Any user may take a session that has no user, so that logins can be
+    /// introduced for an existing fleet.
     pub fn is_closed_to(&self, user: Option<&str>, time: Timestamp) -> bool {
         self.user.is_some() && self.user.as_deref() != user && !self.has_ended(time)
     }

@@ -13,11 +13,12 @@ const TOMBSTONE_BYTES: usize = 224;
 /// The revision of a tombstone's header. No connection reaches it.
 const FINAL_REVISION: u64 = u64::MAX;
 
-/// The end of all copies of a user's session whose last connection began before a time.
+/// A marker that ends all copies of a user's session whose last connection began before a given time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tombstone {
     pub before: Timestamp,
-    /// The connection that has ended its own session. Otherwise it has the number 0, and names only the node.
+    /// The connection that ended its own session. If the session ended otherwise, this id has the number 0, and names only
+    /// the node.
     pub connection: ConnectionId,
     pub user: Option<Arc<str>>,
     /// True if a persistent session is known to have ended. Most clean starts end none.
@@ -73,8 +74,8 @@ impl Tombstone {
         })
     }
 
-    /// Returns the header of a session that has ended with its connection. Tombstones are stored and sent in this form, for
-    /// which release 0.4.0 ends its copy too.
+    /// Returns the tombstone as the header of a session that has ended with its connection. Tombstones are stored and sent
+    /// in this form, because it makes release 0.4.0 end its copy too.
     pub fn to_header(&self) -> SessionHeader {
         SessionHeader {
             user: self.user.clone(),

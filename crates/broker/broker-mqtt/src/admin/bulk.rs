@@ -15,7 +15,7 @@ use super::{REQUEST_TIMEOUT, SessionCopy};
 use crate::Mqtt;
 use crate::route::{deletion, partition_of};
 
-/// The deletions that share the syncs of their coordinators.
+/// The number of deletions that run concurrently, so that they share the syncs of their coordinators.
 const DELETIONS_AT_ONCE: usize = 250;
 
 #[derive(Debug, Default)]
@@ -49,6 +49,7 @@ impl Mqtt {
             if filter == SessionFilter::default() {
                 return Err(MqttError::NoCondition);
             }
+
             let list = self.list_sessions(filter.clone(), after, max).await?;
             let until = Instant::now() + REQUEST_TIMEOUT;
             let mut result = MqttBulkDeletion {
@@ -56,6 +57,7 @@ impl Mqtt {
                 unavailable: list.unavailable,
                 ..MqttBulkDeletion::default()
             };
+
             let mut silent = Vec::new();
             for part in list.sessions.chunks(DELETIONS_AT_ONCE) {
                 let mut deletions = Vec::new();
@@ -63,12 +65,14 @@ impl Mqtt {
                     deletions.push(self.delete_matching(&session.client, &filter, &silent));
                 }
                 let outcomes = join_all(deletions).await;
+
                 for (session, outcome) in part.iter().zip(outcomes) {
                     if outcome == Ok(Outcome::Unconfirmed) && !silent.contains(&session.node) {
                         silent.push(session.node);
                     }
                     result.count(&session.client, outcome);
                 }
+
                 if Instant::now() >= until {
                     result.next = part.last().map(|it| it.client.to_string());
                     break;
@@ -78,7 +82,8 @@ impl Mqtt {
         })
     }
 
-    /// Does not wait for the `silent` nodes again.
+    /// Deletes a session if it still matches the filter. Does not wait for the `silent` nodes, which have already failed to
+    /// respond.
     async fn delete_matching(
         &self,
         client: &ClientId,
@@ -87,19 +92,22 @@ impl Mqtt {
     ) -> Result<Outcome, Outage> {
         let (mut copies, outage) = self.copies_of(client).await;
         outage.map_or(Ok(()), Err)?;
+
         let summary = |it: &SessionCopy| SessionSummary::of(client, &it.session);
         let rank = |it: &&SessionCopy| self.precedence(&summary(it), it.is_local);
         let latest = copies.iter().max_by_key(rank).map(summary);
         if latest.is_none_or(|it| !filter.matches(&it, self.node.time())) {
             return Ok(Outcome::Skipped);
         }
+
         copies.dedup_by_key(|it| it.session.header.connection);
         let mut outcome = Outcome::Deleted;
         for copy in &copies {
             let header = &copy.session.header;
             let id = header.connection;
-            if !header.is_online() && !copy.is_local && !self.works_alone() {
-                // No node besides the coordinator knows this session.
+            let is_only_at_coordinator =
+                !header.is_online() && !copy.is_local && !self.works_alone();
+            if is_only_at_coordinator {
                 let deleted = self.call_if_exists(partition_of(client), deletion(client, id));
                 if deleted.await? == Reply::Missing {
                     outcome = Outcome::Skipped;
@@ -111,6 +119,7 @@ impl Mqtt {
                 outcome = Outcome::Unconfirmed;
             }
         }
+
         // A node does not report whether it still had the session, so look for a client that has resumed it.
         let is_on_node =
             self.works_alone() || copies.iter().any(|it| it.session.header.is_online());

@@ -13,7 +13,7 @@ use crate::registry::Eviction;
 use crate::route::{deletion, partition_of};
 use crate::{Mqtt, rpc};
 
-/// A client may resume its session between the lookup and the deletion.
+/// The number of attempts. Several may be needed, because a client can resume its session between the lookup and the deletion.
 const ATTEMPTS_MAX: usize = 3;
 const DELETIONS_AT_ONCE: usize = 64;
 
@@ -60,7 +60,7 @@ impl Mqtt {
                 });
             }
             for part in clients.chunks(DELETIONS_AT_ONCE) {
-                // By connection, so that a new session of another user with the same client id stays.
+                // Delete by connection id, so that another user's new session with the same client id is not affected.
                 join_all(
                     part.iter()
                         .map(|(client, id)| self.delete_stored(client, *id)),
@@ -101,8 +101,8 @@ impl Mqtt {
         Ok(self.delete_stored(client, id).await? && (has_responded || !is_involved))
     }
 
-    /// Deletes a connection's session from the local log and from the cluster. Returns false if only the former has succeeded;
-    /// the mirror then retries the latter.
+    /// Deletes a connection's session from the local log and from the cluster. Returns false if only the local deletion has
+    /// succeeded. The mirror then retries the deletion in the cluster.
     pub(super) async fn delete_stored(
         &self,
         client: &ClientId,

@@ -55,7 +55,8 @@ enum Stage {
 }
 
 impl Mqtt {
-    /// Fails unless all filters are granted. With a `cursor`, that decides about the retained messages.
+    /// Subscribes to the filters, and fails unless all are granted. With a `cursor`, `wants_retained` is ignored: the cursor says
+    /// whether the retained messages are still to be sent.
     pub fn follow_filters(
         self: &Arc<Self>,
         caller: MqttCaller,
@@ -64,17 +65,19 @@ impl Mqtt {
         cursor: Option<String>,
     ) -> BoxFuture<'_, Result<MqttFollower, MqttError>> {
         Box::pin(async move {
-            // Checked before the connect, so that a client without rights makes no coordinator write.
+            // Check the rights before connecting, so that a client without them causes no write at a coordinator.
             let rights = self.rights_of(&caller, None).map_err(error_of)?;
             for filter in &filters {
                 (rights.check_subscription(&self.routes(), filter)).map_err(error_of)?;
             }
+
             let resumed = cursor
                 .map(|it| StreamPosition::parse(&it, self))
                 .transpose()?;
             let lacks_retained = resumed
                 .as_ref()
                 .map_or(wants_retained, |it| it.lacks_retained);
+
             let connect = MqttConnect {
                 client: None,
                 is_clean: true,
@@ -91,6 +94,7 @@ impl Mqtt {
                 is_abandoned: Arc::default(),
             };
             let connection = self.connect(caller.clone(), connect).await;
+
             let mut follower = MqttFollower {
                 service: Arc::clone(self),
                 caller,
@@ -102,6 +106,7 @@ impl Mqtt {
                 },
                 failure: None,
             };
+
             follower.subscribe(filters, resumed);
             if let Err(error) = poll_fn(|cx| follower.poll_event(cx)).await {
                 follower.close().await;
@@ -113,12 +118,13 @@ impl Mqtt {
 }
 
 impl MqttFollower {
-    /// An error ends the subscription.
+    /// Polls for the next event. An error ends the subscription.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<MqttEvent, MqttError>> {
         self.drive(cx)?;
         if self.stage == Stage::Replayed {
             return Poll::Ready(Ok(self.go_live()));
         }
+
         while let Some(packet) = self.connection.next_packet() {
             match packet {
                 OutboundPacket::Publish(publish) => {
@@ -142,6 +148,7 @@ impl MqttFollower {
                 _ => {}
             }
         }
+
         self.note_progress();
         match self.stage {
             Stage::Replayed => Poll::Ready(Ok(self.go_live())),
@@ -149,7 +156,8 @@ impl MqttFollower {
         }
     }
 
-    /// Returns the text with which another stream continues after the latest event. A message within a burst has no long one.
+    /// Returns the cursor with which another stream continues after the latest event. For a message in the middle of a burst, it
+    /// is returned only if it is short.
     pub fn cursor(&self, event: &MqttEvent) -> Option<String> {
         let is_within_burst = matches!(event, MqttEvent::Message(_))
             && self.connection.session().unsent_packets() > 0;
@@ -211,7 +219,7 @@ impl MqttFollower {
         self.stage = Stage::Replaying;
     }
 
-    /// Takes over the progress of the session, if all its messages were returned.
+    /// Copies the session's cursors into the stream's position, once all its messages have been returned.
     fn note_progress(&mut self) {
         let session = self.connection.session();
         if self.stage == Stage::Subscribing || session.unsent_packets() > 0 {

@@ -63,7 +63,7 @@ impl MqttRetainedScope {
     fn topics(&self, routes: &Routes) -> Result<Vec<TopicName>, MqttError> {
         let filter = match self {
             Self::Matching(filter) => filter.clone(),
-            // No filter matches the names with and without `$`.
+            // No single filter matches both the names that begin with `$` and the others.
             Self::Children(prefix) if prefix.is_empty() => {
                 let claiming = routes.claims.iter().map(|it| &it.0);
                 return Ok(claiming.chain([&routes.default]).cloned().collect());
@@ -96,15 +96,16 @@ impl Mqtt {
             let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(&filter.prefix)?;
             check_length(after.as_deref().unwrap_or_default())?;
+
             let until = Instant::now() + 2 * REQUEST_TIMEOUT;
             let mut unavailable = Vec::new();
             // Twice a coordinator's share of the page, which suffices unless few sessions match.
-            let mut each = (2 * max).div_ceil(COORDINATORS as usize) + 1;
+            let mut per_coordinator = (2 * max).div_ceil(COORDINATORS as usize) + 1;
             loop {
                 let request = Request::List {
                     prefix: filter.prefix.clone(),
                     after,
-                    max: each,
+                    max: per_coordinator,
                 };
                 let (sessions, horizon) = self.scan_sessions(request, &mut unavailable).await;
                 let time = self.node.time();
@@ -113,6 +114,7 @@ impl Mqtt {
                         page.insert(&client, session);
                     }
                 }
+
                 let Some(horizon) = horizon.filter(|_| !page.has_overflowed()) else {
                     break;
                 };
@@ -121,8 +123,9 @@ impl Mqtt {
                     break;
                 }
                 after = Some(horizon.to_string());
-                each = LIST_MAX;
+                per_coordinator = LIST_MAX;
             }
+
             let (sessions, next) = page.finish();
             Ok(MqttSessionList {
                 sessions,
@@ -143,10 +146,12 @@ impl Mqtt {
         Box::pin(async move {
             let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(after.as_deref().unwrap_or_default())?;
+
             // The login has ended since the request was authorized.
             let Ok(rights) = self.rights_of(&caller, None) else {
                 return Ok(MqttRetainedList::default());
             };
+
             let topics = scope.topics(&self.routes())?;
             let search = RetainedSearch {
                 scope,
@@ -155,14 +160,16 @@ impl Mqtt {
                 rights,
                 until: Instant::now() + 2 * REQUEST_TIMEOUT,
             };
+
             let mut unavailable = Vec::new();
-            for some in topics.chunks(CONCURRENT_TOPICS_MAX) {
+            for chunk in topics.chunks(CONCURRENT_TOPICS_MAX) {
                 let mut searches = Vec::new();
-                for topic in some {
+                for topic in chunk {
                     searches.push(timeout_at(search.until, self.retained_in(topic, &search)));
                 }
                 let results = join_all(searches).await;
-                for (topic, result) in some.iter().zip(results) {
+
+                for (topic, result) in chunk.iter().zip(results) {
                     let Ok(Some((found, has_more))) = result else {
                         unavailable.push(topic.clone());
                         continue;
@@ -176,6 +183,7 @@ impl Mqtt {
                     }
                 }
             }
+
             let (messages, next) = page.finish();
             Ok(MqttRetainedList {
                 messages,
@@ -185,8 +193,8 @@ impl Mqtt {
         })
     }
 
-    /// Asks the coordinators that have not failed yet. Returns the sessions up to the client id after which some have more, and
-    /// that id.
+    /// Requests a page from each coordinator that has not failed yet. Returns the sessions up to the first client id after which
+    /// a coordinator has more, together with that id.
     async fn scan_sessions(
         &self,
         request: Request,
@@ -254,8 +262,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns a full page or all that is left, and whether more may follow. So no page ends at a name that the caller may not
-    /// read.
+    /// Returns a full page, or all remaining messages, and whether more may follow. Filling the page ensures that it never
+    /// ends at a name that the caller may not read.
     async fn retained_in(
         &self,
         topic: &TopicName,

@@ -92,6 +92,7 @@ impl Mqtt {
             let rights = self.rights_of(&caller, None).map_err(error_of)?;
             let routes = self.routes();
             (rights.check_subscription(&routes, &filter)).map_err(error_of)?;
+
             let topic = routes.topic_of(&name);
             if is_reserved(&name) && rights.may_read(topic, &name) {
                 let sample = self.system_sample();
@@ -99,6 +100,7 @@ impl Mqtt {
                 let entry = Arc::clone(&value.ok_or(MqttError::NotRetained)?.1);
                 return Ok(self.record_of(&caller, entry, true));
             }
+
             let replay = RetainedReplay {
                 topic: topic.clone(),
                 filter,
@@ -106,7 +108,7 @@ impl Mqtt {
             };
             let tenant = self.access.tenant_of(&caller.principal);
             let found = self
-                .replay((&rights, &tenant), replay, 1, Freshness::Current)
+                .replay(&rights, &tenant, replay, 1, Freshness::Current)
                 .await;
             let entry = match found.map_err(error_of)? {
                 Input::Retained { entries, .. } => entries.into_iter().next(),

@@ -13,7 +13,7 @@ use super::MqttConnection;
 use super::sources::start_of;
 use crate::lookup::local_end;
 
-/// A feed wakes a session only for a message, not for passing the end of a backlog.
+/// The interval for polling the backlog. A feed wakes a session only for a message, not when it passes the end of a backlog.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The time without a delivery after which retained messages stop waiting. The rest of a gossip topic may be out of reach.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ pub(super) struct Backlog {
     has_overlap: bool,
     /// The time of the latest delivery, while the session is behind `ends`.
     last_delivery: Option<Instant>,
-    /// True if the session took no messages at the last check. That time is no stall.
+    /// True if the session had no room for messages at the last check. Time without room does not count as a stall.
     was_full: bool,
     /// The position in the default topic that the session must reach before it reads other topics.
     before_claims: Option<Cursor>,
@@ -107,7 +107,7 @@ impl MqttConnection {
         }
         self.rewind(&mut located);
         self.feed(Input::Located(located));
-        // A topic without a feed would count as passed.
+        // Attach the subscriptions now. The backlog of a topic without a feed would count as delivered.
         self.perform_all()
     }
 
@@ -124,7 +124,7 @@ impl MqttConnection {
         self.sources.backlog.before_claims = end.or_else(|| known.map(|it| Cursor::clone(&it.1)));
     }
 
-    /// Releases what has waited for the backlog. Returns true if anything has.
+    /// Releases the retained messages and claimed topics that were waiting for the backlog. Returns true if it released any.
     pub(super) fn check_backlog(&mut self) -> bool {
         let backlog = &mut self.sources.backlog;
         if backlog.is_behind()
@@ -132,6 +132,7 @@ impl MqttConnection {
         {
             backlog.note_delivery(self.registration.service.node.now());
         }
+
         let sources = &self.sources;
         let before_claims = sources.backlog.before_claims.as_ref();
         let frees_claims =
@@ -143,6 +144,7 @@ impl MqttConnection {
             is_stalled && self.session.has_replays()
                 || ends.all(|(topic, end)| self.has_passed(topic, end))
         });
+
         if frees_claims {
             self.sources.backlog.before_claims = None;
             self.handle().has_deliveries.store(true, SeqCst);

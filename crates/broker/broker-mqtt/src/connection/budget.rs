@@ -14,7 +14,7 @@ use crate::{Mqtt, memory_exhausted};
 /// The memory of a subscription besides its filter, and of one level in a feed's trie.
 const SUBSCRIPTION_BYTES: usize = 512;
 const LEVEL_BYTES: usize = 256;
-/// The memory of a worker of a shared subscription's queue, most of which is its waiting take.
+/// The memory of one membership in a shared subscription's queue. Most of it is the pending request for messages.
 const MEMBERSHIP_BYTES: usize = 8 << 10;
 /// The memory of an open packet id: in a set that may be half empty, and in the copy that is being saved.
 const PACKET_ID_BYTES: usize = 8;
@@ -58,10 +58,9 @@ impl MqttConnection {
     #[inline]
     pub fn set_alias_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
         if bytes == self.budget.alias_bytes {
-            Ok(())
-        } else {
-            self.resize(|it| it.alias_bytes = bytes)
+            return Ok(());
         }
+        self.resize(|it| it.alias_bytes = bytes)
     }
 
     /// Attaches the subscriptions of a stored session, which take far more memory than they do offline. They were admitted once,
@@ -102,10 +101,9 @@ impl MqttConnection {
     pub(super) fn count_open_ids(&mut self) -> Result<(), Refusal> {
         let bytes = self.id_bytes();
         if bytes == self.budget.id_bytes {
-            Ok(())
-        } else {
-            self.resize(|it| it.id_bytes = bytes)
+            return Ok(());
         }
+        self.resize(|it| it.id_bytes = bytes)
     }
 
     pub(super) fn count_memory(&mut self) {

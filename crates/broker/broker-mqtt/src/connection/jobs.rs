@@ -33,13 +33,13 @@ const INDEX_AGE_MAX: Duration = Duration::from_secs(1);
 
 type Job = BoxFuture<'static, Result<Input, Refusal>>;
 
-/// At most three: a request of the client, a read and a save.
+/// The running jobs of a session. There are at most three: a request of the client, a read and a save.
 #[derive(Default)]
 pub(super) struct Jobs(Vec<Job>);
 
 /// The limits of one SUBSCRIBE packet.
 #[derive(Debug)]
-struct Room {
+struct SubscribeLimits {
     tenant: Tenant,
     /// The filters of the packet that the session has already.
     known: SortedSet<Filter>,
@@ -72,6 +72,7 @@ impl MqttConnection {
     pub(super) fn start_job(&mut self, output: Output) {
         let service = Arc::clone(self.service());
         let publisher = self.publisher.clone();
+
         let job: Job = match output {
             Output::Store(round) => {
                 let handle = Arc::clone(&self.registration.handle);
@@ -86,7 +87,7 @@ impl MqttConnection {
                 let known = filters
                     .iter()
                     .filter(|it| self.session.has_subscription(it));
-                let room = Room {
+                let room = SubscribeLimits {
                     tenant: publisher.tenant.clone(),
                     known: known.cloned().collect(),
                     added: 0,
@@ -105,13 +106,16 @@ impl MqttConnection {
             }),
             Output::ReadRetained(replay, max) => {
                 let freshness = self.freshness_for(&replay);
-                // A bridge that has published on since then would retain the echo of an older value.
+                // With No Local, leave out the values that this client has published since its connect. A bridge that has
+                // published newer ones in the meantime would otherwise retain the echo of an older value.
                 let hidden_from = (self.session.is_no_local(&replay.filter))
                     .then(|| (self.handle().client.clone(), self.connected_at));
                 let overlap_from = self.overlap_from(&replay);
                 Box::pin(async move {
-                    let reader = (&publisher.rights, &publisher.tenant);
-                    let mut page = service.replay(reader, replay, max, freshness).await?;
+                    let mut page = service
+                        .replay(&publisher.rights, &publisher.tenant, replay, max, freshness)
+                        .await?;
+
                     if let Some(cursor) = overlap_from
                         && let Input::Retained {
                             replay, entries, ..
@@ -133,10 +137,12 @@ impl MqttConnection {
             }
             Output::Attach(_) | Output::Detach(_) | Output::Settle(_) => return,
         };
+
         self.jobs.0.push(job);
     }
 
-    /// One update of the index serves all pages and filters that follow, because newer messages come from the feed.
+    /// Returns how current the retained index must be for a replay. One update of the index serves all following pages and
+    /// filters, because newer messages come from the feed.
     fn freshness_for(&mut self, replay: &RetainedReplay) -> Freshness {
         let now = self.service().node.now();
         if let Some((topic, at)) = &self.index_updated
@@ -167,7 +173,7 @@ impl Mqtt {
         for (publication, outcome) in round.iter().zip(&outcomes) {
             if let Err(refusal) = outcome {
                 report(publication, refusal);
-                // The later messages only share the fate of this one.
+                // The later messages were refused only because this one was, so they are not reported.
                 if publisher.stops_at_refusal {
                     break;
                 }
@@ -194,7 +200,7 @@ impl Mqtt {
         &self,
         rights: &Rights,
         filters: &[Filter],
-        mut room: Room,
+        mut room: SubscribeLimits,
     ) -> Result<Vec<Result<StartCursors, Refusal>>, Refusal> {
         let mut known = StartCursors::new();
         let mut located = Vec::new();
@@ -223,7 +229,7 @@ impl Mqtt {
         &self,
         rights: &Rights,
         filter: &Filter,
-        room: &mut Room,
+        room: &mut SubscribeLimits,
         known: &mut StartCursors,
     ) -> Result<StartCursors, Refusal> {
         let routes = self.routes();
@@ -232,6 +238,7 @@ impl Mqtt {
         let names = share.as_ref().map_or(filter, |it| &it.filter);
         let mut topics = Vec::from_iter(routes.topics_of(names));
         topics.retain(|it| share.is_none() || rights.may_share(it, names));
+
         let is_new = !room.known.contains(filter);
         if is_new {
             let fits = room
@@ -241,6 +248,7 @@ impl Mqtt {
             let bytes = topics.len() * attached_size(filter);
             room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         }
+
         let mut starts = StartCursors::new();
         for name in topics {
             if known.iter().all(|it| it.0 != *name) {
@@ -249,6 +257,7 @@ impl Mqtt {
             }
             starts.push((name.clone(), self.shared_end(name, known).await?));
         }
+
         if share.is_some() {
             room.shares = room
                 .shares
@@ -260,6 +269,7 @@ impl Mqtt {
             ))
             .await?;
         }
+
         room.added += usize::from(is_new);
         Ok(starts)
     }

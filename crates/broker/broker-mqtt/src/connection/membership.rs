@@ -30,10 +30,11 @@ use crate::route::RETRY_INTERVAL;
 use crate::shares::queue_name;
 
 const SHARES_MAX: usize = 256;
-/// Small, so that little waits behind a slow member. The queue gives fewer while others are idle.
+/// The maximum number of messages per take. It is small, so that few messages wait behind a slow member. The queue returns
+/// fewer while other members are idle.
 const TAKE_RECORDS: usize = 16;
 const TAKE_WAIT: Duration = Duration::from_secs(60);
-/// The delay with which other members get the messages of a dead node.
+/// The duration of a lease, and so the delay until other members get the messages of a dead node.
 const LEASE: Duration = Duration::from_secs(15);
 const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -158,6 +159,7 @@ impl MqttConnection {
         let Ok(Some(share)) = SharedSubscription::of(&subscription.filter) else {
             return;
         };
+
         let is_allowed = rights
             .check_subscription(&routes, &subscription.filter)
             .is_ok();
@@ -165,6 +167,7 @@ impl MqttConnection {
         topics.retain(|it| {
             is_allowed && self.state == State::Open && rights.may_share(it, &share.filter)
         });
+
         let members = &mut self.memberships.members;
         members.retain(|it| {
             it.subscription.filter != subscription.filter || topics.contains(&it.topic)
@@ -184,7 +187,7 @@ impl MqttConnection {
         }
     }
 
-    /// Takes, delivers and answers. Returns true if anything has happened.
+    /// Takes messages from the queues, delivers them, and acknowledges leases. Returns true if it made progress.
     pub(super) fn poll_memberships(&mut self, cx: &mut Context<'_>) -> bool {
         let all = &self.memberships;
         if all.members.is_empty() && all.next_extension.is_none() && all.answering.is_none() {
@@ -207,12 +210,14 @@ impl MqttConnection {
         let may_take = all.ready.is_empty() && max > 0;
         let mut has_progressed = false;
         let time = service.node.time();
+
         for member in &mut all.members {
             if member.taking.is_none() && may_take {
                 let client = &self.registration.handle.client;
                 let tenant = &self.publisher.tenant;
                 member.taking = Some(member.take(service, client, tenant.clone(), max));
             }
+
             let Some(Poll::Ready((records, meter))) =
                 member.taking.as_mut().map(|it| it.as_mut().poll(cx))
             else {
@@ -220,20 +225,24 @@ impl MqttConnection {
             };
             member.taking = None;
             has_progressed = true;
+
             let routes = service.routes();
             let claim = routes.claim_of(&member.topic);
             for record in records {
-                // Only the position of a message that may be resent needs its topic.
+                // A placeholder suffices as the link. It is needed only to resend a message, and shared ones are never resent.
                 let link = Cursor::awaiting().topic();
                 let entry = SharedMessage::of(link, &record.delivered, &meter);
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());
                 all.next_extension
                     .get_or_insert_with(|| service.node.now().after(EXTEND_INTERVAL));
-                let entry = entry.filter(|it| claim.is_none_or(|of| of.matches(&it.message.name)));
+
+                let entry =
+                    entry.filter(|it| claim.is_none_or(|claim| claim.matches(&it.message.name)));
                 let Some(entry) = entry.filter(|it| !it.is_expired(time)) else {
                     all.acknowledged.push(lease);
                     continue;
                 };
+
                 all.last_lease += 1;
                 let grant = DeliveryOptions::of(&entry.message, &member.subscription.options);
                 let id = LeaseId(all.last_lease);
@@ -262,6 +271,7 @@ impl Member {
             acks: Vec::new(),
             skips_catch_up: true,
         };
+
         Box::pin(async move {
             let meter = tokio::select! {
                 biased;
@@ -272,6 +282,7 @@ impl Member {
                 take.max_records = 1;
                 take.wait = Duration::ZERO;
             }
+
             match on_behalf_of(tenant, service.queues.take(take)).await {
                 Ok(taken) if taken.records.is_empty() => {}
                 Ok(mut taken) if meter.is_overdraft() || !meter.is_full() => {
@@ -279,7 +290,8 @@ impl Member {
                     service.drop_unverified_publishers(service.topics.by_name(&topic), records);
                     return (taken.records, meter);
                 }
-                // The memory has run out during the wait. One message may answer the takes of a thousand queues.
+                // The memory ran out during the wait, so give the messages back. That can happen at once, because one published
+                // message may complete the takes of a thousand queues.
                 Ok(taken) => {
                     let records = taken.records.into_iter();
                     let leases = records.map(|it| (Arc::clone(&queue), it.lease.to_string()));
@@ -290,6 +302,7 @@ impl Member {
                     tracing::debug!(%queue, %error, "could not take messages for a shared subscription; retrying");
                 }
             }
+
             drop(meter);
             sleep(RETRY_INTERVAL).await;
             (Vec::new(), service.meter.clone())
@@ -297,7 +310,7 @@ impl Member {
     }
 }
 
-/// Answers for leases. A lease whose answer fails expires, and its message is delivered again.
+/// Applies a verdict to leases. If that fails for a lease, it expires, and its message is delivered again.
 fn answer(service: &Arc<Mqtt>, leases: Vec<Lease>, verdict: &Verdict) -> BoxFuture<'static, ()> {
     let mut by_queue = SortedMap::<_, Vec<_>>::new();
     leases

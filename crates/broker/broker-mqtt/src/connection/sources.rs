@@ -110,8 +110,8 @@ impl MqttConnection {
             }
             self.sources.subscribe(topic, subscription);
         }
-        // A session that reads the default topic has all its filters there. Otherwise its cursor could pass the first messages after
-        // the end of a claim.
+        // A session that reads the default topic subscribes there with all its filters, even the claimed ones. Otherwise its
+        // cursor could skip the first messages that arrive there after a claim has ended.
         if !topics.contains(&default) {
             self.sources.subscribe(&default, subscription);
         }
@@ -165,14 +165,16 @@ impl MqttConnection {
     /// Passes waiting messages to the session. Returns true if there were any.
     pub(super) fn take_messages(&mut self) -> bool {
         let handle = &self.registration.handle;
-        if self.sources.feeds.is_empty()
-            || self.session.wanted() == 0
-            || !handle.has_deliveries.swap(false, SeqCst)
-        {
+        let has_work = !self.sources.feeds.is_empty()
+            && self.session.wanted() > 0
+            && handle.has_deliveries.swap(false, SeqCst);
+        if !has_work {
             return false;
         }
+
         let waker = Waker::from(Arc::clone(handle));
         for _ in 0..self.sources.feeds.len() {
+            // Round robin, so that a busy topic cannot starve the others.
             self.sources.feeds.rotate_left(1);
             let Some((feed, id)) = self.sources.feeds.last().cloned() else {
                 break;
@@ -180,6 +182,7 @@ impl MqttConnection {
             if self.sources.backlog.holds_claims() && feed.source.0 != self.sources.routes.default {
                 continue;
             }
+
             let mut fanout = feed.fanout.lock();
             let (mut deliveries, needs_catch_up) = fanout.take(id, self.session.wanted(), &waker);
             let has_more = fanout.has_deliveries(id);
@@ -187,6 +190,7 @@ impl MqttConnection {
                 .then(|| fanout.cursor(id))
                 .flatten();
             drop(fanout);
+
             if needs_catch_up {
                 feed.request_catch_up();
             }
@@ -196,18 +200,21 @@ impl MqttConnection {
             self.handle()
                 .has_deliveries
                 .fetch_or(has_more || self.sources.feeds.len() > 1, SeqCst);
+
             let topic = &feed.source.0;
             let time = self.time();
             let rights = &self.publisher.rights;
             deliveries.retain(|it| {
                 !it.entry.is_expired(time) && rights.may_read(topic, &it.entry.message.name)
             });
+
             let sizes = deliveries.iter().map(|it| it.entry.message.payload.len());
             let size = (deliveries.len(), sizes.sum());
             let service = self.service();
             service
                 .read
                 .count_delivery(service.topics.by_name(topic).as_deref(), size);
+
             self.sources
                 .backlog
                 .note_delivery(self.registration.service.node.now());

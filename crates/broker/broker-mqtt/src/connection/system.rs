@@ -55,6 +55,7 @@ impl MqttConnection {
         let Some(due) = self.system.due else {
             return false;
         };
+
         let now = self.service().node.now();
         if due <= now {
             let sample = self.service().system_sample();
@@ -62,10 +63,12 @@ impl MqttConnection {
             self.system.changed |= mask(&sample, &|changed_at, _| changed_at > seen);
             self.system.due = self.reads_system_values().then(|| now.after(INTERVAL));
         }
+
         let wanted = self.session.wanted();
         if wanted == 0 || self.system.retained | self.system.changed == 0 {
             return false;
         }
+
         let mut deliveries = Vec::new();
         for (index, (_, entry)) in self.service().system_sample().values.iter().enumerate() {
             let bit = 1 << index;
@@ -78,6 +81,7 @@ impl MqttConnection {
                 self.system.changed &= !bit;
             }
         }
+
         self.feed(Input::Deliver(deliveries));
         true
     }

@@ -28,32 +28,32 @@ const ENTRY_BYTES: usize = 64;
 
 /// The clients whose last event may be wrong.
 #[derive(Debug, Default)]
-pub(super) struct Unconfirmed {
-    clients: Mutex<Clients>,
+pub(super) struct UnconfirmedClients {
+    clients: Mutex<WatchedClients>,
     has_clients: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Clients {
-    doubts: SortedMap<ClientId, Doubt>,
+struct WatchedClients {
+    conditions: SortedMap<ClientId, RepeatCondition>,
     bytes: usize,
 }
 
-/// The condition for a repeat, in the order of increasing doubt.
+/// The condition under which a client's connect event is repeated, from the narrowest to the widest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Doubt {
-    /// None, if the cluster learns of the event in time.
+enum RepeatCondition {
+    /// Never, provided that the cluster learns of the event in time.
     Pending,
-    /// A connection to another node began before this time, at which the one here ended.
+    /// If a connection to another node began before this time, at which the connection to this node ended.
     Overlap(Timestamp),
-    /// Any open connection.
+    /// If the client has any open connection.
     Late,
 }
 
 impl Mqtt {
-    /// Has a client's connect repeated once the cluster knows this node's view of it.
-    pub(crate) fn doubt_state(&self, client: &ClientId) {
-        self.watch_state(client, Doubt::Late);
+    /// Schedules a repeat of a client's connect event, for when the cluster has received this node's state of the client.
+    pub(crate) fn schedule_repeat(&self, client: &ClientId) {
+        self.watch_state(client, RepeatCondition::Late);
     }
 
     /// Watches the clients of events that the local log's coordinator has published.
@@ -63,14 +63,16 @@ impl Mqtt {
         for event in (events.iter()).filter(|it| !it.is_repeated || it.reason.is_some()) {
             // Another node cannot close a connection before the cluster knows it.
             let is_brief = event.time < event.connected_at.after(UPLOAD_TIME);
-            let doubt = match event.reason {
-                _ if is_cut_off || event.is_repeated => Doubt::Late,
-                Some(Reason::NodeLost) => Doubt::Late,
-                Some(Reason::TakenOver | Reason::Unavailable) => Doubt::Overlap(event.time),
-                Some(_) if is_brief => Doubt::Overlap(event.time),
-                _ => Doubt::Pending,
+            let condition = match event.reason {
+                _ if is_cut_off || event.is_repeated => RepeatCondition::Late,
+                Some(Reason::NodeLost) => RepeatCondition::Late,
+                Some(Reason::TakenOver | Reason::Unavailable) => {
+                    RepeatCondition::Overlap(event.time)
+                }
+                Some(_) if is_brief => RepeatCondition::Overlap(event.time),
+                _ => RepeatCondition::Pending,
             };
-            self.watch_state(&event.client, doubt);
+            self.watch_state(&event.client, condition);
         }
     }
 
@@ -78,18 +80,19 @@ impl Mqtt {
         let unconfirmed = &self.events.unconfirmed;
         loop {
             unconfirmed.has_clients.notified().await;
-            let clients = Vec::from_iter(std::mem::take(&mut *unconfirmed.clients.lock()).doubts);
+            let clients =
+                Vec::from_iter(std::mem::take(&mut *unconfirmed.clients.lock()).conditions);
             sleep(UPLOAD_TIME).await;
-            let mut least = Doubt::Pending;
+            let mut least = RepeatCondition::Pending;
             while !self.node.cluster.has_majority() {
-                least = Doubt::Late;
+                least = RepeatCondition::Late;
                 sleep(UPLOAD_TIME).await;
             }
             for some in clients.chunks(CONCURRENT_CHECKS_MAX) {
-                let checks = some.iter().map(|(client, doubt)| async move {
-                    let confirmed = self.confirm_state(client, least.max(*doubt));
+                let checks = some.iter().map(|(client, condition)| async move {
+                    let confirmed = self.confirm_state(client, least.max(*condition));
                     if Box::pin(confirmed).await.is_none() {
-                        self.doubt_state(client);
+                        self.schedule_repeat(client);
                     }
                 });
                 join_all(checks).await;
@@ -97,23 +100,23 @@ impl Mqtt {
         }
     }
 
-    fn watch_state(&self, client: &ClientId, doubt: Doubt) {
+    fn watch_state(&self, client: &ClientId, condition: RepeatCondition) {
         if !are_wanted(&self.node) {
             return;
         }
         let unconfirmed = &self.events.unconfirmed;
         let clients = &mut *unconfirmed.clients.lock();
-        if let Some(known) = clients.doubts.get_mut(client) {
-            *known = doubt.max(*known);
+        if let Some(known) = clients.conditions.get_mut(client) {
+            *known = condition.max(*known);
         } else if clients.bytes < self.event_bytes_max() {
             clients.bytes += ENTRY_BYTES + client.len();
-            clients.doubts.insert(client.clone(), doubt);
+            clients.conditions.insert(client.clone(), condition);
             unconfirmed.has_clients.notify_one();
         }
     }
 
-    /// Returns `None` if the check must be repeated.
-    async fn confirm_state(&self, client: &ClientId, doubt: Doubt) -> Option<()> {
+    /// Repeats a client's connect event if the condition holds. Returns `None` if the check must be tried again later.
+    async fn confirm_state(&self, client: &ClientId, condition: RepeatCondition) -> Option<()> {
         let local = self.coordinators.get(LOCAL_PARTITION)?;
         let open = local.header_of(client).filter(|it| it.is_online());
         let is_uploaded = match &open {
@@ -123,17 +126,19 @@ impl Mqtt {
             }
             None => !self.mirror.is_marked(client),
         };
-        if !is_uploaded || doubt == Doubt::Pending {
+        if !is_uploaded || condition == RepeatCondition::Pending {
             return is_uploaded.then_some(());
         }
+
         let elsewhere = match open {
             Some(_) => None,
             None => self.connect_elsewhere(client).await?,
         };
-        let overlaps = |it: &Event| doubt >= Doubt::Overlap(it.connected_at);
-        if doubt < Doubt::Late && !elsewhere.as_ref().is_some_and(overlaps) {
+        let overlaps = |it: &Event| condition >= RepeatCondition::Overlap(it.connected_at);
+        if condition < RepeatCondition::Late && !elsewhere.as_ref().is_some_and(overlaps) {
             return Some(());
         }
+
         // Under the coordinator's lock, so that the repeat cannot overtake a disconnect.
         local.track(|tracker| {
             if let Some(mut event) = tracker.presence.connect_event(client).or(elsewhere) {

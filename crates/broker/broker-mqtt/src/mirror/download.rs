@@ -23,7 +23,8 @@ pub(crate) struct Download {
 }
 
 impl Mqtt {
-    /// Also closes the session's connection elsewhere. A clean start imports the session too, so that it is dated after it.
+    /// Imports the cluster's copy of a session, and closes the session's connection on another node. A clean start imports
+    /// the copy too, so that the new session is dated after it.
     pub(crate) async fn download(
         &self,
         client: &ClientId,
@@ -89,8 +90,8 @@ impl Mqtt {
         Ok(download)
     }
 
-    /// Leaves an earlier local session to the cluster, if `copy` would inherit it. Only the cluster knows whether it has ended.
-    /// Returns true after an upload.
+    /// Hands an earlier local session to the cluster instead of letting `copy` inherit it here, because only the cluster knows
+    /// whether that session has ended. Returns true after an upload.
     async fn give_up_predecessor(&self, client: &ClientId, copy: &SessionHeader) -> bool {
         let is_predecessor = |it: &SessionHeader| {
             copy.lacks_predecessor

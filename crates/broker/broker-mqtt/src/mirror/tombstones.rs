@@ -1,4 +1,4 @@
-//! Takes the end of a local session to the cluster, also across a restart.
+//! Reports the end of a local session to the cluster, even across a restart.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::coordinator::Coordinator;
 use crate::registry::Eviction;
 
 impl Mqtt {
-    /// Deletes a connection's session from the local log. Returns false if that lacks it.
+    /// Deletes a connection's session from the local log. Returns false if the log has no such session.
     pub(crate) async fn replace_with_tombstone(
         &self,
         client: &ClientId,

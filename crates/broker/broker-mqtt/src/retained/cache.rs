@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 /// The time after which an unused cache is emptied, and after which unsent messages give way to others.
 const KEPT_FOR: Duration = Duration::from_secs(10);
-/// A smaller fraction (1/n) of the limit is worth neither a pass over the cache nor one over the log.
+/// Less than this fraction (1/n) of the limit is not worth a pass over the cache, or over the log.
 const WORTHWHILE_SHARE: usize = 16;
 
 #[derive(Debug)]
@@ -28,28 +28,29 @@ pub(crate) struct RetainedCache {
 
 #[derive(Debug, Default)]
 struct CacheState {
-    contents: Contents,
-    /// Set while the task runs that empties an unused cache.
+    contents: CacheContents,
+    /// The time of the last use. Set only while the task that empties an unused cache is running.
     used_at: Option<Instant>,
     /// The messages that were looked up in vain since [`RetainedCache::has_missed`] returned true.
     misses: usize,
 }
 
 #[derive(Debug, Default)]
-struct Contents {
-    messages: SortedMap<Position, Cached>,
+struct CacheContents {
+    messages: SortedMap<Position, CachedMessage>,
     sent_bytes: usize,
     first_filled_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Cached {
+struct CachedMessage {
     message: Arc<SharedMessage>,
     is_sent: bool,
 }
 
 impl RetainedCache {
-    /// `capacity` is that of the meter. The limit stays below its half, from which subscribers get smaller inboxes.
+    /// Creates a cache for a meter with this `capacity`. The limit stays below half of it, because subscribers get smaller
+    /// inboxes from there on.
     pub(crate) fn new(meter: MemoryMeter, capacity: usize) -> Self {
         Self {
             state: Arc::default(),
@@ -95,8 +96,8 @@ impl RetainedCache {
         wanted.retain(|(position, _)| !state.contents.messages.contains_key(position));
     }
 
-    /// Returns the bytes that may be read ahead, if they are worth it. Recent messages that no subscriber has got are kept, or
-    /// two replays would evict each other's.
+    /// Evicts messages, and returns the number of bytes that may be read ahead, or `None` if they are too few. Recent
+    /// messages that have not been sent yet are kept, because two replays would otherwise evict each other's messages.
     pub(super) fn make_room(&self) -> Option<usize> {
         let room = || self.limit.saturating_sub(self.meter.used());
         let worthwhile = self.limit / WORTHWHILE_SHARE;
@@ -106,7 +107,7 @@ impl RetainedCache {
                 .first_filled_at
                 .is_some_and(|at| at.elapsed() >= KEPT_FOR)
             {
-                *contents = Contents::default();
+                *contents = CacheContents::default();
             } else if contents.sent_bytes >= worthwhile {
                 contents.messages.retain(|_, it| !it.is_sent);
                 contents.sent_bytes = 0;
@@ -131,7 +132,7 @@ impl RetainedCache {
             state
                 .contents
                 .messages
-                .insert(message.position, Cached { message, is_sent });
+                .insert(message.position, CachedMessage { message, is_sent });
         }
         true
     }

@@ -19,7 +19,7 @@ use super::Freshness;
 use crate::Mqtt;
 use crate::rights::Rights;
 
-/// A replay that ends with fewer missing messages looks each of them up.
+/// The number of uncached messages from which a replay reads ahead. One that ends with fewer looks up each of them separately.
 const LONG_FROM_MESSAGES: usize = 16;
 /// A lookup of one message costs as much as reading about this many in a pass.
 const LOOKUP_COST: usize = 64;
@@ -35,7 +35,8 @@ impl Mqtt {
     /// Returns the next retained messages of a replay, with the name after which it continues.
     pub(crate) async fn replay(
         &self,
-        (rights, tenant): (&Rights, &Tenant),
+        rights: &Rights,
+        tenant: &Tenant,
         replay: RetainedReplay,
         max: usize,
         freshness: Freshness,
@@ -99,7 +100,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Ignores the client's rights, which apply when a page names the positions.
+    /// Caches all retained messages of the replay's topic. The client's rights are not checked here, but when a page selects the
+    /// positions.
     async fn cache_all(&self, replay: &RetainedReplay) -> Result<(), Refusal> {
         let Ok(filter) = "#".parse() else {
             return Ok(());
@@ -123,6 +125,7 @@ impl Mqtt {
         let Some(mut room) = cache.make_room() else {
             return Ok(());
         };
+
         let mut wanted = Vec::new();
         'pages: loop {
             let (mut page, _) = self
@@ -137,11 +140,14 @@ impl Mqtt {
                 room = left;
                 wanted.push(*position);
             }
-            if page.after.is_none() || has_matches && page.items.is_empty() {
+
+            let is_cached = has_matches && page.items.is_empty();
+            if page.after.is_none() || is_cached {
                 break;
             }
             replay.after = page.after;
         }
+
         wanted.order();
         let mut rest = wanted.as_slice();
         while !rest.is_empty() {
@@ -176,6 +182,7 @@ impl Mqtt {
         if wanted.is_empty() {
             return;
         }
+
         let batch = DecodedBatch::once(batch);
         let records = if batch.is_ready() {
             Ok(batch.records())
@@ -185,6 +192,7 @@ impl Mqtt {
         let Ok(Ok(mut records)) = records else {
             return;
         };
+
         for position in wanted {
             records.skip_to(position.offset);
             if let Some(Ok((offset, mut record))) = records.next() {

@@ -25,7 +25,7 @@ use crate::fault::{
 use crate::frame::{Fields, Frame, Version};
 
 const CONNECT: u8 = 0x10;
-/// Mosquitto sets it in the protocol level of a bridge.
+/// The bit that Mosquitto sets in the protocol level of a bridge.
 const BRIDGE: u8 = 0x80;
 const CLEAN: u8 = 0x02;
 const WILL: u8 = 0x04;
@@ -77,9 +77,10 @@ pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Conne
             Fault::new(MALFORMED, "the first packet is not an MQTT CONNECT")
         });
     };
-    let prepared = prepare(frame.body(&mut packet), version);
-    let (is_bridge, is_clean) = prepared
+
+    let (is_bridge, is_clean) = prepare(frame.body(&mut packet), version)
         .ok_or_else(|| Fault::new(MALFORMED, "the flags of CONNECT do not match its fields"))?;
+
     let connect = match version {
         Version::V5 => match complete(v5::Codec::default().decode(&mut packet)?)? {
             v5::Packet::Connect(connect) => *connect,
@@ -101,9 +102,12 @@ fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     let is_bridge = *level & BRIDGE != 0;
     let given = *flags;
     let has = |flag| given & flag != 0;
-    // The codec wants the clean flag with an empty client id, which version 5 does not.
+
+    // The codec demands the clean flag if the client id is empty, although version 5 does not.
     *level &= !BRIDGE;
     *flags = given | CLEAN;
+
+    // Skip the keep-alive time, the properties, the client id and the optional fields. A will has a name and a payload.
     body.take(2)?;
     if version == Version::V5 {
         body.properties()?;
@@ -118,6 +122,7 @@ fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     {
         body.sized()?;
     }
+
     let has_valid_flags = (has(WILL) || !has(WILL_OPTIONS))
         && (version == Version::V5 || has(USER_NAME) || !has(PASSWORD));
     (has_valid_flags && body.0.is_empty()).then_some((is_bridge, has(CLEAN)))
@@ -158,6 +163,7 @@ fn convert(
         [Some(&connect.client_id), connect.username.as_ref()],
         &connect.user_properties,
     )?;
+
     let text = "enhanced authentication is not supported; log in with a password, a token or a certificate";
     Fault::unless(
         connect.auth_method.is_none(),
@@ -169,6 +175,7 @@ fn convert(
         PROTOCOL_ERROR,
         "authentication data needs a method",
     )?;
+
     let may_lack_id = is_version_5 || is_clean && version == Version::V311;
     Fault::unless(
         may_lack_id || !connect.client_id.is_empty(),
@@ -180,6 +187,7 @@ fn convert(
         INVALID_CLIENT_ID,
         "a client id must not contain a token or a secret key, because lists and records show it",
     )?;
+
     Ok(ConnectPacket {
         limits: ClientLimits {
             version,
@@ -214,8 +222,8 @@ fn convert(
     })
 }
 
-/// A name without a password proves nothing, and leaves the login to the client's certificate. Some devices can set only that
-/// field, so it may hold a token.
+/// Returns the login proof in a CONNECT. A user name without a password proves nothing, and leaves the login to the client's
+/// certificate. The exception is a user name that is a token, because some devices can set only that field.
 fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginProof> {
     let user = user.map_or("", |it| it);
     match password

@@ -13,7 +13,8 @@ use crate::fault::{Fault, INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR
 
 /// The size of all names that a connection's aliases stand for.
 const ALIAS_BYTES_MAX: usize = 80 << 10;
-/// Each takes far more memory than its five bytes in a packet. A record holds fewer, but that refusal keeps the connection.
+/// The maximum number of user properties in a packet. Each takes far more memory than its five bytes there. A record's limit is
+/// lower, but exceeding that one only refuses the message, and keeps the connection open.
 const USER_PROPERTIES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -52,6 +53,7 @@ impl Aliases {
                 format_args!("topic aliases range from 1 to {ALIASES_MAX}"),
             ));
         }
+
         if !name.is_empty() {
             self.0.retain(|it| it.0 != alias);
             // A copy, which does not keep the packet alive.
@@ -62,6 +64,7 @@ impl Aliases {
                 "the names of the topic aliases are too long",
             )?;
         }
+
         let known = self
             .0
             .iter()

@@ -1,4 +1,4 @@
-//! Reads sessions for a backup, and takes them back.
+//! Reads sessions for a backup, and restores them.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -35,25 +35,30 @@ impl Coordinator {
         topics: &[TopicName],
     ) -> Reply {
         let present = self.table.get(&client);
-        // The operator's restore overrides an end that the session has had since the backup.
+        // If the session has ended since the backup, the operator's restore overrides its tombstone.
         if let Some(tombstone) = self.table.tombstone(&client).filter(|_| present.is_none()) {
             saved.header.connected_at = saved.header.connected_at.max(tombstone.before);
         }
+
         let Some(present) = present.filter(|it| it.header.lineage == saved.header.lineage) else {
             saved.header.offline_since = Some(self.time);
             saved.progress.packet_ids = PacketIdState::Unknown;
             return self.import(client, saved, false);
         };
-        // The session has outlived its topics. A connected client has had their messages.
+
+        // The session still exists, and only its topics are restored. An offline one continues from the backup's cursors. A
+        // connected client has already had those messages.
         if !present.header.is_online() {
             let mut session = Box::new(present.clone());
             for (topic, cursor) in &saved.progress.cursors {
-                // A repeat finds the cursor that it has stored, together with the open packets.
+                // A repeated request finds the cursor that the first one stored together with the open packets, and leaves
+                // it alone.
                 if topics.contains(topic) && !session.progress.has_cursor(topic, cursor) {
                     let cursor = saved.progress.before_open(cursor);
                     session.progress.set_cursor(topic, cursor);
                 }
             }
+
             session.progress.adopt_stranded(&saved.progress);
             session.header.revision += 1;
             self.write(StateRecord::Session(client, session));

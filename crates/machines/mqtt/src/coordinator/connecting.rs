@@ -86,7 +86,8 @@ impl Coordinator {
         };
         let is_persistent = session.header.expiry.is_persistent();
         let mut added = added_by(&update, session);
-        // Otherwise it is a repeat, or a request that its retry has overtaken.
+
+        // Ignore an update without a newer revision. It is a repeat, or a request that its own retry has overtaken.
         if update.revision > session.header.revision {
             let header = session.header.clone();
             if let Some(bytes) = growth_beyond_window(&session.progress, &update.progress)
@@ -97,16 +98,20 @@ impl Coordinator {
             if self.admit(client, &header, 0, added.values().sum()) {
                 added.clear();
             }
+
             // Other progress is never refused: the windows bound it, and a backlog could not be drained without it.
             update
                 .edits
                 .retain(|it| !matches!(it, SubscriptionChange::Subscribe(it) if added.contains_key(&it.filter)));
             self.write(StateRecord::Updated(client.clone(), update));
         }
-        // Of a session that ends with its connection, only operators would have seen the others.
-        let refused = added.into_keys();
+
+        // A session that ends with its connection stores unshared subscriptions only for operators to see, so the client need not
+        // learn that they were refused.
         let refused = Vec::from_iter(
-            refused.filter(|it| is_persistent || SharedSubscription::is_prefix_of(it)),
+            added
+                .into_keys()
+                .filter(|it| is_persistent || SharedSubscription::is_prefix_of(it)),
         );
         for share in refused
             .iter()
@@ -114,6 +119,7 @@ impl Coordinator {
         {
             self.hold(Output::ShareVacated(share.clone()));
         }
+
         if refused.is_empty() {
             Reply::Done
         } else {
@@ -149,7 +155,7 @@ impl Coordinator {
         self.apply_disconnection(client, disconnection, Some(self.time));
     }
 
-    /// Ends a connection whose client is expected to return. Only a will needs the time for that.
+    /// Ends a connection whose client is expected to reconnect. A grace period is needed only if the connection has a will.
     pub(super) fn dismiss(&mut self, client: &ClientId, connection: ConnectionId) {
         let Some(session) = self.session_of(client, connection) else {
             return;
@@ -181,7 +187,7 @@ impl Coordinator {
         }
     }
 
-    /// Applies the end of a session's last connection. `offline_since` is `None` if that is offline already.
+    /// Applies the end of a session's last connection. `offline_since` is `None` if the session is already offline.
     fn apply_disconnection(
         &mut self,
         client: &ClientId,
@@ -216,19 +222,23 @@ impl Coordinator {
                 Reply::Fenced
             });
         }
+
         if old.is_closed_to(connect.user.as_deref(), self.time) {
             return Some(Reply::OtherUser);
         }
+
         if old.is_online() {
             if connect.evicted != Some(old.connection) {
                 return Some(Reply::Occupied(old.connection));
             }
             self.go_offline(client, Disconnection::default());
         }
+
         let old = &self.table.get(client)?.header;
         if connect.is_clean && old.will.is_some() && old.expiry.is_persistent() {
             self.apply_disconnection(client, Disconnection::ENDING_SESSION, None);
         }
+
         let due = self.table.get(client)?.header.will_due_at()?;
         let is_pending = self.publishing.contains(client) || due <= self.time;
         is_pending.then_some(Reply::WillPending)

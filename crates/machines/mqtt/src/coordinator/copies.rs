@@ -1,4 +1,4 @@
-//! Moves whole sessions between coordinators: the one of a node that must work alone, and the cluster's.
+//! Moves whole sessions between the coordinator of a node's local log and the coordinators of the cluster.
 //!
 //! [`SessionCopies`] decides what the session is afterwards. This file stores that, and says which connection must close.
 
@@ -14,7 +14,7 @@ use crate::{
 
 /// The number of copies up to which the parts of a merged session are kept.
 const PARTS_MAX: usize = 8;
-/// The same for their total size. It keeps their record within one batch.
+/// The total size up to which those parts are kept, so that their record fits in one batch.
 const PARTS_BYTES_MAX: usize = 12 << 20;
 
 impl Coordinator {

@@ -1,6 +1,6 @@
 //! Notices connections that have ended without a request, above all those of a dead node.
 //!
-//! Silence is counted in rounds, not in time, so that a stall of the coordinator itself declares no fleet offline.
+//! Silence is counted in rounds, not in time, so that a stall of the coordinator itself does not declare a whole fleet offline.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,9 +13,9 @@ use crate::NodeRun;
 
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// The silence after which a node that seems down, or has restarted, loses its connections.
+/// The number of silent rounds after which a node that seems down, or has restarted, loses its connections.
 const ROUNDS_IF_DOWN: u32 = 10;
-/// The same for any other node. Its heartbeats may be waiting on a slow link.
+/// The number of silent rounds for any other node, whose heartbeats may be waiting on a slow link.
 const ROUNDS_IF_UP: u32 = 60;
 
 #[derive(Debug)]

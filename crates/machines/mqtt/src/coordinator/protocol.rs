@@ -114,8 +114,8 @@ pub enum Request {
         session: Box<StoredSession>,
         is_known: bool,
     },
-    /// Ends a session without its will; with `connection`, only that one's. A local log only drops its copy. Replied to with
-    /// `Done`, `Occupied` or `Missing`.
+    /// Ends a session without its will. With `connection`, it does so only if the session belongs to that connection. A local log
+    /// only drops its copy. Replied to with `Done`, `Occupied` or `Missing`.
     Delete {
         client: ClientId,
         connection: Option<ConnectionId>,
@@ -208,8 +208,8 @@ pub enum StateRecord {
     Header(ClientId, SessionHeader),
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
-    /// The copies of which a merged session consists. They count until its next record, unless that is a header of the same
-    /// connection. Release 0.4.0 cannot decode this kind, so it is stored beside a [placeholder](Self::placeholder).
+    /// The copies of which a merged session consists. They stay valid until the session's next record, unless that is a header of
+    /// the same connection. Release 0.4.0 cannot decode this kind, so it is stored beside a [placeholder](Self::placeholder).
     Parts(ClientId, Vec<StoredSession>),
 }
 

@@ -35,7 +35,7 @@ impl SessionHoldings {
         }
     }
 
-    /// `growth` is the wrapping difference of the session's size.
+    /// Updates the user's holdings after a session has changed. `growth` is the wrapping difference of the session's size.
     pub(super) fn after_change(
         &mut self,
         client: ClientId,

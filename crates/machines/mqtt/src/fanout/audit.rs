@@ -1,4 +1,4 @@
-//! Lets subscribers end with the retained value of a name that several nodes write.
+//! Ensures that the last message a subscriber gets for a name is its retained value, even if several nodes write that name.
 //!
 //! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber gets for a name may have lost
 //! against an earlier arrival. An *audit* compares the retained messages that each subscriber has taken with the index, and sends
@@ -142,10 +142,12 @@ impl Fanout {
             if !is_current && self.meter.is_short() {
                 subscriber.values.clear(&self.meter);
             }
+
             subscriber.values.0.retain(|name, taken| {
                 if !core::mem::replace(&mut taken.is_settled, true) {
                     return true;
                 }
+
                 let rival = index
                     .latest(name)
                     .filter(|it| taken.source.may_lose_against(it));
@@ -153,6 +155,7 @@ impl Fanout {
                     self.meter.remove(cost(name));
                     return false;
                 };
+
                 // The message of a new value may still be on its way.
                 if is_current && rival.timestamp.after(AUDIT_INTERVAL) <= time {
                     conflicts.push(Conflict {
@@ -183,7 +186,7 @@ impl Fanout {
         let all = subscriber.filters.values().map(Arc::as_ref);
         let matching = all.filter(|it| it.filter.matches(name));
         let mut grant = DeliveryOptions::combined(winner, &subscriber.client, matching)?;
-        // It is a repeat, which QoS 2 forbids.
+        // The subscriber may have had this message before, and QoS 2 forbids a repeat.
         grant.qos = grant.qos.min(Qos::AtLeastOnce);
         let entry = Arc::clone(winner);
         subscriber.push_correction(Delivery { entry, grant }, &self.meter)

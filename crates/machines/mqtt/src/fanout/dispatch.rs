@@ -18,7 +18,8 @@ use crate::{Delivery, DeliveryOptions, Position, Qos, SharedMessage, Subscriptio
 const MATCHES_PER_INSERTION: usize = 32;
 
 impl Fanout {
-    /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. One without room lags from that record on.
+    /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. A subscriber that has no room for a
+    /// record lags from that record on.
     pub(super) fn dispatch(
         &mut self,
         chunk: &ReadChunk<'_>,
@@ -26,16 +27,20 @@ impl Fanout {
     ) -> DispatchOutcome {
         self.choose_audit(chunk);
         let is_live = members.is_none();
+
         let own_tree = OnceCell::new();
-        // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
+        // A catch-up read starts with the shared filter tree, which also matches subscribers that are not its members. Once
+        // those wasted matches have cost as much as building a tree for the members alone, it builds one.
         let mut waste_left = members.map_or(usize::MAX, |it| {
             MATCHES_PER_INSERTION * self.filter_count(it)
         });
+
         let link = chunk.end.topic();
         let positions = chunk.records.iter().map(|it| (it.partition, it.offset));
         let mut next = chunk.end.clone().before(positions);
         let mut dispatched = DispatchOutcome::default();
         let mut matches = Vec::new();
+
         for record in chunk.records {
             let position = Position::of(link, record);
             matches.clear();
@@ -48,6 +53,7 @@ impl Fanout {
                 }
                 _ => dispatched.unnamed += 1,
             }
+
             let found = matches.len();
             matches.retain(|(id, _)| match self.subscribers.get(id.0) {
                 Some(Some(it)) => match &it.lag {
@@ -60,6 +66,7 @@ impl Fanout {
             if let Some(members) = members.filter(|_| waste_left == 0) {
                 own_tree.get_or_init(|| self.tree_of(members));
             }
+
             let entry = matches
                 .first()
                 .and_then(|_| SharedMessage::of(link, record, &self.meter));
@@ -77,6 +84,7 @@ impl Fanout {
                 let Some(grant) = grant(subscriber, own, entry, &self.topic, chunk) else {
                     continue;
                 };
+
                 subscriber.skip_to(&next);
                 let entry = if subscriber.has_room_for(entry, &self.meter) {
                     Some(Arc::clone(entry))
@@ -87,6 +95,7 @@ impl Fanout {
                 } else {
                     None
                 };
+
                 if let Some(entry) = entry {
                     dispatched
                         .wakers
@@ -98,6 +107,7 @@ impl Fanout {
                     self.lagging.insert(*id);
                 }
             }
+
             pass(&mut next, position);
         }
         dispatched

@@ -12,13 +12,14 @@ use wire::Cursor;
 use super::audit::TakenValues;
 use crate::{ClientId, Delivery, Filter, MemoryMeter, Position, SharedMessage, Subscription};
 
-/// The size of an inbox while the node has ample memory, and otherwise. One message always fits.
+/// The size of an inbox while the node has ample memory. One message always fits.
 const INBOX_BYTES_MAX: usize = 1 << 20;
+/// The size of an inbox otherwise.
 const INBOX_BYTES_MIN: usize = 16 << 10;
 /// The size of a message that a subscriber gets even if the node's memory is used up.
 const SMALL_ENTRY_BYTES: usize = 2 << 10;
 const TAKE_BYTES_MAX: usize = 64 << 10;
-/// The distance from the live read within which a catch-up is too cheap to wait for others.
+/// The distance from the live read within which a catch-up is so cheap that the subscriber does not wait to share it with others.
 const NEAR_RECORDS: u64 = 4_000;
 
 #[derive(Debug)]

@@ -98,7 +98,8 @@ impl RefusedPacket {
 }
 
 impl RefusalEvent<'_> {
-    /// The key differs from that of the client's connections, which an unauthenticated client must not be able to overwrite.
+    /// Returns the refusal as a record. Its key differs from that of the client's connection events, which an
+    /// unauthenticated client must not be able to overwrite.
     pub fn to_record(&self, node: NodeId, time: Timestamp) -> Record {
         let mut json = Json::new("refused", node, time);
         json.client(self.client, self.user, self.address);

@@ -33,7 +33,8 @@ impl EventQueue {
         }
     }
 
-    /// Returns the number of events that were dropped to make room: first all but the latest of each client, then the oldest.
+    /// Queues an event, and returns the number of events that were dropped to make room. It first drops all but the latest
+    /// event of each client, and then the oldest ones.
     pub fn push(&mut self, write: WriteId, event: Event) -> usize {
         self.bytes += event.size();
         self.waiting.push_back((write, event));

@@ -1,7 +1,7 @@
 //! The records of a name that are the last in their logs, but have lost against another log's.
 //!
-//! One of them becomes the name's value if the winner is deleted, or is replaced by a record with an earlier timestamp. Each
-//! takes the memory of a name, but is no message.
+//! Such a runner-up becomes the name's value if the winner is deleted, or is replaced by a record with an earlier timestamp. Each
+//! takes as much memory as a name, but does not count as a retained message.
 
 use alloc::vec::Vec;
 

@@ -93,15 +93,19 @@ impl RetainedView<'_> {
         let mut after = after.map(ByteString::from);
         let mut items = Vec::new();
         let mut bytes = 0;
+
         for _ in 0..PAGE_NAMES_MAX {
-            let Some((name, it)) = self.names_from(prefix, true, after.as_deref()).next() else {
+            let Some((name, latest)) = self.names_from(prefix, true, after.as_deref()).next()
+            else {
                 return RetainedPage { items, after: None };
             };
             if items.len() >= max || bytes >= PAGE_BYTES_MAX {
                 break;
             }
+
             let mut key = String::from(name);
-            if it.size > 0 && it.expires > self.time && (self.is_wanted)(name) {
+            let is_listed = latest.size > 0 && latest.expires > self.time && (self.is_wanted)(name);
+            if is_listed {
                 let rest = name.strip_prefix(prefix).unwrap_or_default();
                 if let Some((level, _)) = rest.split_once('/') {
                     key = format!("{prefix}{level}/{BRANCH_END}");
@@ -109,10 +113,11 @@ impl RetainedView<'_> {
                 bytes += key.len();
                 items.push(RetainedSummary {
                     name: key.clone(),
-                    size: it.size,
-                    timestamp: it.timestamp,
+                    size: latest.size,
+                    timestamp: latest.timestamp,
                 });
             }
+
             after = Some(key.into());
         }
         RetainedPage { items, after }

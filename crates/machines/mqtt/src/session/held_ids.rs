@@ -18,7 +18,7 @@ use crate::PacketId;
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The session's knowledge of its coordinator's ids that the client holds.
+/// The session's knowledge of which packet ids in its coordinator's range the client still holds.
 #[derive(Debug)]
 pub(super) enum HeldIds {
     Known,

@@ -58,7 +58,7 @@ enum Step {
     Subscribing(PacketId, Vec<SubscriptionRequest>),
 }
 
-/// The session's part in the next request.
+/// The work that the session must do for the next request.
 #[derive(Debug)]
 pub(super) enum Next {
     Job(Output),
@@ -129,7 +129,7 @@ impl Receiver {
 
     pub(super) fn push(&mut self, request: InboundPacket, is_resend: bool, saver: &mut Saver) {
         match &request {
-            // It need not wait for unrelated publishes, and would split their round.
+            // A PUBREL bypasses the queue. It need not wait for unrelated publishes, and would split their round.
             InboundPacket::PubRel(id) if !self.unanswered.contains_key(id) => {
                 return self.release(*id, saver);
             }
@@ -141,6 +141,7 @@ impl Receiver {
                     self.received.remove(id);
                     self.intents.remove(id);
                 }
+
                 let is_new = !self.received.contains(id) && !self.unanswered.contains_key(id);
                 if let Some(max) = self
                     .options
@@ -158,6 +159,7 @@ impl Receiver {
             }
             _ => {}
         }
+
         self.queued_bytes += size(&request, self.options.client_bytes);
         self.queue.push_back(request);
         self.lingers_until = None;
@@ -187,6 +189,7 @@ impl Receiver {
                     return None;
                 }
             }
+
             let is_due = self.lingers_until.is_none();
             match self.pop_if(|_| is_due)? {
                 InboundPacket::Publish(id, message) => {
@@ -230,6 +233,7 @@ impl Receiver {
         let Step::Storing(answers) = core::mem::take(&mut self.step) else {
             return;
         };
+
         let mut outcomes = outcomes.into_iter();
         let lost = || {
             Err(Refusal::new(
@@ -237,6 +241,7 @@ impl Receiver {
                 "a publish has no outcome",
             ))
         };
+
         for answer in answers {
             let outcome = match answer {
                 Answer::Repeat(_) => Ok(()),

@@ -54,7 +54,8 @@ impl Window {
     pub(super) fn new(
         stored: Vec<InFlightPublish>,
         state: PacketIdState,
-        (header, home): (&SessionHeader, Home),
+        header: &SessionHeader,
+        home: Home,
         size: u16,
         saver: &mut Saver,
     ) -> Self {
@@ -71,6 +72,7 @@ impl Window {
         for slot in slots.iter().filter(|it| it.is_sent) {
             saver.send(release(slot.id));
         }
+
         let is_lasting = header.is_resumed || header.expiry.is_persistent();
         let mut window = Self {
             unsent: slots.iter().filter(|it| !it.is_sent).count(),
@@ -80,6 +82,7 @@ impl Window {
             ids: PacketIds::new(is_lasting.then_some(home), state, header.connection),
             held: HeldIds::Known,
         };
+
         if header.is_resumed && !home.knows_held_ids(state) {
             window.held = HeldIds::Unknown;
             window.has_extra_releases = true;
@@ -192,10 +195,12 @@ impl Window {
         if self.refuse_unless(awaits_receipt, "PUBREC", id, saver) {
             return;
         }
+
         if !is_accepted {
             self.remove(id, saver, |it| has_qos(it, Qos::ExactlyOnce));
             return;
         }
+
         match self
             .slots
             .iter_mut()

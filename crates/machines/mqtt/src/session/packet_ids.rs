@@ -14,7 +14,7 @@ const CLUSTER_IDS: RangeInclusive<u16> = 1..=WINDOW_MAX;
 /// For QoS 1, and for sessions that cannot be resumed.
 const COMMON_IDS: RangeInclusive<u16> = WINDOW_MAX + 1..=FIRST_NODE_ID - 1;
 const FIRST_NODE_ID: u16 = 4096;
-/// The later slots share the range of this one.
+/// The node slot whose range of ids is shared by all higher slots.
 const LAST_SLOT: u16 = 4095;
 
 /// The coordinator that stores a session.

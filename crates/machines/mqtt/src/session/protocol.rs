@@ -81,7 +81,8 @@ pub struct OutboundPublish {
 #[derive(Debug)]
 pub enum Input {
     Packet(InboundPacket),
-    /// A publish with QoS 0 that is stored at this time, or earlier with the client's next other request or at its end.
+    /// A publish with QoS 0 that is stored at this time. It is stored earlier if the client sends another kind of request,
+    /// or if the connection ends.
     Lingering(Message, Instant),
     /// Answers [`Output::FindEnds`].
     EndsFound(Vec<Arc<Cursor>>),

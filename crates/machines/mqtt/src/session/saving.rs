@@ -126,7 +126,8 @@ impl Saver {
         &mut self,
         revision: Revision,
         id: PacketId,
-        (filters, granted): (Vec<Filter>, Vec<Result<Qos, Refusal>>),
+        filters: Vec<Filter>,
+        granted: Vec<Result<Qos, Refusal>>,
     ) {
         if !self.is_saved(revision) {
             self.unconfirmed.push((revision, filters));
@@ -134,7 +135,8 @@ impl Saver {
         self.send_after(revision, OutboundPacket::SubAck(id, granted));
     }
 
-    /// Refuses filters in the SUBACKs of the save in flight. Returns those that the next save does not decide again.
+    /// Marks filters as refused in the SUBACKs that wait for the save in flight. Returns the filters that the next save does not
+    /// change again.
     pub(super) fn refuse(
         &mut self,
         mut refused: SortedSet<Filter>,

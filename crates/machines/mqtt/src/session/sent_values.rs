@@ -150,7 +150,7 @@ impl SentValues {
         }
     }
 
-    /// Returns true if a replayed value stands for a message in all the subscriptions that match it.
+    /// Returns true if a replayed value makes this message obsolete for all the subscriptions that match it.
     fn is_replaced(
         &self,
         entry: &SharedMessage,
@@ -165,13 +165,15 @@ impl SentValues {
         else {
             return false;
         };
+
         // The copy of a will may be dated long before it.
         let time = if entry.is_will {
             entry.timestamp
         } else {
             copy.timestamp
         };
-        // Offsets do not suffice, because the two may be in different companions.
+
+        // Offsets do not suffice, because the message's copy and the value may be in different companions.
         let is_replaced = if copy == value {
             // Clients that ignore retained values must still get what is published after their subscription.
             time < self.time_at(subscribed_at)
@@ -180,6 +182,7 @@ impl SentValues {
         } else {
             time < value.timestamp
         };
+
         let mut matching = subscriptions.keys().filter(|it| it.matches(name));
         is_replaced && matching.all(|it| self.subscribed_at.get(it) >= Some(&subscribed_at))
     }

@@ -44,7 +44,7 @@ impl Session {
                 },
             ));
         }
-        self.saver.send_suback(needed, id, (filters, granted));
+        self.saver.send_suback(needed, id, filters, granted);
     }
 
     pub(super) fn on_refused(&mut self, filters: Vec<Filter>, why: &Refusal) {
@@ -64,6 +64,7 @@ impl Session {
         after: Option<ByteString>,
     ) {
         self.is_reading = false;
+
         // The subscription may have ended or begun again during the read, and a new one may have narrowed the window.
         let Some(current) = self
             .replays
@@ -72,11 +73,13 @@ impl Session {
         else {
             return;
         };
+
         match after {
             Some(_) => current.after = after,
             None => drop(self.replays.pop_front()),
         }
         self.saver.note(Urgency::Soon);
+
         let Some(subscription) = self.subscriptions.get(&replay.filter) else {
             return;
         };
@@ -102,6 +105,7 @@ impl Session {
             mut options,
             retained,
         } = request;
+
         let old = self.subscriptions.get(&filter);
         let is_shared = SharedSubscription::is_prefix_of(&filter);
         if is_shared {
@@ -111,6 +115,7 @@ impl Session {
         let sends_retained = !is_shared
             && (retained == RetainHandling::Always
                 || retained == RetainHandling::IfNew && old.is_none());
+
         // Subscribing again must not interrupt the flow of messages.
         let kept = old.map_or_else(|| starts.clone(), |it| it.starts.clone());
         let new = Arc::new(Subscription {
@@ -118,6 +123,7 @@ impl Session {
             options,
             starts: kept,
         });
+
         if old.is_none() {
             self.check_limits(&new)?;
             self.subscription_bytes += new.size();
@@ -128,6 +134,7 @@ impl Session {
             self.sent_values.exempt(&filter);
             self.replays.retain(|it| it.filter != filter);
         }
+
         for (topic, start) in without_fallback(&starts).iter().filter(|_| !is_shared) {
             if self.cursor(topic).is_none() {
                 self.cursors.push((topic.clone(), Cursor::clone(start)));
@@ -140,6 +147,7 @@ impl Session {
                     after: None,
                 }));
         }
+
         self.window.prepare_for(options.qos);
         self.subscriptions.insert(filter, Arc::clone(&new));
         self.outputs.push_back(Output::Attach(Arc::clone(&new)));
