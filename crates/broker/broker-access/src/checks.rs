@@ -15,8 +15,8 @@ use super::is_administrator;
 
 /// Concurrent checks of ordinary users' passwords. Each may be a guess that the throttle has not counted yet.
 const BULK_CHECKS_MAX: usize = 8;
-/// Bounds the connections that wait in a queue after their clients have given up. The check at its head is never wasted,
-/// because the client's next attempt finds the result in a cache.
+/// The longest wait in a queue, which bounds the connections that stay there after their clients have given up. The check at the
+/// head of the queue is never wasted, because the client's next attempt finds the result in a cache.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const STACK_BYTES: usize = 256 << 10;
 
@@ -80,7 +80,7 @@ impl Lane {
         if let Some(credential) = keys.and_then(|it| it.accept_cheaply(password)) {
             return Some(credential);
         }
-        // A thread cannot raise its priority again, so one of the runtime's pool will not do.
+        // Use a new thread, not one of the runtime's pool, because a thread cannot raise its priority again.
         thread::scope(|scope| {
             let builder = thread::Builder::new().stack_size(STACK_BYTES);
             let started = builder.spawn_scoped(scope, || {

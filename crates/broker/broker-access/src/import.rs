@@ -34,20 +34,23 @@ pub struct ImportOutcome {
 }
 
 impl AccessControl {
-    /// Is idempotent, and removes nothing. A failure may leave a part imported.
+    /// Imports users and rules. It is idempotent, and removes nothing. After a failure, a part may have been imported.
     pub async fn import(
         &self,
         import: &AccessImport,
         permit: Permit<'_>,
     ) -> Result<ImportOutcome, AccessError> {
         check(import)?;
+
         'plan: loop {
-            let fresh = self.node.cluster.fresh().await;
-            let catalog = fresh.map_err(unavailable)?;
+            let catalog = self.node.cluster.fresh().await.map_err(unavailable)?;
             permit.check()?;
+
             let (commands, outcome) = self.plan(import, &catalog);
             let batches =
                 Vec::from_iter(CommandBatch::pack(commands).into_iter().map(Command::Batch));
+
+            // A dry run on a copy of the catalog finds a refusal before anything is proposed.
             let mut tried = with_version(&catalog, VERSION_OF_IMPORTS);
             for batch in &batches {
                 tried.apply(batch).map_err(ProposeError::Refused)?;
@@ -55,15 +58,20 @@ impl AccessControl {
             if import.mode == ChangeMode::Validate || batches.is_empty() {
                 return Ok(outcome);
             }
+
             self.node.registration.check()?;
-            let known = self.remote.require_version(VERSION_OF_IMPORTS).await;
-            known.map_err(unavailable)?;
+            self.remote
+                .require_version(VERSION_OF_IMPORTS)
+                .await
+                .map_err(unavailable)?;
+
             for batch in batches {
                 match permit.propose(&self.node, batch).await? {
                     Err(ProposeError::Refused(Refusal::Stale)) => continue 'plan,
                     proposed => proposed?,
                 };
             }
+
             self.persist_commit_index().await;
             return Ok(outcome);
         }
@@ -83,6 +91,7 @@ impl AccessControl {
             mqtt_rules_free: MQTT_ACLS_MAX.saturating_sub(catalog.mqtt_rule_count()),
             ..ImportOutcome::default()
         };
+
         for (name, keys) in &import.users {
             let before = catalog.user(name);
             let mut account = match before.map(|it| account_of(it)) {
@@ -105,6 +114,7 @@ impl AccessControl {
                     account
                 }
             };
+
             account.password.clone_from(keys);
             let user = User {
                 name: name.clone(),

@@ -136,11 +136,13 @@ impl AccessControl {
         jwt::check_settings(name, &settings)?;
         self.refresh_catalog().await;
         permit.check()?;
+
         let catalog = self.node.catalog();
         if !catalog.has_users() {
             let why = "a cluster without users ignores all logins; add an administrator first, with `hark user add NAME --admin`";
             return Err(ValidationError(why.to_owned()).into());
         }
+
         let found = match keys {
             Some(text) => jwt::parse_keys(text.as_bytes()).map_err(str::to_owned),
             None => self.fetches.fetch(&settings).await,
@@ -155,11 +157,13 @@ impl AccessControl {
             (Err(why), Some(present)) if keys.is_none() => (present.keys.clone(), Some(why)),
             (Err(why), _) => return Err(ValidationError(why).into()),
         };
+
         let issuer = Arc::new(Issuer {
             name: name.to_owned(),
             settings,
             keys,
         });
+
         loop {
             let catalog = self.catalog_to_change(permit).await?;
             let command = Command::SwapIssuer {
@@ -172,6 +176,7 @@ impl AccessControl {
                 swapped => break swapped?,
             }
         }
+
         Ok(IssuerDescription {
             issuer,
             fetch_error,
@@ -249,14 +254,14 @@ impl AccessControl {
         };
         let outcome = self.fetches.fetch(&issuer.settings).await;
         self.fetches.record(&issuer, &outcome);
-        // Hubs take no keys from an edge node, which a thief could supply.
+        // Hubs accept no keys from an edge node, because a stolen one could supply its own.
         let can_store = self.node.can_propose() && !self.node.cluster.is_edge();
         if let Some(keys) = outcome.ok().filter(|it| can_store && *it != issuer.keys) {
             tokio::spawn(self.store_keys(issuer, keys));
         }
     }
 
-    /// After a failure, the next fetch tries again.
+    /// Proposes fetched keys to the catalog. After a failure, the next fetch tries again.
     async fn store_keys(self: Arc<Self>, before: Arc<Issuer>, keys: Keys) {
         let name = &before.name;
         let count = keys.len();
@@ -281,7 +286,7 @@ impl AccessControl {
     }
 }
 
-/// The URL may come from the issuer, so it is truncated.
+/// Formats an error about a URL. The URL may come from the issuer, so it is truncated.
 fn about(url: &str, why: &str) -> String {
     format!("{}: {why}", redact::excerpt(url, 160).escape_debug())
 }

@@ -18,9 +18,9 @@ use super::principal::{Identity, Principal};
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// The memory of a cached session, without its subject.
 const SESSION_BYTES: usize = 192;
-/// The memory of a connection covers a subject of this size.
+/// The size up to which a subject counts as part of its connection's memory.
 const SMALL_SUBJECT_BYTES: usize = 512;
-/// Larger subjects may take this fraction of the memory for sessions, beside it.
+/// Larger subjects have their own budget, which is this fraction (1/n) of the memory for sessions.
 const SUBJECTS_DIVISOR: usize = 4;
 
 /// A login with a JWT. It stays valid until the token expires, or the issuer's settings change or its key is withdrawn.
@@ -58,11 +58,10 @@ impl JwtSession {
             *issuer == self.issuer
                 || issuer.settings == self.issuer.settings && issuer.keys.contains(&self.key)
         };
-        if catalog.issuer(&self.issuer.name).is_some_and(accepts) {
-            Ok(())
-        } else {
-            Err(LoginError::IssuerChanged)
+        if !catalog.issuer(&self.issuer.name).is_some_and(accepts) {
+            return Err(LoginError::IssuerChanged);
         }
+        Ok(())
     }
 }
 
@@ -146,23 +145,27 @@ impl AccessControl {
         let lacks_key = |verified: &Result<_, _>| matches!(verified, Err(JwtError::UnknownKey));
         let catalog = self.node.catalog();
         let mut verified = self.verify_jwt(token);
+
         if lacks_key(&verified)
             && let Ok(issuer) = Jwt::parse(token).and_then(|jwt| issuer_of(&jwt, &catalog))
         {
             let has_key = || !lacks_key(&self.verify_jwt(token));
             self.refresh_keys(issuer, &has_key).await;
             verified = self.verify_jwt(token);
-            // The token may be valid, and clients take a refusal as final.
+
+            // Report an outage, not a refusal: the token may be valid, and clients treat a refusal as final.
             if self.fetches.error_of(issuer).is_some() && lacks_key(&verified) {
                 self.node.counts.logins_failed.add(1);
                 return Err(AccessError::Unavailable(Outage::IssuerUnreachable));
             }
         }
+
         verified.map_err(|error| {
             if error == JwtError::NoMemory {
                 return AccessError::Connections(Shortage::Budget(Quota::Connections));
             }
-            // Repeats are recognised by their reason, so that ever new tokens cannot flood the log.
+
+            // Repeated failures are recognised by their reason, so that a stream of new tokens cannot flood the log.
             let why = error.message();
             let attempt = LoginAttempt {
                 client,

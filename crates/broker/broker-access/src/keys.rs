@@ -12,7 +12,7 @@ use wire::mqtt::{RETAINED_SUFFIX, name_of};
 
 use super::{AccessControl, Principal};
 
-/// Holds one catalog, so keep it for one request only.
+/// A client's rights to the keys of one topic. It holds one revision of the catalog, so keep it for one request only.
 #[derive(Debug)]
 pub struct KeyRights {
     catalog: Arc<Catalog>,
@@ -57,7 +57,8 @@ impl KeyRights {
         self.check(operation, Names::All)
     }
 
-    /// A key that is no valid name reaches no subscriber, so any writer of the topic may use it.
+    /// Checks a right on one key. A key that is not a valid MQTT name reaches no subscriber, so any writer of the topic may
+    /// use it.
     pub fn check_key(&self, operation: Operation, key: &[u8]) -> Result<(), AccessDenied> {
         let names = match name_of(key) {
             Some(name) => Names::One(name),
@@ -67,13 +68,12 @@ impl KeyRights {
         self.check(operation, names)
     }
 
-    /// In a companion, the header charges a name to another user's quota.
+    /// Refuses the user header in a companion, where it would charge a name to another user's quota.
     fn check_user_header(&self) -> Result<(), PermissionError> {
         if self.topic.as_str().ends_with(RETAINED_SUFFIX) {
-            Err(PermissionError::UserHeader)
-        } else {
-            Ok(())
+            return Err(PermissionError::UserHeader);
         }
+        Ok(())
     }
 
     fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {

@@ -98,6 +98,7 @@ impl AccessControl {
                 .inspect_err(|_| self.node.counts.logins_failed.add(1))?;
             return Ok(Principal::default());
         }
+
         let client = address(client);
         let deadline = Instant::now() + THROTTLE_TIMEOUT;
         self.refresh_catalog().await;
@@ -105,15 +106,18 @@ impl AccessControl {
         if let Some(token) = jwt_in(proof, &self.node.catalog()) {
             return Box::pin(self.log_in_with_jwt(token, client)).await;
         }
+
         let lane = Lane::of(proof, &self.node.catalog());
         let permit = loop {
             // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
                 return outcome;
             }
+
             let delay = self.throttle_delay(proof, client);
             if delay.is_zero() {
                 let permit = Box::pin(self.checks.turn(lane)).await?;
+                // Other logins may have changed the cache or the throttle during the wait.
                 if let Some(outcome) = self.cached_outcome(options, proof, client) {
                     return outcome;
                 }
@@ -127,6 +131,7 @@ impl AccessControl {
                 return Err(AccessError::TooManyLogins);
             }
         };
+
         let access = Arc::clone(self);
         let proof = proof.clone();
         // The check runs to completion, so a client cannot avoid the throttle by disconnecting.
@@ -181,6 +186,7 @@ impl AccessControl {
     fn session(&self, catalog: &Catalog, proof: &LoginProof, client: IpAddr) -> Option<Session> {
         let user = catalog.user(proof.user()?).filter(|it| !it.is_withheld())?;
         let account = account_of(user);
+
         let (method, expires) = match proof {
             LoginProof::Password { password, .. } => {
                 let mut credentials = account.password.as_ref()?.credentials().iter();
@@ -203,6 +209,7 @@ impl AccessControl {
             | LoginProof::Jwt(_)
             | LoginProof::Malformed(_) => return None,
         };
+
         Some(Session {
             user: Arc::clone(user),
             is_admin: account.is_admin,

@@ -108,14 +108,17 @@ impl Session {
                 _ => LoginError::TokenExpired,
             });
         }
-        let user = catalog.user(&self.user.name);
-        let user = user.ok_or(LoginError::UserDeleted)?;
+
+        let user = catalog
+            .user(&self.user.name)
+            .ok_or(LoginError::UserDeleted)?;
         if Arc::ptr_eq(user, &self.user) {
             return Ok(self.is_admin);
         }
         if user.is_withheld() {
             return Err(LoginError::OtherUsers);
         }
+
         let account = account_of(user);
         let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
         match self.method {

@@ -12,7 +12,7 @@ use super::principal::account_of;
 use super::{AccessControl, Permit, Principal, RequiredAccess, Right};
 
 impl Permit<'_> {
-    /// Returns the user towards whom a change counts. The node may act for one too.
+    /// Returns the user to whom a change is charged. The node may also act on behalf of a user.
     pub fn tenant(self) -> Tenant {
         match self {
             Self::Node | Self::Owner => current_tenant(),
@@ -44,7 +44,7 @@ impl AccessControl {
         }
     }
 
-    /// Returns the quotas that the user has of its own afterwards.
+    /// Changes a user's quotas. Returns the quotas that are set for that user itself afterwards.
     pub async fn update_quotas(
         &self,
         update: QuotaUpdate,

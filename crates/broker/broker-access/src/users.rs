@@ -99,10 +99,12 @@ impl AccessControl {
             created: now,
             expires,
         };
+
         let added = self.change_account(user, false, permit, |Account { tokens, .. }| {
             // Expired tokens stay listed until their name is reused or the list is full.
             let is_full = tokens.len() >= TOKENS_PER_USER_MAX;
             tokens.retain(|it| !(it.has_expired(now) && (is_full || it.name == name)));
+
             if tokens.iter().any(|it| it.name == name) {
                 return Err(AccessError::TokenExists {
                     name: name.to_owned(),
@@ -111,6 +113,7 @@ impl AccessControl {
             if tokens.len() >= TOKENS_PER_USER_MAX {
                 return Err(AccessError::Limit(LimitExceeded::Tokens));
             }
+
             tokens.push(entry.clone());
             Ok(())
         });
@@ -174,23 +177,28 @@ impl AccessControl {
                 (Some(_), true) => return Err(AccessError::UserExists { name }),
             };
             change(&mut account)?;
+
             if account.has_imported_keys() {
-                let known = self.remote.require_version(VERSION_OF_KAFKA).await;
-                known.map_err(unavailable)?;
+                self.remote
+                    .require_version(VERSION_OF_KAFKA)
+                    .await
+                    .map_err(unavailable)?;
             }
             let for_count =
                 |it: &Catalog| version_for_counts(it.user_count() + usize::from(is_new), 0);
             let version = login::version_for_user(&name, &account).max(for_count(&catalog));
+
             let credential = account.encode();
             let user = User { name, credential };
             let before = before.map(|user| user.credential.clone());
             let command = Command::SwapUser { user, before };
+
             match self
                 .propose_with_version(version, &catalog, command, permit)
                 .await?
             {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
-                // Concurrent additions have reached the limit of earlier versions.
+                // Concurrent additions have reached the user limit of earlier versions, so retry with the higher version.
                 Err(ProposeError::Refused(Refusal::Limit(_)))
                     if for_count(&self.node.catalog()) > version.max(catalog.version()) => {}
                 swapped => return Ok(swapped.map(|()| account)?),
@@ -247,8 +255,10 @@ impl AccessControl {
         Ok(Ok(()))
     }
 
-    /// A follower learns of a commit with the next entry at the latest, and has stored that before the entry after it. So this
-    /// proposes two no-ops. Earlier changes are committed even if they fail.
+    /// Ensures that followers have stored the commit index of earlier changes, by proposing two no-ops.
+    ///
+    /// A follower learns of a commit with the next entry at the latest, and has stored it before the entry after that. The
+    /// earlier changes stay committed even if the no-ops fail.
     pub(super) async fn persist_commit_index(&self) {
         for _ in 0..2 {
             let version = VERSION_OF_USERS;

@@ -89,7 +89,7 @@ impl Backups {
         !registration.is_copy_unchecked.load(Ordering::SeqCst)
     }
 
-    /// Returns false if it must be tried again.
+    /// Marks the cluster as rolled back, unless a voter confirms the present history. Returns false if it must be tried again.
     async fn settle(&self) -> bool {
         if !self.node.cluster.is_edge() && !self.is_confirmed().await {
             let node = self.node.id();
@@ -105,6 +105,7 @@ impl Backups {
                 node,
                 incarnation,
             });
+
             let raised = self.remote.require_version(VERSION_OF_BACKUPS);
             if raised.await.is_err() {
                 return false;
@@ -113,11 +114,13 @@ impl Backups {
             if marked.await.is_err() {
                 return false;
             }
+
             tracing::warn!(
                 "the cluster runs on copies of its data directories, which may lack later messages; offsets in leader mode \
                  jump at the next publish, so that no reader skips a new message"
             );
         }
+
         let Ok(catalog) = self.node.cluster.fresh().await else {
             return false;
         };

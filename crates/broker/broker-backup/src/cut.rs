@@ -59,7 +59,8 @@ impl Backups {
         Ok(try_join_all(calls).await?.into_iter().flatten().collect())
     }
 
-    /// Waits for the records that only this node has so far, because `acks=leader` has acknowledged them.
+    /// Returns the cuts of the logs that this node leads. First waits until the records that only this node has so far are
+    /// committed, because `acks=leader` has acknowledged them.
     pub(crate) async fn led_cuts(&self, logs: &[PartitionId]) -> Result<Vec<LogCut>, BackupError> {
         let mut replicas = Vec::with_capacity(logs.len());
         for log in logs {

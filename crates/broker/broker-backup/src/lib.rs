@@ -173,7 +173,7 @@ impl Backups {
         topic.ok_or(TopicError::Unavailable(Outage::TopicNotOpen))
     }
 
-    /// Brings the catalog up to date, if there is a majority. A run that began without one says so.
+    /// Brings the catalog up to date, if there is a majority. A run that began without a majority reports that.
     async fn refresh(&self) -> Result<(), TopicError> {
         if self.node.cluster.has_majority() {
             self.topics.refresh().await

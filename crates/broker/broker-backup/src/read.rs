@@ -161,6 +161,7 @@ impl Backups {
             let leader = topic.partition(index).and_then(|it| it.agreed().leader);
             by_leader.entry(leader).or_default().push(index);
         }
+
         let calls = by_leader.iter().map(async |(leader, led)| {
             let leader = leader.ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
             if !is_past_open {
@@ -170,6 +171,7 @@ impl Backups {
             let cuts = self.cuts_at(leader, ids).await?;
             Ok(cuts.into_iter().map(|it| it.start..it.end).collect())
         });
+
         let mut failed = Vec::new();
         for (bounds, led) in join_all(calls).await.into_iter().zip(by_leader.values()) {
             match bounds {
@@ -187,7 +189,7 @@ impl Backups {
         failed
     }
 
-    /// Gives partitions whose leader does not answer the replica that knows of the most committed records.
+    /// Measures the partitions whose leader does not answer, using the replica that knows of the most committed records.
     async fn measure_survivors(
         &self,
         topic: &Arc<Topic>,
@@ -258,12 +260,14 @@ impl Backups {
         let catalog = self.node.catalog();
         let mut others = self.node.others();
         others.order_by_key(|node| catalog.is_edge(*node));
+
         let mut unreachable = Vec::new();
         for (node, held) in self.replicas_on(&others, topic).await {
             let Some(held) = held else {
                 unreachable.push(node);
                 continue;
             };
+
             for LogExtent { index, extent, .. } in
                 held.into_iter().filter(|it| it.extent.end > Offset::ZERO)
             {
@@ -279,6 +283,7 @@ impl Backups {
                 log.holders.push(node);
             }
         }
+
         let is_closed = |node: &NodeId| {
             let slot = catalog.node(*node).map(|it| PartitionIndex(it.slot.0));
             slot.is_some_and(|slot| self.topics.span(topic, slot).is_final())
@@ -332,6 +337,7 @@ impl Backups {
         let held = topic.replica(index).filter(|_| !read.holders.is_empty());
         let replica = held.map_or_else(|| led_locally(&topic, index), Ok)?;
         let limit = self.topics.span(&topic, index).limit();
+
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
             let start = replica.start();
@@ -347,6 +353,7 @@ impl Backups {
             if from >= end {
                 return Ok(page);
             }
+
             let pin = replica.pin_outcomes();
             match self
                 .node
@@ -376,6 +383,7 @@ impl Backups {
                 }
                 Err(error) => return Err(read_failed(error, &topic, &replica).into()),
             }
+
             return Ok(page);
         }
     }

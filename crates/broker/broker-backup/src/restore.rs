@@ -23,12 +23,13 @@ use crate::read::until_committed;
 const COMMANDS_AT_ONCE: usize = 32;
 
 impl Backups {
-    /// Returns the log's committed end.
+    /// Appends restored batches to a log of a hidden topic. Returns the log's committed end.
     pub(crate) async fn append(&self, append: AppendLogRequest) -> Result<Offset, BackupError> {
         self.node.registration.check().map_err(TopicError::from)?;
         let topic = self.hidden_topic(append.log.topic).await?;
         let replica = led_locally(&topic, append.log.index)?;
         replica.until_epoch_is_usable().await;
+
         let bytes = bytes_of(&append.batches);
         let memory = Arc::new(self.node.budget.reserve_local(bytes).await?);
         let next = replica.next_offset();
@@ -38,6 +39,7 @@ impl Backups {
             if batches.iter().any(|it| CompactedRange::read(it).is_some()) {
                 self.topics.note_transactions(&replica).await?;
             }
+
             let mut outcomes = Vec::new();
             for batch in batches {
                 let memory = Arc::clone(&memory);
@@ -48,6 +50,7 @@ impl Backups {
                 outcome.await.map_err(|_| PublishError::stopping())??;
             }
         }
+
         // An earlier attempt of this call may still be in flight.
         until_committed(&replica, next).await?;
         self.trim(&replica, append.start.min(replica.end())).await?;
@@ -79,14 +82,17 @@ impl Backups {
         Ok(Response::Done)
     }
 
-    /// The caller's right was confirmed before. It is not checked again, because the new users may take it away.
+    /// Restores the access settings, and reveals the topics.
+    ///
+    /// The caller's right was confirmed before. It is not checked again, because the restored users may take it away.
     pub(crate) async fn finish(
         &self,
         topics: Vec<TopicId>,
         access: SavedAccess,
     ) -> Result<Response, BackupError> {
-        // First, so that an edge node that has joined already receives no credentials of other users.
+        // Restore the confinements first, so that an edge node that has already joined receives no credentials of other users.
         self.restore_confinements(access.confinements).await?;
+
         let catalog = self.node.catalog();
         let mut new = Vec::new();
         let mut kept = Vec::new();
@@ -97,6 +103,7 @@ impl Backups {
                 Some(_) => kept.push(user.name),
             }
         }
+
         if !new.is_empty() || !access.rules.is_empty() {
             self.remote
                 .require_version(broker_remote::version::VERSION_OF_BACKUPS)
@@ -118,6 +125,7 @@ impl Backups {
                 .require_version(catalog::VERSION_OF_QUOTAS)
                 .await?;
         }
+
         // A quota that is set already keeps its value.
         let quotas = access.quotas.into_iter().map(|(user, saved)| {
             let present = catalog.own_quotas(&user);
@@ -128,7 +136,9 @@ impl Backups {
             Command::UpdateQuotas(catalog::QuotaUpdate { user, changes })
         });
         self.propose_all(quotas.collect()).await?;
-        // An interruption must leave a cluster that an administrator can log in to, and no user without its deny rules.
+
+        // Rules come first, then administrators, then the other users. An interruption then leaves a cluster that an
+        // administrator can log in to, and no user without its deny rules.
         let is_admin = |user: &catalog::User| {
             login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
         };
@@ -140,6 +150,7 @@ impl Backups {
             .await?;
         self.propose_access(others.into_iter().map(add).collect())
             .await?;
+
         // Like a user, an issuer that exists keeps its settings.
         let add = |issuer| Command::SwapIssuer {
             issuer: Arc::new(issuer),
@@ -147,6 +158,7 @@ impl Backups {
         };
         self.propose_all(access.issuers.into_iter().map(add).collect())
             .await?;
+
         let revealed = stream::iter(topics).map(|id| self.topics.finish_restore(id));
         revealed
             .run_unordered(COMMANDS_AT_ONCE)
@@ -168,6 +180,7 @@ impl Backups {
             if catalog.confinement(node).is_some_and(|it| !it.is_lifted()) {
                 continue;
             }
+
             let changes = ConfinementChanges {
                 topics: Some(topics),
                 users: Some(users),
@@ -180,6 +193,7 @@ impl Backups {
                 }
             }
         }
+
         if !commands.is_empty() {
             let version = catalog::VERSION_OF_CONFINEMENT;
             self.remote.require_version(version).await?;
@@ -194,7 +208,7 @@ impl Backups {
         }
         for batch in catalog::CommandBatch::pack(commands) {
             let proposed = self.node.cluster.propose(Command::Batch(batch.clone()));
-            // Alone, each command succeeds or reports its own refusal.
+            // If the batch fails, propose its commands one by one, so that each succeeds or reports its own refusal.
             if proposed.await.is_err() {
                 self.propose_all(batch.into_commands()).await?;
             }

@@ -10,7 +10,7 @@ use tasks::Concurrently as _;
 
 use crate::Backups;
 
-/// Concurrent sessions share their coordinators' syncs.
+/// The number of sessions that are restored concurrently, so that they share their coordinators' syncs.
 const SESSIONS_AT_ONCE: usize = 256;
 
 impl Backups {

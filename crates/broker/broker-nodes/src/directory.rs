@@ -53,6 +53,7 @@ impl NodeDirectory {
                 "reading node profiles in hark.db: {error}"
             )))
         })?;
+
         let mut profiles = SortedMap::new();
         for bytes in stored {
             match NodeProfile::from_stored(bytes) {
@@ -62,10 +63,14 @@ impl NodeDirectory {
                 }
             }
         }
+
         let me = node.id();
-        let before = profiles.get(&me).cloned();
-        let before = before.unwrap_or_else(|| Arc::new(NodeProfile::empty(me)));
+        let before = profiles
+            .get(&me)
+            .cloned()
+            .unwrap_or_else(|| Arc::new(NodeProfile::empty(me)));
         let own = profile_at_startup(&before, node.options.node_name.clone(), awaited);
+
         let directory = Self {
             profiles: Mutex::new(profiles),
             write_lock: tokio::sync::Mutex::default(),
@@ -76,6 +81,7 @@ impl NodeDirectory {
             node,
             remote,
         };
+
         if own != *before
             && let Err(error) = directory.save(vec![own.clone()]).await
         {
@@ -83,6 +89,7 @@ impl NodeDirectory {
             tracing::warn!(%error, "cannot store the name of this node");
             directory.profiles.lock().insert(me, Arc::new(own));
         }
+
         directory.update_names_in_messages();
         Ok(Arc::new(directory))
     }

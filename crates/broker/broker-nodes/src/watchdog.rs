@@ -33,8 +33,8 @@ use self::rpc::{HEALTH_TIMEOUT, Request, Response};
 use self::slow_disk::SlowDiskDetector;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time that a controller which steps aside has to transfer its partitions first. An election ends its part in
-/// Raft, because it cannot store its vote.
+/// The time that a controller with a slow disk gets to transfer its partitions, before it hands over control. It cannot store its
+/// vote, so the election that follows ends its participation in Raft.
 const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
@@ -92,12 +92,14 @@ impl Watchdog {
         let mut detector = SlowDiskDetector::new(self.node.cluster.failure_grace());
         let mut last_at_work = self.node.now();
         let mut sampling = Box::pin(self.sample_disk());
+
         loop {
             ticks.tick().await;
             // A hung disk may hold up the sample, which then continues in the next round.
             if timeout(CHECK_INTERVAL, &mut sampling).await.is_ok() {
                 sampling.set(self.sample_disk());
             }
+
             let is_slow = detector.check(self.node.now(), self.node.write_progress());
             self.on_disk_speed(is_slow, detector.is_stalled());
             let mine = self.own_health();
@@ -105,6 +107,7 @@ impl Watchdog {
             if self.node.is_closed() {
                 return;
             }
+
             self.list_sick_nodes(mine.condition);
             match events.next(mine.condition, self.node.now()) {
                 Some(DiskEvent::IsFull) => tracing::warn!(
@@ -117,10 +120,12 @@ impl Watchdog {
                 ),
                 None => {}
             }
+
             // Only stores in tests have no disk.
             if mine.disk.is_some() {
                 self.report_health(mine).await;
             }
+
             if !self.node.steps_aside() {
                 last_at_work = self.node.now();
             } else if self.node.now().since(last_at_work) >= HAND_OVER_DELAY {
@@ -154,8 +159,8 @@ impl Watchdog {
         self.node.set_sick_nodes(sick.collect());
     }
 
-    /// Returns whether more than half of the other live hubs can take the work of `slow`. Otherwise it would only move
-    /// around.
+    /// Returns whether more than half of the other live hubs can take over the work of `slow`. Otherwise the work would only move
+    /// between slow nodes.
     pub fn can_be_relieved(&self, slow: NodeId) -> bool {
         let catalog = self.node.catalog();
         let others = catalog
@@ -242,6 +247,7 @@ impl Watchdog {
         let now = self.node.now();
         let every = self.report_interval(self.node.id());
         let others = self.others.lock();
+
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
                 mine.is_urgent_after(other.reported) || now.since(other.at) >= every
@@ -251,6 +257,7 @@ impl Watchdog {
         let up = catalog
             .hubs()
             .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
+
         // An edge node needs only a hub's condition, to choose its parents.
         let is_outdated = |edge: &&Arc<catalog::Node>| {
             let reported = others.get(&edge.id).map(|it| it.reported.condition);
@@ -258,10 +265,10 @@ impl Watchdog {
         };
         let edges = catalog
             .nodes()
-            .filter(|it| it.is_edge() && it.id != self.node.id());
-        let edges = edges
+            .filter(|it| it.is_edge() && it.id != self.node.id())
             .filter(is_outdated)
             .filter(|it| self.node.is_up(it.id));
+
         up.filter(is_due).chain(edges).map(|node| node.id).collect()
     }
 

@@ -97,12 +97,14 @@ impl NodeDirectory {
         if profiles.is_empty() {
             return Vec::new();
         }
+
         let me = self.node.id();
         let catalog = self.node.catalog();
         let now = self.node.now();
         let higher = catalog.nodes().filter(|node| node.id > me);
         let ring = higher.chain(catalog.nodes().filter(|node| node.id < me));
         let live: Vec<_> = ring.filter(|node| self.node.is_up(node.id)).collect();
+
         let mut peers = self.peers.lock();
         let mut deliveries = Vec::new();
         let mut successors = 0;
@@ -114,13 +116,18 @@ impl NodeDirectory {
                     ..Peer::default()
                 };
             }
+
             // Edge nodes relay nothing, and learn of each other only from the hubs.
             let is_successor =
                 node.is_edge() || successors < RELAY_SUCCESSORS && !self.node.cluster.is_edge();
             successors += usize::from(!node.is_edge());
-            if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
+
+            let must_wait =
+                peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit;
+            if must_wait {
                 continue;
             }
+
             let profiles = if is_successor {
                 peer.unacknowledged(profiles.values())
             } else {

@@ -193,6 +193,7 @@ impl Watchdog {
         let ahead = off.get(&self.node.id()).copied().unwrap_or_default();
         let logged_skew = std::mem::replace(&mut self.clocks.known.lock().logged_skew, ahead);
         let by = Duration::from_millis(ahead.unsigned_abs());
+
         match (logged_skew, ahead) {
             (0, 0) => {}
             (_, 0) => tracing::info!(

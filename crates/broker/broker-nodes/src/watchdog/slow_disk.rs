@@ -7,7 +7,7 @@ use model::Instant;
 
 /// The time for which writes may be pending without one finishing, in addition to the failure grace.
 const STALL_MAX: Duration = Duration::from_secs(2);
-/// Shorter stalls add up if they take more than twice as long as the progress between them.
+/// The weight of time with progress. Shorter stalls add up if they take more than twice as long as the progress between them.
 const RELIEF: u32 = 2;
 /// The most that one check adds to a stall. A longer gap means that the process did not run.
 const STEP_MAX: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ pub(super) struct SlowDiskDetector {
     checked: Instant,
     progress: WriteProgress,
     stalled_for: Duration,
-    /// The time without progress, less the time with progress at [`RELIEF`] times its length.
+    /// The accumulated time without progress, minus [`RELIEF`] times the time with progress.
     strain: Duration,
     hold: Duration,
     /// The end of the last hold, if there has been a stall.

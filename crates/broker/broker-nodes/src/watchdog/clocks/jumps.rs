@@ -9,7 +9,8 @@ use super::SKEW_MIN_MS;
 /// The time after which a jump is believed.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
 
-/// Readings are the process's start time by the local clock, in milliseconds since the Unix epoch.
+/// A filter for readings of the local clock. Each is the process's start time by that clock, in milliseconds since the Unix
+/// epoch.
 #[derive(Debug, Default)]
 pub(super) struct JumpFilter {
     trusted: Option<i64>,
