@@ -63,7 +63,7 @@ use crate::{AppendError, Bounds, Disk, Health, ReadError, Sealer, StoreError};
 
 use self::backlog::Backlog;
 use self::checkpoint::CheckpointState;
-use self::files::Files;
+use self::files::SegmentFileCache;
 use self::flush::FlushState;
 use self::journal::{Journal, Preallocation};
 use self::partition::Partition;
@@ -100,14 +100,14 @@ pub struct Log {
     making: Mutex<Option<Preallocation>>,
     /// A copy of [`Journal::is_file_ending`], because a busy commit step nearly always holds the journal lock.
     is_file_ending: AtomicBool,
-    /// The disk's free space at the last flush. Segments take less of it as it shrinks.
+    /// The disk's free space at the last flush. As it shrinks, segments roll earlier and preallocate less.
     free_bytes: AtomicU64,
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,
     checkpointing: Mutex<CheckpointState>,
     garbage: Mutex<Garbage>,
-    files: Files,
+    files: SegmentFileCache,
     /// Groups with a smaller sequence number are covered by the checkpoint.
     covered: AtomicU64,
     /// The first sequence number after recovery. The journal accepts no writes until `covered` reaches it.

@@ -98,7 +98,8 @@ pub struct SqliteStore {
     readers: Readers,
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
-    /// The offset of each partition before which retention has asked for a roll. The rows there count as finished.
+    /// For each partition, the offset up to which retention has requested a roll. The rows before it count as finished
+    /// parts.
     rolled_before: Mutex<SortedMap<PartitionId, Offset>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,
@@ -121,17 +122,21 @@ impl SqliteStore {
     ) -> Result<Self, StoreError> {
         lock_directory(&*disk)?;
         refuse_other_engine(&*disk)?;
+
         let database = open_file(&*disk)?;
         let path = directory.join(DATABASE_FILE);
         let sharing = Sharing::on(&*disk);
         let connection = open_writer(&*disk, &path, &options, sharing)?;
+
         let has_records = schema::has_records(&connection)?;
         let show = |visit: seal::Visit<'_>| schema::visit_samples(&connection, visit);
         seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
+
         writer::empty_wal(&connection, &*disk)?;
         let partitions = schema::load(&connection)?;
-        let saved = ends::complete(&connection, &partitions);
-        saved.map_err(|fault| fault.store_error("open the log"))?;
+        ends::complete(&connection, &partitions)
+            .map_err(|fault| fault.store_error("open the log"))?;
+
         let shared = Arc::new(SharedState::new(partitions));
         let growth = Preallocator::new(Arc::clone(&database));
         let writer = Writer::new(
@@ -141,10 +146,11 @@ impl SqliteStore {
             Arc::clone(&disk),
             &options,
         )?;
-        let thread = std::thread::Builder::new().name("sqlite-writer".to_owned());
-        let thread = thread
+        let thread = std::thread::Builder::new()
+            .name("sqlite-writer".to_owned())
             .spawn(move || writer.run())
             .map_err(|source| io_error("start the writer thread", source))?;
+
         let readers = Readers::new(path, sharing);
         Ok(Self {
             shared,
@@ -325,23 +331,26 @@ impl Store for SqliteStore {
         let mut frames = Vec::new();
         for batch in batches {
             let batch = batch.map_err(|error| StoreError::Damaged(error.to_string()))?;
-            let frame = Frame::store(partition, batch, sealer);
-            let frame = frame.map_err(|error| StoreError::Stopped(error.to_string()))?;
+            let frame = Frame::store(partition, batch, sealer)
+                .map_err(|error| StoreError::Stopped(error.to_string()))?;
             if frame.head().base_offset != next {
                 break;
             }
             next = frame.head().next_offset();
             frames.push(frame);
         }
+
         let place = self.shared.place(partition);
         let rolled_before = self.rolled_before(partition);
-        let is_finished = place.and_then(|it| self.readers.is_run(&it, &offsets, rolled_before));
-        let is_finished = is_finished.map_err(|error| StoreError::Invalid(error.to_string()))?;
+        let is_finished = place
+            .and_then(|place| self.readers.is_run(&place, &offsets, rolled_before))
+            .map_err(|error| StoreError::Invalid(error.to_string()))?;
         if next != offsets.end || !is_finished {
             let Range { start, end } = offsets;
             let message = format!("no finished part {start}..{end} matches the batches");
             return Err(StoreError::Invalid(message));
         }
+
         self.change(Change::Replace {
             partition,
             offsets,

@@ -117,7 +117,7 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns the bytes of durable batches that have yet to take their space on the disk.
+    /// Returns the size of the batches that are durable but not yet flushed, and so will still need disk space.
     fn unflushed_bytes(&self) -> u64 {
         0
     }

@@ -52,6 +52,7 @@ impl StateDb {
     /// Opens the database, or creates it with mode 0600. Every commit is synced.
     pub fn open(path: &Path) -> rusqlite::Result<Self> {
         let reserve = Reserve::beside(path);
+
         // Create the file first, because SQLite would make it world-readable, and copies its mode to the WAL. Any error
         // is left for SQLite to report.
         let new = OpenOptions::new()
@@ -60,6 +61,7 @@ impl StateDb {
             .mode(0o600)
             .open(path);
         drop(new);
+
         let connection = Connection::open(path)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // On macOS, a plain `fsync` does not flush the drive's cache. Other systems ignore this.
@@ -69,6 +71,7 @@ impl StateDb {
         connection.pragma_update(None, "temp_store", "MEMORY")?;
         // A checkpoint on close would delete the preallocated WAL.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+
         let mut database = Self {
             connection,
             reserve,
@@ -80,11 +83,13 @@ impl StateDb {
             // durable.
             connection.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))
         })?;
+
         // These pragmas must come last: they need the WAL, which on a full disk only the calls above can create.
         let connection = &database.connection;
         connection.pragma_update(None, "cache_size", -512)?;
         connection.pragma_update(None, "synchronous", "FULL")?;
         connection.pragma_update(None, "wal_autocheckpoint", CHECKPOINT_PAGES)?;
+
         if let Err(error) = database.reserve.keep_log() {
             tracing::warn!(%error, "cannot preallocate the WAL of {}; free some disk space", path.display());
         }

@@ -20,7 +20,7 @@ use system::os::{self, Platform};
 use super::{Disk, DiskFile, DiskSpace};
 use crate::StoreError;
 
-use self::direct::Staging;
+use self::direct::StagingBuffers;
 use self::file::RealFile;
 use self::shortage::with_descriptor;
 
@@ -29,7 +29,7 @@ pub struct RealDisk {
     root: PathBuf,
     /// Lock files stay open, because closing one releases its lock.
     locks: Mutex<Vec<File>>,
-    staging: Arc<Staging>,
+    staging: Arc<StagingBuffers>,
     platform: &'static dyn Platform,
 }
 

@@ -1,4 +1,4 @@
-//! Reuses the buffers of large reads. A new one must be zeroed, which costs about as much as the read.
+//! Reuses the buffers of large reads. A new buffer must be zeroed, which costs about as much as the read itself.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 const REUSED_FROM_BYTES: usize = 64 * 1024;
 const IDLE_BYTES_MAX: usize = 12 << 20;
 
-/// Oldest first.
+/// The buffers that are available for reuse, oldest first.
 static IDLE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
 /// A buffer with arbitrary contents.
@@ -18,7 +18,7 @@ pub(super) struct ReadBuffer {
 impl ReadBuffer {
     pub(super) fn new(length: usize) -> Self {
         let reused = (length >= REUSED_FROM_BYTES).then(|| {
-            // Readers account only for the length, so a buffer must not be much larger.
+            // Callers account only for the requested length, so a reused buffer must not be much larger than that.
             let fits = |it: &Vec<u8>| (length..=length + length / 4).contains(&it.len());
             let mut idle = IDLE.lock();
             idle.iter().rposition(fits).map(|at| idle.remove(at))

@@ -79,13 +79,16 @@ impl Log {
         let Some(snapshot) = self.snapshot(last, save) else {
             return StepOutcome::Idle;
         };
-        // A group that failed concurrently may be on disk, and extend a segment that retention has removed since.
+        // Check the poison again. A group whose write failed in the meantime may still be on disk, and may extend a segment
+        // that retention has removed since.
         if self.poison.is_set() {
             return StepOutcome::Idle;
         }
+
         if let Err(error) = self.sync(&snapshot, save) {
             return self.fail(format!("cannot sync the segments: {error}"));
         }
+
         let table = snapshot.table.encode();
         let written = write_copies(self, &table);
         // The segments are synced even if writing the checkpoint failed.
@@ -99,6 +102,7 @@ impl Log {
             }
             Err(Failure::Fatal(reason)) => return self.fail(reason),
         }
+
         for segment in snapshot.extensible {
             segment.mark_checkpointed();
         }
@@ -106,11 +110,13 @@ impl Log {
         last.next_sequence = snapshot.table.next_sequence;
         self.covered.store(last.next_sequence, Ordering::Release);
         self.remove(snapshot.removable);
+
         let mut journal = self.journal.lock();
         journal.checkpointed(table.len() as u64);
         // Ignore errors: a journal file that cannot be removed only wastes space.
         let _space = journal.shrink_to_disk(last.next_sequence);
         drop(journal);
+
         self.renew_shared_reserve(last);
         self.wakes.commit.notify();
         self.wakes.flush.notify();
@@ -122,6 +128,7 @@ impl Log {
         let mut flushing = self.flushing.lock();
         let next_sequence = flushing.sequence + 1;
         let removable = self.garbage.lock().take(flushing.sequence);
+
         // A flush that a full disk interrupted may be at the open-file limit, and only a checkpoint closes those files.
         let files_max = self.options.written_files_max();
         let crowded = flushing.is_at_file_limit(files_max);
@@ -129,21 +136,25 @@ impl Log {
         if save == CheckpointMode::IfChanged && !changed {
             return None;
         }
+
         if save == CheckpointMode::Closing {
             self.write_open_indexes();
         }
+
         flushing.held += flushing.dirty.len();
         let FlushState {
             dirty, names, end, ..
         } = &mut *flushing;
         let dirty = std::mem::take(dirty);
         let files = dirty.into_values().collect();
+
         let clean = save == CheckpointMode::Closing;
         let allows_extents = !clean && self.wants_extents.load(Ordering::Relaxed);
         let partitions = self.all_partitions();
         let (partitions, active): (Vec<_>, Vec<_>) = partitions.iter().map(|it| row(it)).unzip();
         let active = active.into_iter().flatten();
         let extensible = active.filter(|it| allows_extents && !it.needs_directory_sync());
+
         Some(Snapshot {
             table: Table {
                 generation: last.generation + 1,

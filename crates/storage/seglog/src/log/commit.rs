@@ -5,21 +5,21 @@ use std::sync::atomic::Ordering;
 
 use super::backlog::{CommittedGroup, SMALL_BACKLOG_BYTES};
 use super::group::group_bytes;
-use super::journal::{Journal, Space, WrittenGroup};
+use super::journal::{Journal, JournalSpace, WrittenGroup};
 use super::partition::Partition;
 use super::poison::Failure;
 use super::queue::{Change, Item, RejectScope};
 use super::waits::Blocker;
 use super::{Log, StepOutcome};
 
-struct Limits {
+struct GroupLimits {
     room: u64,
     /// The maximum total size of the frames.
     frames: usize,
 }
 
 impl Log {
-    /// Runs the in-place step and then the commit step, for an owner that has no thread for each.
+    /// Runs the in-place step and then the commit step, for an owner that does not run them on separate threads.
     pub fn append_step(&self) -> StepOutcome {
         match (self.in_place_step(), self.commit_step()) {
             (in_place, StepOutcome::Idle) => in_place,
@@ -82,7 +82,7 @@ impl Log {
         journal: &mut Journal,
         first: usize,
         use_reserved: bool,
-    ) -> Result<Limits, Blocker> {
+    ) -> Result<GroupLimits, Blocker> {
         let needed = group_bytes(1, first);
         // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because nothing
         // is flushed on a full disk and some of these changes free space.
@@ -92,8 +92,8 @@ impl Log {
         };
         let frames = self.options.group_commit_bytes.min(free);
         match journal.make_room(needed, self.covered(), use_reserved) {
-            Space::Bytes(room) => Ok(Limits { room, frames }),
-            Space::None => Err(Blocker::Journal),
+            JournalSpace::Bytes(room) => Ok(GroupLimits { room, frames }),
+            JournalSpace::None => Err(Blocker::Journal),
         }
     }
 
@@ -157,7 +157,9 @@ impl Log {
             self.apply_change(written.sequence, &item.partition, item.change);
             dones.extend(item.done);
         }
-        // Under the backlog lock, because the in-place step may now flush these batches, and subtracts them there.
+
+        // Hold the backlog lock from here on. After `end_commit`, the in-place step may flush these batches and subtract
+        // them from the backlog, which must not happen before they are added.
         let mut backlog = self.backlog.lock();
         for partition in &appended {
             partition.queued.end_commit();
@@ -172,12 +174,17 @@ impl Log {
             partitions: appended,
         });
         drop(backlog);
+
         for done in dones {
             done(Ok(()));
         }
-        // Wake the flush thread when the backlog begins, stops being small, or is large. In between, its timer is running.
+
+        // Wake the flush thread when the backlog becomes non-empty, stops being small, or is large. At other sizes, the
+        // thread is already waiting for its timer.
         let has_grown = (unflushed - bytes..unflushed).contains(&(SMALL_BACKLOG_BYTES - 1));
-        if unflushed == bytes || has_grown || unflushed >= self.options.flush_from_bytes() {
+        let has_begun = unflushed == bytes;
+        let is_large = unflushed >= self.options.flush_from_bytes();
+        if has_begun || has_grown || is_large {
             self.wakes.flush.notify();
         }
     }

@@ -112,13 +112,16 @@ impl Log {
                 "a node stores at most {partitions_max} partitions, and this would be number {partitions_then}; delete topics that are no longer needed, or add a node"
             )));
         }
+
         self.forget_dropped(partitions)?;
+
         let least = SEGMENT_HEADER_BYTES as u64 + 1;
         let segment_bytes = settings.segment_bytes.clamp(least, SEGMENT_BYTES_MAX);
         let settings = PartitionSettings {
             segment_bytes,
             ..settings
         };
+
         let change = |id: &PartitionId| {
             let made = || Arc::new(Partition::new(*id, settings, Offset::ZERO));
             (
@@ -178,9 +181,12 @@ impl Log {
             open => open.map_err(store_error)?,
         }
         let changes = changes()?;
+
         let ticket = Ticket::default();
         let promise = Promise(ticket.clone());
         let mut done: Option<AppendDone> = Some(Box::new(move |result| promise.0.complete(result)));
+
+        // Iterate in reverse, so that the last change to be queued takes the callback.
         let mut items = Vec::with_capacity(changes.len());
         for (partition, change) in changes.into_iter().rev() {
             match change {
@@ -197,9 +203,11 @@ impl Log {
                 }),
             }
         }
+
         items.into_iter().rev().for_each(|item| queue.push(item));
         drop(queue);
         self.wakes.commit.notify();
+
         match done {
             None => Ok(ticket),
             // No change was queued, so there is nothing to wait for.
@@ -221,7 +229,8 @@ impl Log {
         while is_pending() {
             // Wait for a commit in progress. The flush step sees only finished groups.
             drop(self.journal.lock());
-            // A round without progress is no failure in itself: another thread may have run the step that unblocks the next.
+            // A round without progress is not necessarily a failure: another thread may have run the step that unblocks the
+            // next round.
             if self.run_background_steps() != StepOutcome::Worked && is_pending() {
                 if let Some(reason) = self.poison.reason() {
                     return Err(StoreError::Stopped(reason));

@@ -38,6 +38,7 @@ impl Log {
         if self.poison.is_set() {
             return Err(self.stopped());
         }
+
         if partition.state.lock().end != end {
             let last = self.shortened(partition, end)?;
             let mut state = partition.state.lock();
@@ -47,6 +48,7 @@ impl Log {
             let removed = state.end_at(end, last);
             self.discard(&state, removed);
         }
+
         // Checkpoint even if the end is unchanged: an earlier call may have moved it in memory and then failed to
         // checkpoint.
         match self.save(CheckpointMode::Always) {
@@ -54,6 +56,7 @@ impl Log {
             StepOutcome::Blocked => return Err(StoreError::Full),
             StepOutcome::Idle => return Err(self.stopped()),
         }
+
         let state = partition.state.lock();
         if let Some(last) = state.segments.values().next_back() {
             // The index may point past the new end. It is rebuilt on demand.

@@ -14,7 +14,7 @@ use crate::{Disk, DiskFile};
 
 use super::segment::Segment;
 
-pub(super) struct Files {
+pub(super) struct SegmentFileCache {
     disk: Arc<dyn Disk>,
     open_max: usize,
     open: Mutex<VecDeque<Weak<Segment>>>,
@@ -31,7 +31,7 @@ struct Leftover {
 /// Bounds the memory of leftovers regardless of the number of partitions.
 const LEFTOVERS_MAX: usize = 32;
 
-impl Files {
+impl SegmentFileCache {
     pub(super) fn new(disk: Arc<dyn Disk>, open_max: usize) -> Self {
         Self {
             disk,

@@ -21,7 +21,8 @@ use super::{Log, StepOutcome};
 
 /// A segment allocates at most this fraction (1/n) of the free space ahead.
 const SEGMENT_AHEAD_SHARE: u64 = 64;
-/// A segment rolls at this fraction (1/n) of the free space, because one record that is still needed keeps all of it.
+/// A segment rolls once it reaches this fraction (1/n) of the free space, because a single retained record keeps the whole
+/// segment on disk.
 const SEGMENT_FREE_SHARE: u64 = 8;
 const SHARED_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
@@ -39,7 +40,7 @@ pub(super) struct FlushState {
     pub(super) names: SortedSet<String>,
     /// The rest of a round that reached the open-file limit. It is finished first, because a new round would start with
     /// the same partitions again and starve the others.
-    pub(super) interrupted: Option<Round>,
+    pub(super) interrupted: Option<FlushRound>,
 }
 
 impl FlushState {
@@ -49,7 +50,7 @@ impl FlushState {
         self.dirty.len() + self.held >= files_max
     }
 
-    fn has_open(&self, run: &Run) -> bool {
+    fn has_open(&self, run: &SegmentWrite) -> bool {
         let segment = run.segment.as_ref();
         segment.is_some_and(|it| self.dirty.contains_key(&(it.partition, it.base)))
     }
@@ -57,14 +58,14 @@ impl FlushState {
 
 type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 
-pub(super) struct Round {
+pub(super) struct FlushRound {
     sequence: u64,
     end: JournalPosition,
     partitions: SortedMap<PartitionId, Arc<Partition>>,
 }
 
 /// Batches that go to one segment with one write.
-struct Run {
+struct SegmentWrite {
     /// The segment to append to, or `None` to roll a new one.
     segment: Option<Arc<Segment>>,
     batches: Vec<StoredBatch>,
@@ -82,6 +83,7 @@ impl Log {
             let _space = self.journal.lock().shrink_to_disk(self.covered());
             self.restore_partial_reserve();
         }
+
         let mut flushing = self.flushing.lock();
         if self.poison.is_set() {
             return StepOutcome::Idle;
@@ -94,11 +96,13 @@ impl Log {
                 StepOutcome::Idle
             };
         }
+
         if let Ok(Some(free)) = self.disk.free_bytes() {
             self.free_bytes.store(free, Ordering::Relaxed);
         }
         let flushed = self.flush_backlog(&mut flushing);
         drop(flushing);
+
         match flushed {
             Ok(StepOutcome::Blocked) => {
                 self.wakes.checkpoint.notify();
@@ -128,7 +132,7 @@ impl Log {
     fn flush_round(
         &self,
         flushing: &mut FlushState,
-        mut round: Round,
+        mut round: FlushRound,
     ) -> Result<StepOutcome, Failure> {
         while let Some(partition) = round.partitions.first_entry() {
             let flushed = self.flush_partition(flushing, partition.get(), round.sequence)?;
@@ -170,12 +174,13 @@ impl Log {
     }
 
     /// Returns the oldest unflushed batches that fit into one segment.
-    fn next_run(&self, state: &State, up_to: u64) -> Option<Run> {
+    fn next_run(&self, state: &State, up_to: u64) -> Option<SegmentWrite> {
         if state.dropped {
             return None;
         }
         let first = state.tail.front().filter(|entry| entry.sequence <= up_to)?;
         let segment_bytes = self.roll_bytes(state);
+
         // Offsets within a segment are contiguous, so a jump to a new epoch rolls the segment.
         let newest = state.segments.values().next_back().filter(|segment| {
             let Extent { bytes, end, .. } = segment.extent();
@@ -183,6 +188,7 @@ impl Log {
                 bytes == FIRST_BATCH || bytes + first.stored.header.stored_bytes() <= segment_bytes;
             has_room && first.stored.header.base <= end && !segment.has_ended()
         });
+
         let mut bytes = newest.map_or(FIRST_BATCH, |segment| segment.extent().bytes);
         let mut batches: Vec<StoredBatch> = Vec::new();
         for entry in state
@@ -199,7 +205,8 @@ impl Log {
             }
             batches.push(entry.stored.clone());
         }
-        Some(Run {
+
+        Some(SegmentWrite {
             segment: newest.cloned(),
             batches,
             segment_bytes,
@@ -219,7 +226,7 @@ impl Log {
         &self,
         flushing: &mut FlushState,
         partition: &Partition,
-        run: &Run,
+        run: &SegmentWrite,
     ) -> Result<(), Failure> {
         let (segment, file) = match self.segment_of(flushing, run)? {
             Some(found) => found,
@@ -247,7 +254,7 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the size up to which a segment may be allocated when it gets these batches.
+    /// Returns the size up to which a segment's file may be preallocated when these batches are appended.
     pub(super) fn allocation_limit(
         &self,
         segment: &Segment,
@@ -260,7 +267,11 @@ impl Log {
     }
 
     /// Returns the segment that a run continues, unless there is none or its file is missing.
-    fn segment_of(&self, flushing: &FlushState, run: &Run) -> Result<Option<OpenSegment>, Failure> {
+    fn segment_of(
+        &self,
+        flushing: &FlushState,
+        run: &SegmentWrite,
+    ) -> Result<Option<OpenSegment>, Failure> {
         let Some(segment) = &run.segment else {
             return Ok(None);
         };
@@ -298,7 +309,7 @@ impl Log {
         &self,
         flushing: &mut FlushState,
         partition: &Partition,
-        run: &Run,
+        run: &SegmentWrite,
     ) -> Result<OpenSegment, Failure> {
         let newest = partition
             .state
@@ -310,12 +321,14 @@ impl Log {
         if let Some(newest) = newest {
             self.finish_segment(&newest)?;
         }
+
         let failed = |error: io::Error| Failure::of_write("cannot create a segment", &error);
         if !partition.state.lock().has_directory {
             let dir = directory(partition.id);
             self.disk.create_dir(&dir).map_err(failed)?;
             flushing.names.insert(PARTITIONS_DIR.to_owned());
         }
+
         let base = run
             .batches
             .first()
@@ -325,6 +338,7 @@ impl Log {
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;
         flushing.names.insert(directory(partition.id));
         self.files.keep(&segment, &file);
+
         let mut state = partition.state.lock();
         state.has_directory = true;
         state.segments.insert(base, Arc::clone(&segment));
@@ -380,7 +394,7 @@ pub(super) fn make_file(log: &Log, path: &str, header: &[u8]) -> io::Result<Arc<
     Ok(Arc::from(file))
 }
 
-fn round_of(backlog: &Backlog) -> Option<Round> {
+fn round_of(backlog: &Backlog) -> Option<FlushRound> {
     let last = backlog.groups.back()?;
     let partitions = backlog
         .groups
@@ -388,7 +402,7 @@ fn round_of(backlog: &Backlog) -> Option<Round> {
         .flat_map(|group| &group.partitions)
         .map(|partition| (partition.id, Arc::clone(partition)))
         .collect();
-    Some(Round {
+    Some(FlushRound {
         sequence: last.sequence,
         end: last.end,
         partitions,

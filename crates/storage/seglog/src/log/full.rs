@@ -1,9 +1,7 @@
 //! Handles a full disk, and resumes when there is space again.
 //!
-//! Appends are rejected while the disk is full. The *reserve*, a placeholder file, is deleted to make room for the
-//! writes
-//! that free space: the journal group that drops a partition, and the checkpoint that releases its files. Even
-//! overwrites
+//! Appends are rejected while the disk is full. The *reserve*, a placeholder file, is deleted to make room for the writes
+//! that free space: the journal group that drops a partition, and the checkpoint that releases its files. Even overwrites
 //! may need space, because of copy-on-write or reflinks.
 
 use std::io;
@@ -81,6 +79,7 @@ impl Log {
                 _ if has_appends || !journal.has_room_for(&items) => Ok(None),
                 changes => journal.write(changes).map(Some),
             });
+
         match written {
             Ok(Some(written)) => {
                 self.enter_full_between_groups(journal, RejectScope::Appends);

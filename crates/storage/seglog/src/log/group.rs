@@ -40,7 +40,7 @@ use crate::PartitionSettings;
 
 use super::checkpoint::SegmentRow;
 use super::queue::Change;
-use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
+use super::stored::{ChecksumSeed, STORED_HEADER_BYTES, StoredHeader, StoredHeaderBytes};
 
 pub(super) const GROUP_ALIGN: u64 = 4096;
 /// The size of a single-entry group without its frame and padding.
@@ -203,7 +203,7 @@ impl GroupEntry {
     fn body(&self) -> StoredHeaderBytes {
         let mut body = [0; STORED_HEADER_BYTES];
         match self.change {
-            EntryChange::Append(header) => body = header.encode(Seed::of(self.partition)),
+            EntryChange::Append(header) => body = header.encode(ChecksumSeed::of(self.partition)),
             EntryChange::Create(settings) => put_settings(settings, &mut body.as_mut_slice()),
             EntryChange::Drop => {}
             EntryChange::Start(offset) => body.as_mut_slice().put_i64(offset.to_wire()),
@@ -219,7 +219,7 @@ impl GroupEntry {
         let body: &StoredHeaderBytes = input.first_chunk()?;
         let mut rest = body.as_slice();
         let change = match kind {
-            APPEND => EntryChange::Append(StoredHeader::decode(body, Seed::of(partition))?),
+            APPEND => EntryChange::Append(StoredHeader::decode(body, ChecksumSeed::of(partition))?),
             CREATE => EntryChange::Create(get_settings(&mut rest)),
             DROP => EntryChange::Drop,
             START => EntryChange::Start(Offset::from_wire(rest.get_i64())?),

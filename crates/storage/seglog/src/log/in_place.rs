@@ -13,7 +13,7 @@ use crate::DiskFile;
 
 use super::flush::FlushState;
 use super::poison::Failure;
-use super::queue::Run;
+use super::queue::LargeRun;
 use super::segment::{Extension, Segment};
 use super::{Log, StepOutcome};
 
@@ -25,9 +25,11 @@ impl Log {
     /// Writes and syncs the oldest large runs, and queues their extents for the next group.
     pub fn in_place_step(&self) -> StepOutcome {
         let _alone = self.writing_in_place.lock();
-        // Excludes other syncs of segments: of two concurrent syncs of a file, only one reports a writeback error. It also
-        // keeps the queue closed after a refusal of these runs, so that no flush writes to the same place.
+        // The checkpoint lock excludes other syncs of segments: if a file is synced twice concurrently, only one sync
+        // reports a writeback error. If these runs are rejected meanwhile, the lock also keeps the queue closed, so that no
+        // flush writes to the same file positions.
         let checkpointing = self.checkpointing.try_lock();
+
         let queue = self.queue.lock();
         let stops = queue.stops();
         // The files stay open until they are synced.
@@ -37,13 +39,15 @@ impl Log {
         if runs.is_empty() || self.poison.is_set() {
             return StepOutcome::Idle;
         }
+
         self.wants_extents.store(true, Ordering::Relaxed);
         let mut extensions = match checkpointing.as_ref().map(|_| self.write_runs(&runs)) {
             Some(Ok(extensions)) => extensions,
-            // The journal's space is already allocated.
+            // Leave the runs to the journal, whose space is already allocated.
             None | Some(Err(Failure::Full)) => Vec::new(),
             Some(Err(Failure::Fatal(reason))) => return self.fail(reason),
         };
+
         let mut queue = self.queue.lock();
         if queue.stops() == stops {
             for run in runs.into_iter().rev() {
@@ -52,12 +56,13 @@ impl Log {
             }
         }
         drop(queue);
+
         self.wakes.commit.notify();
         StepOutcome::Worked
     }
 
     /// Returns the extensions in the order of their runs.
-    fn write_runs(&self, runs: &[Run]) -> Result<Vec<Extension>, Failure> {
+    fn write_runs(&self, runs: &[LargeRun]) -> Result<Vec<Extension>, Failure> {
         let (extensions, files): (Vec<_>, Vec<_>) = self.claim_all(runs)?.into_iter().unzip();
         for (extension, file) in extensions.iter().zip(&files) {
             extension
@@ -69,7 +74,7 @@ impl Log {
         Ok(extensions)
     }
 
-    fn claim_all(&self, runs: &[Run]) -> Result<Vec<ClaimedRun>, Failure> {
+    fn claim_all(&self, runs: &[LargeRun]) -> Result<Vec<ClaimedRun>, Failure> {
         let mut flushing = self.flushing.lock();
         let claimed = runs.iter().map(|run| self.claim(&mut flushing, run));
         claimed.filter_map(Result::transpose).collect()
@@ -80,7 +85,7 @@ impl Log {
     fn claim(
         &self,
         flushing: &mut FlushState,
-        Run { partition, batches }: &Run,
+        LargeRun { partition, batches }: &LargeRun,
     ) -> Result<Option<ClaimedRun>, Failure> {
         if self.flush_partition(flushing, partition, u64::MAX)? == StepOutcome::Blocked {
             return Ok(None);
@@ -100,8 +105,11 @@ impl Log {
         Ok(file.map(|file| (extension, file)))
     }
 
-    /// Returns true if recovery could apply a new extent to the segment. Otherwise requests the checkpoint that it
-    /// needs, unless segments are so small that checkpoints would become more frequent than journal files.
+    /// Returns true if recovery could apply a new extent to the segment, which requires a checkpoint that lists the
+    /// segment.
+    ///
+    /// Otherwise requests that checkpoint, unless segments are smaller than journal files. Such small segments would cause
+    /// too many checkpoints.
     fn is_extensible(&self, segment: &Segment, segment_bytes: u64) -> bool {
         let is_checkpointed = segment.is_checkpointed();
         if !is_checkpointed && segment_bytes >= self.options.journal_file_bytes {

@@ -34,7 +34,7 @@ const CHECKPOINT_SHARE: u64 = 16;
 
 /// The next file is preallocated once this fraction (1/n) of the current file is used.
 const AHEAD_SHARE: u64 = 4;
-/// It is completed once only this fraction (1/n) of the current file is left.
+/// The preallocation of the next file is completed once only this fraction (1/n) of the current file is left.
 const ENDING_SHARE: u64 = 4;
 
 static PADDING: [u8; GROUP_ALIGN as usize] = [0; GROUP_ALIGN as usize];
@@ -75,7 +75,7 @@ struct RingFile {
     last: u64,
 }
 
-pub(super) enum Space {
+pub(super) enum JournalSpace {
     Bytes(u64),
     /// No space until a checkpoint frees a file.
     None,
@@ -107,6 +107,7 @@ impl Journal {
             })
         };
         let files = numbers.iter().map(open).collect::<io::Result<Vec<_>>>()?;
+
         Ok(Self {
             id,
             file_bytes: options.journal_file_bytes,
@@ -184,18 +185,23 @@ impl Journal {
 
     /// Finds space for a group of `needed` bytes, in the current file or a free one. With `use_reserved`, the space
     /// reserved for metadata changes may be used too.
-    pub(super) fn make_room(&mut self, needed: u64, covered: u64, use_reserved: bool) -> Space {
+    pub(super) fn make_room(
+        &mut self,
+        needed: u64,
+        covered: u64,
+        use_reserved: bool,
+    ) -> JournalSpace {
         let kept = if use_reserved { 0 } else { self.kept() };
         let left = self.left().saturating_sub(kept);
         if left >= needed {
-            return Space::Bytes(left);
+            return JournalSpace::Bytes(left);
         }
         let Some(free) = self.files.iter().position(|file| file.last < covered) else {
-            return Space::None;
+            return JournalSpace::None;
         };
         self.begin_file(free);
         // A batch as large as a whole file may use the reserved space.
-        Space::Bytes(needed.max(self.left() - kept))
+        JournalSpace::Bytes(needed.max(self.left() - kept))
     }
 
     /// Returns the number of the file to preallocate. Returns `None` if none is needed yet, a file is free, or the ring
@@ -234,10 +240,12 @@ impl Journal {
             .collect();
         let frames: usize = items.iter().map(Item::frame_bytes).sum();
         let bytes = group_bytes(entries.len(), frames);
+
         let ring = self
             .files
             .get_mut(self.current)
             .ok_or_else(|| fatal(io::ErrorKind::NotFound.into()))?;
+
         let too_large = |_| fatal(io::ErrorKind::FileTooLarge.into());
         let narrow = |wide: u64| u32::try_from(wide).map_err(too_large);
         let head = GroupHead {
@@ -250,16 +258,19 @@ impl Journal {
             entries: narrow(entries.len() as u64)?,
         };
         head.encode(self.id, &entries, &mut self.head);
+
         if let Err(error) = write_group(&*ring.file, &self.head, items, self.position, bytes) {
             self.torn = true;
             return Err(Failure::of_write("cannot write the journal", &error));
         }
         ring.file.sync_data().map_err(fatal)?;
+
         self.torn = false;
         ring.last = self.next_sequence;
         self.next_sequence += 1;
         self.position += bytes;
         self.unmarked = !items.is_empty();
+
         Ok(WrittenGroup {
             sequence: head.sequence,
             end: head.end(),

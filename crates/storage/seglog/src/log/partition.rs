@@ -215,7 +215,8 @@ impl State {
         flushed + tail.map(StoredHeader::stored_bytes).sum::<u64>()
     }
 
-    /// Returns the size without the records before the start offset. Assumes that those of a segment are equally large.
+    /// Returns the size without the records before the start offset. Assumes that all records of a segment have the same
+    /// size.
     pub(super) fn retained_size(&self) -> u64 {
         let mut deleted = 0;
         let mut end = Offset::ZERO;

@@ -1,6 +1,7 @@
 //! The commit queue: changes that wait for the next group.
 //!
-//! The changes leave in order, except that other partitions pass a large run, which waits for the in-place step.
+//! Changes are committed in order, with one exception: while a large run waits for the in-place step, the changes of other
+//! partitions overtake it.
 
 mod runs;
 
@@ -18,7 +19,7 @@ use super::segment::Extension;
 use super::stored::StoredBatch;
 use super::{Log, LogStore};
 
-pub(super) use runs::{QueuedAppends, Run};
+pub(super) use runs::{LargeRun, QueuedAppends};
 
 impl Appender for LogStore {
     fn append(
@@ -41,25 +42,28 @@ impl Log {
         batch: Batch,
         done: AppendDone,
     ) -> Result<(), AppendError> {
-        let known = self.partition(partition).ok_or(AppendError::NoPartition)?;
+        let target = self.partition(partition).ok_or(AppendError::NoPartition)?;
         let sealed = Frame::store(partition, batch, self.sealer.as_deref())
             .map_err(|error| AppendError::Stopped(error.to_string()))?;
         let stored = StoredBatch::sound(sealed);
+
         let bytes = stored.bytes().len();
         let bytes_max = self.options.frame_bytes_max();
         if bytes > bytes_max {
             return Err(AppendError::TooLarge { bytes, bytes_max });
         }
+
         let mut queue = self.queue.lock();
         queue.check_open()?;
-        known.continue_queue(&stored.header)?;
+        target.continue_queue(&stored.header)?;
         queue.push(Item {
-            partition: known,
+            partition: target,
             change: Change::Append(stored),
             done: Some(done),
         });
         let is_large = queue.items.back().is_some_and(|it| queue.is_in_run(it));
         drop(queue);
+
         if is_large {
             self.wakes.in_place.notify();
         } else {
@@ -165,7 +169,8 @@ impl Queue {
         taken
     }
 
-    /// Returns the changes that a group may take. The drop of a partition waits for its run, and holds up all later changes.
+    /// Returns the changes that the next group may take. A partition's drop waits for that partition's large run, and
+    /// blocks all later changes until then.
     fn ready(&self) -> impl Iterator<Item = &Item> {
         let waits = |item: &Item| {
             matches!(item.change, Change::Drop)
@@ -192,7 +197,8 @@ impl Queue {
         removed
     }
 
-    /// Returns items to the front. The appends of a group must then be [refused](Self::begin_refusal).
+    /// Puts items back at the front of the queue. If they include the appends of a group, the caller must then
+    /// [reject](Self::begin_refusal) them.
     pub(super) fn put_back(&mut self, items: Vec<Item>) {
         for item in items.into_iter().rev() {
             self.items.push_front(item);

@@ -17,13 +17,14 @@ use super::{Log, LogStore};
 /// Extra bytes for a read that starts at an index entry, which may precede the wanted batch.
 const INDEX_SLACK_BYTES: usize = 64 * 1024;
 const READ_BYTES_MAX: usize = 32 << 20;
-/// Large reads of all but this many of a partition's newest segments evict their pages, so that a replay displaces nothing.
+/// The number of a partition's newest segments that stay in the page cache. Large reads of older segments evict their own
+/// pages, so that replaying old records does not displace recent data.
 const RECENT_SEGMENTS: usize = 8;
 
 enum Source {
     End,
     Memory(Vec<StoredBatch>),
-    /// The batch is in a segment. The pages of a recent one stay cached for other readers.
+    /// The batch is in a segment file. If the segment is recent, its pages stay cached for other readers.
     File {
         segment: Arc<Segment>,
         is_recent: bool,
@@ -105,6 +106,7 @@ fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, Re
     if state.dropped {
         return Err(ReadError::NoPartition);
     }
+
     let bounds @ Bounds { start, end } = state.bounds();
     if from < start || from > end {
         return Err(ReadError::OutOfRange {
@@ -115,13 +117,12 @@ fn source_of(state: &State, from: Offset, max_bytes: usize) -> Result<Source, Re
     if from == end {
         return Ok(Source::End);
     }
-    if state
-        .tail
-        .front()
-        .is_some_and(|first| first.stored.header.base <= from)
-    {
+
+    let first_unflushed = state.tail.front();
+    if first_unflushed.is_some_and(|first| first.stored.header.base <= from) {
         return Ok(Source::Memory(read_tail(state, from, max_bytes)));
     }
+
     Ok(match state.segments.range(..=from).next_back() {
         Some((base, segment)) if from < segment.extent().end => Source::File {
             segment: Arc::clone(segment),
@@ -199,6 +200,7 @@ fn from_segment(
     if let Some(leftover) = log.files.take_leftover(segment, start) {
         scan = scan.with(start, leftover);
     }
+
     let end_of_segment = segment.extent().end;
     match find(&mut scan, start, from)? {
         Some((position, header)) if header.base <= from => {
@@ -250,6 +252,7 @@ fn collect(
     let mut position = from;
     let mut header = first;
     let mut batches = Vec::new();
+
     loop {
         scan.size_step(&header, (from + max_bytes).saturating_sub(position));
         let frame = scan
@@ -262,11 +265,13 @@ fn collect(
             None if batches.is_empty() => return Err(Fault::Damaged { resume_at: next }),
             None => return Ok((batches, header.base, position)),
         }
+
         position += header.stored_bytes();
         // Stop without another read if not even the next header fits.
         if position + STORED_HEADER_BYTES as u64 > scan.end().min(from + max_bytes) {
             return Ok((batches, next, position));
         }
+
         match scan.header(position)? {
             Some(follows)
                 if follows.base == next
@@ -291,6 +296,7 @@ fn retry_or_report(
     fault: Fault,
 ) -> Result<Vec<Batch>, ReadError> {
     let io = |error: io::Error| ReadError::Io(error.to_string());
+
     let still_there = {
         let state = partition.state.lock();
         let now = state.segments.get(&segment.base);
@@ -299,6 +305,7 @@ fn retry_or_report(
     if !still_there {
         return read(log, partition, from, max_bytes);
     }
+
     match fault {
         Fault::Damaged { .. } if segment.distrust_index(&*log.disk).map_err(io)? => {
             read(log, partition, from, max_bytes)

@@ -27,7 +27,7 @@ use crate::{Disk, DiskFile, Sealer, StoreError, seal};
 
 use super::backlog::{Backlog, CommittedGroup};
 use super::checkpoint::{self, CheckpointMode, CheckpointState, PartitionRow, Table};
-use super::files::Files;
+use super::files::SegmentFileCache;
 use super::flush::FlushState;
 use super::group::{EntryChange, GroupEntry, GroupHead, JournalPosition};
 use super::journal::{self, JOURNAL_DIR, Journal};
@@ -42,7 +42,7 @@ use super::waits::WaitCounts;
 use super::wake::Wakes;
 use super::{Log, StepOutcome};
 
-use self::tail::Tail;
+use self::tail::JournalTail;
 
 pub(super) fn open(
     disk: Arc<dyn Disk>,
@@ -51,26 +51,30 @@ pub(super) fn open(
 ) -> Result<Log, StoreError> {
     lock_directory(&*disk)?;
     refuse_other_engine(&*disk)?;
+
     let found = checkpoint::load(&*disk)?;
     let numbers = journal_files(&*disk)?;
-    let has_log = found.is_some() || !numbers.is_empty();
     if found.is_none() && (!numbers.is_empty() || !list(&*disk, PARTITIONS_DIR)?.is_empty()) {
         let message = "the checkpoint is missing, though there is a journal";
         return Err(StoreError::Damaged(message.to_owned()));
     }
-    let has_records = has_log
-        && found
-            .as_ref()
-            .is_some_and(|table| !table.partitions.is_empty())
-        || !numbers.is_empty();
+
+    let has_partitions = found
+        .as_ref()
+        .is_some_and(|table| !table.partitions.is_empty());
+    let has_records = has_partitions || !numbers.is_empty();
+
     let mut table = found.unwrap_or_else(|| Table::fresh(options.new_journal_id));
-    let tail = Tail::find(&*disk, &table, &numbers)?;
+    let tail = JournalTail::find(&*disk, &table, &numbers)?;
     tail.apply_extents(&mut table)?;
+
     let show = |visit: seal::Visit<'_>| samples::show(&disk, &table, &tail, visit);
     seal::check_or_create(&*disk, sealer.as_deref(), has_records, show)?;
+
     make_directories(&*disk)
         .map_err(|error| io_error("cannot create the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
+
     // With copy-on-write this rewrite needs free space, so do it before truncating and flushing can use that space.
     let written = if log.disk.moves_blocks() {
         log.rewrite_last_group(&tail)
@@ -86,6 +90,7 @@ pub(super) fn open(
         Err(StoreError::Full) => log.rewrite_last_group(&tail)?,
         written => written?,
     }
+
     log.replay(&tail)?;
     log.begin_empty(&tail)?;
     Ok(log)
@@ -106,7 +111,7 @@ fn refuse_other_engine(disk: &dyn Disk) -> Result<(), StoreError> {
 
 /// Returns the sequence number of the first new group. One number is skipped, so that a torn group on disk never shares
 /// its number with a valid group.
-const fn first_sequence(tail: &Tail) -> u64 {
+const fn first_sequence(tail: &JournalTail) -> u64 {
     tail.next_sequence + 1
 }
 
@@ -115,7 +120,7 @@ fn assemble(
     options: LogOptions,
     sealer: Option<Arc<Sealer>>,
     table: &Table,
-    tail: &Tail,
+    tail: &JournalTail,
 ) -> Result<Log, StoreError> {
     let reusable = tail.reusable(options.journal_file_bytes);
     let first_sequence = first_sequence(tail);
@@ -127,6 +132,7 @@ fn assemble(
         &reusable,
     )
     .map_err(|error| io_error("cannot open the journal", error))?;
+
     let flushing = FlushState {
         sequence: table.next_sequence - 1,
         end: table.end,
@@ -145,8 +151,9 @@ fn assemble(
         .iter()
         .map(|row| (row.id, restore(row, table.clean)))
         .collect();
+
     Ok(Log {
-        files: Files::new(Arc::clone(&disk), options.read_files_max()),
+        files: SegmentFileCache::new(Arc::clone(&disk), options.read_files_max()),
         free_bytes: disk.free_bytes().ok().flatten().unwrap_or(u64::MAX).into(),
         queue: Mutex::new(Queue::new(options.in_place_from_bytes)),
         disk,
@@ -219,7 +226,7 @@ fn io_error(what: &str, source: io::Error) -> StoreError {
 impl Log {
     /// Replays the journal's groups. It flushes at a quarter of the usual backlog limit, because the allocator does not
     /// return peak memory to the system.
-    fn replay(&self, tail: &Tail) -> Result<(), StoreError> {
+    fn replay(&self, tail: &JournalTail) -> Result<(), StoreError> {
         for head in &tail.groups {
             let group = tail.read(&*self.disk, head)?;
             self.replay_group(tail, head, &group)?;
@@ -244,7 +251,12 @@ impl Log {
         Ok(())
     }
 
-    fn replay_group(&self, tail: &Tail, head: &GroupHead, group: &Group) -> Result<(), StoreError> {
+    fn replay_group(
+        &self,
+        tail: &JournalTail,
+        head: &GroupHead,
+        group: &Group,
+    ) -> Result<(), StoreError> {
         let mut partitions: SortedMap<PartitionId, Arc<Partition>> = SortedMap::new();
         let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
         let mut bytes = 0;
@@ -273,7 +285,7 @@ impl Log {
     /// Converts a journal entry to a change. Returns `None` if it is already applied, or its partition is dropped.
     fn replayed(
         &self,
-        tail: &Tail,
+        tail: &JournalTail,
         head: &GroupHead,
         entry: &GroupEntry,
         frame: Bytes,
@@ -283,6 +295,7 @@ impl Log {
             let made = || Arc::new(Partition::new(entry.partition, settings, Offset::ZERO));
             return Ok(Some((known.unwrap_or_else(made), Change::Create(settings))));
         }
+
         let Some(partition) = known else {
             // The checkpoint already lacks the partition, which is valid only if a later group drops it.
             if tail.dropped.contains(&entry.partition) {
@@ -293,6 +306,7 @@ impl Log {
                 "a change of an unknown partition",
             ));
         };
+
         let change = match entry.change {
             EntryChange::Append(header) => {
                 let end = partition.state.lock().end;
@@ -325,7 +339,7 @@ impl Log {
 
     /// Flushes the replayed batches and writes the first checkpoint. If the disk is too full for that, the log serves
     /// reads and rejects appends until there is space.
-    fn begin_empty(&self, tail: &Tail) -> Result<(), StoreError> {
+    fn begin_empty(&self, tail: &JournalTail) -> Result<(), StoreError> {
         for partition in self.all_partitions() {
             partition.queue_from(partition.state.lock().end);
         }
@@ -353,7 +367,7 @@ impl Log {
 
     /// Resumes the journal after the recovered groups without a checkpoint. Dropping a topic needs the journal, and may
     /// be the only way to free a full disk. Appends still wait for the checkpoint.
-    fn resume_after(&self, tail: &Tail) {
+    fn resume_after(&self, tail: &JournalTail) {
         // An interrupted round may end with the empty group that is removed here, whose sequence number is then reused.
         self.flushing.lock().interrupted = None;
         let mut journal = self.journal.lock();
@@ -366,7 +380,7 @@ impl Log {
     }
 
     /// Rewrites the last group. If that hits a full disk, deletes the reserve and then spare journal files.
-    fn rewrite_last_group(&self, tail: &Tail) -> Result<(), StoreError> {
+    fn rewrite_last_group(&self, tail: &JournalTail) -> Result<(), StoreError> {
         match tail.rewrite_last_group(&*self.disk) {
             Err(StoreError::Full) => {
                 self.release_reserve().map_err(|failure| match failure {

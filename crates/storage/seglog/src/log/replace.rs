@@ -21,8 +21,8 @@ use super::stored::{StoredBatch, StoredHeader};
 
 const WRITE_BYTES: u64 = 1 << 20;
 
-/// On a full disk, the active segment is rolled early only from this size, or from a quarter of the segment size if
-/// that is less.
+/// The size that the active segment must have to be rolled early on a full disk. A quarter of the configured segment size
+/// applies instead if that is less.
 const ENDED_BYTES_MIN: u64 = 1 << 20;
 
 struct CompactedSegment {
@@ -167,23 +167,27 @@ impl Log {
     ) -> Result<(), StoreError> {
         let what = "cannot rewrite a segment";
         let failed = |error: std::io::Error| self.to_store_error(Failure::of_write(what, &error));
+
         let header = self.segment_header(segment).encode();
         let file = make_file(self, &segment.path(), &header).map_err(failed)?;
         self.files.keep(segment, &file);
+
         let mut next = offsets.start;
         let mut waiting = Vec::new();
         let mut bytes = 0;
         for batch in batches {
             let batch = batch.map_err(|error| StoreError::Damaged(error.to_string()))?;
-            let frame = Frame::store(partition.id, batch, self.sealer.as_deref());
-            let frame = frame.map_err(|error| StoreError::Stopped(error.to_string()))?;
+            let frame = Frame::store(partition.id, batch, self.sealer.as_deref())
+                .map_err(|error| StoreError::Stopped(error.to_string()))?;
             let stored = StoredBatch::sound(frame);
+
             let StoredHeader { base, .. } = stored.header;
             if base != next {
                 let message =
                     format!("a compacted batch starts at offset {base} instead of {next}");
                 return Err(StoreError::Invalid(message));
             }
+
             next = stored.header.next();
             bytes += stored.header.stored_bytes();
             waiting.push(stored);
@@ -193,6 +197,7 @@ impl Log {
                 bytes = 0;
             }
         }
+
         if next != offsets.end {
             let message = format!(
                 "the compacted batches end at {next} instead of {}",
@@ -200,9 +205,10 @@ impl Log {
             );
             return Err(StoreError::Invalid(message));
         }
+
         append(segment, &*file, &waiting).map_err(failed)?;
-        let finished = self.finish_segment(segment);
-        finished.map_err(|failure| self.to_store_error(failure))?;
+        self.finish_segment(segment)
+            .map_err(|failure| self.to_store_error(failure))?;
         let synced = file.sync_data();
         // Nothing refers to the file yet, so if the sync hits a full disk, the caller simply removes it.
         synced.map_err(failed)

@@ -41,7 +41,7 @@ impl Log {
     }
 
     pub fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError> {
-        let known = self
+        let target = self
             .partition(partition)
             .ok_or_else(|| StoreError::Invalid("no such partition".to_owned()))?;
         let sealed = batches.into_iter().map(|batch| {
@@ -53,13 +53,15 @@ impl Log {
         let Some(base) = stored.first().map(|stored| stored.header.base) else {
             return Ok(());
         };
+
         // These locks exclude other syncs of the segment, and other writes to it.
         let _checkpointing = self.checkpointing.lock();
         let flushing = self.flushing.lock();
         if let Some(reason) = self.poison.reason() {
             return Err(StoreError::Stopped(reason));
         }
-        let segment = segment_with(&known, base)
+
+        let segment = segment_with(&target, base)
             .ok_or_else(|| StoreError::Invalid(format!("no segment has offset {base}")))?;
         let failed = |source| StoreError::Io {
             what: format!("cannot restore records in {}", segment.path()),
@@ -70,19 +72,22 @@ impl Log {
             let message = format!("the batches do not fit the damaged range at offset {base}");
             return Err(StoreError::Invalid(message));
         }
+
         let dirty = flushing.dirty.get(&(partition, segment.base));
         let file = match dirty {
             Some(dirty) => Arc::clone(dirty),
             None => self.file_to_restore(&segment).map_err(failed)?,
         };
-        let written = segment.write_at(&*file, &stored, hole.bytes.start);
-        written.map_err(failed)?;
+        segment
+            .write_at(&*file, &stored, hole.bytes.start)
+            .map_err(failed)?;
         let synced = file.sync_data();
         drop(flushing);
         if let Err(error) = synced {
             self.fail(format!("cannot sync {}: {error}", segment.path()));
             return Err(self.stopped());
         }
+
         segment.restored();
         if let Some(last) = stored.last() {
             let bytes = StoredBatch::total_bytes(&stored);
@@ -117,6 +122,7 @@ impl Log {
             }
             scan => scan?,
         };
+
         let (mut next, mut position) = segment
             .hint_before(at)
             .unwrap_or((segment.base, FIRST_BATCH));
@@ -130,6 +136,7 @@ impl Log {
                     bytes: position..found_at,
                 });
             }
+
             let Some((_, header)) = found else {
                 let why = format!("{} ends before offset {at}", segment.path());
                 return Err(io::Error::other(why));
@@ -141,6 +148,7 @@ impl Log {
                     bytes: found_at..after,
                 });
             }
+
             position = after;
             next = header.next();
         }

@@ -13,7 +13,8 @@ use super::partition::{Partition, State, directory};
 use super::segment::Segment;
 use crate::RetentionCutoff;
 
-/// A deletion ends an active segment that exceeds one of these fractions (1/n): of the free space, or of its size limit.
+/// A deletion rolls the active segment if that exceeds either of two fractions (1/n): this one of the free space, or the
+/// next one of the segment size limit.
 const ENDED_FREE_SHARE: u64 = 1024;
 const ENDED_SEGMENT_SHARE: u64 = 16;
 
@@ -103,8 +104,10 @@ impl Log {
         }
     }
 
-    /// Advances the start offset. If that reaches into a large active segment, ends it, so that no new record keeps the
-    /// deleted ones on disk. A small one waits for [`Self::retain`], because each new segment costs a checkpoint.
+    /// Advances the start offset.
+    ///
+    /// If the new start offset lies in a large active segment, that segment is rolled, so that later records do not keep
+    /// the deleted ones on disk. A small segment is left to [`Self::retain`], because each new segment costs a checkpoint.
     pub(super) fn move_start(&self, partition: &Partition, start: Offset) {
         let mut state = partition.state.lock();
         state.start = state.start.max(start);

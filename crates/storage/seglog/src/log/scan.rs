@@ -11,7 +11,7 @@ use wire::batch::HEADER_BYTES;
 use crate::DiskFile;
 
 use super::buffers::ReadBuffer;
-use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
+use super::stored::{ChecksumSeed, STORED_HEADER_BYTES, StoredHeader, StoredHeaderBytes};
 
 /// The read size when searching for the next valid header after corruption.
 const SEARCH_BYTES: usize = 256 * 1024;
@@ -29,7 +29,7 @@ const LEFTOVER_BYTES_MAX: usize = 256 * 1024;
 #[derive(Debug)]
 pub(super) struct Scan {
     file: Arc<dyn DiskFile>,
-    seed: Seed,
+    seed: ChecksumSeed,
     offsets: Range<Offset>,
     /// The valid length of the file.
     end: u64,
@@ -45,7 +45,7 @@ impl Scan {
 
     pub(super) fn new(
         file: Arc<dyn DiskFile>,
-        seed: Seed,
+        seed: ChecksumSeed,
         offsets: Range<Offset>,
         end: u64,
         want: usize,
@@ -62,8 +62,8 @@ impl Scan {
         }
     }
 
-    /// Prepares to read whole batches. If `streams`, a large read is made in one call, and evicts its pages from the page
-    /// cache. Any other is made in steps, of which the first finds a header.
+    /// Prepares to read whole batches. With `streams`, a large read is made in one call, and evicts its pages from the page
+    /// cache. All other reads are made in steps, and the first step is small because it only has to find a header.
     pub(super) fn for_batches(mut self, streams: bool) -> Self {
         self.streams = streams && self.want >= STREAM_FROM_BYTES;
         if !self.streams {
@@ -72,7 +72,8 @@ impl Scan {
         self
     }
 
-    /// Sizes the next step for the batch of `header`, from whose start the caller wants `left` bytes.
+    /// Sets the size of the next read for the batch of `header`. `left` is the number of bytes that the caller still wants,
+    /// counted from the start of that batch.
     pub(super) fn size_step(&mut self, header: &StoredHeader, left: u64) {
         if !self.streams {
             self.want = match STORED_HEADER_BYTES + header.length as usize {
@@ -184,18 +185,20 @@ impl Scan {
         {
             return Ok(false);
         }
+
         // Reuse the buffered bytes, so that reads stay strictly sequential and trigger the kernel's readahead.
-        let known = self
+        let buffered = self
             .buffer
             .get(self.in_buffer(position)..)
-            .filter(|_| begins);
-        let known = known.unwrap_or_default();
-        let read_from = position + known.len() as u64;
+            .filter(|_| begins)
+            .unwrap_or_default();
+        let read_from = position + buffered.len() as u64;
         let left = usize::try_from(self.end - read_from).unwrap_or(usize::MAX);
-        let read = left.min(self.want.max(bytes).saturating_sub(known.len()));
-        let mut buffer = ReadBuffer::new(known.len() + read);
-        let (front, rest) = buffer.as_mut().split_at_mut(known.len());
-        front.copy_from_slice(known);
+        let read = left.min(self.want.max(bytes).saturating_sub(buffered.len()));
+        let mut buffer = ReadBuffer::new(buffered.len() + read);
+        let (front, rest) = buffer.as_mut().split_at_mut(buffered.len());
+        front.copy_from_slice(buffered);
+
         let result = if self.streams {
             self.file.stream_from(rest, read_from)
         } else {
@@ -209,6 +212,7 @@ impl Scan {
             }
             Err(error) => return Err(error),
         }
+
         self.buffer = buffer.freeze();
         self.buffer_at = position;
         Ok(true)

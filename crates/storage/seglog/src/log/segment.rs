@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 
 use crate::DiskFile;
 
-use super::files::Files;
+use super::files::SegmentFileCache;
 use super::index::{FIRST_BATCH, Index};
 use super::partition::directory;
 use super::scan::Scan;
-use super::stored::{Seed, StoredBatch, StoredHeader, StoredHeaderBytes};
+use super::stored::{ChecksumSeed, StoredBatch, StoredHeader, StoredHeaderBytes};
 
 pub(super) use extension::Extension;
 
@@ -31,7 +31,7 @@ pub(super) struct Segment {
     pub(super) base: Offset,
     /// The number of times that compaction has rewritten the segment. Each generation has its own file name.
     pub(super) generation: u16,
-    seed: Seed,
+    seed: ChecksumSeed,
     state: Mutex<SegmentState>,
     file: Mutex<Option<Arc<dyn DiskFile>>>,
     /// Held while the index is loaded, so that only one reader loads it.
@@ -116,7 +116,7 @@ impl Segment {
             partition,
             base,
             generation: 0,
-            seed: Seed::of(partition),
+            seed: ChecksumSeed::of(partition),
             state: Mutex::new(state),
             file: Mutex::default(),
             loading: Mutex::default(),
@@ -282,7 +282,11 @@ impl Segment {
         }
     }
 
-    pub(super) fn scan(self: &Arc<Self>, files: &Files, want: usize) -> io::Result<Scan> {
+    pub(super) fn scan(
+        self: &Arc<Self>,
+        files: &SegmentFileCache,
+        want: usize,
+    ) -> io::Result<Scan> {
         let file = files.get(self)?;
         let extent = self.extent();
         Ok(Scan::new(

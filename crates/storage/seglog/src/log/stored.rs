@@ -39,9 +39,9 @@ pub(super) struct StoredHeader {
 
 /// The CRC of a partition id, which seeds the checksums of that partition's headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Seed(u32);
+pub(super) struct ChecksumSeed(u32);
 
-impl Seed {
+impl ChecksumSeed {
     pub(super) fn of(partition: PartitionId) -> Self {
         let topic = crc32c::crc32c(partition.topic.as_bytes());
         Self(crc32c::crc32c_append(
@@ -65,7 +65,7 @@ impl StoredHeader {
         crate::store::follows(self.base, end)
     }
 
-    pub(super) fn encode(&self, seed: Seed) -> StoredHeaderBytes {
+    pub(super) fn encode(&self, seed: ChecksumSeed) -> StoredHeaderBytes {
         let delta = u32::try_from(self.last.since(self.base)).unwrap_or(u32::MAX);
         let mut bytes = [0; STORED_HEADER_BYTES];
         let mut content = bytes.as_mut_slice();
@@ -80,7 +80,7 @@ impl StoredHeader {
         bytes
     }
 
-    pub(super) fn decode(bytes: &StoredHeaderBytes, seed: Seed) -> Option<Self> {
+    pub(super) fn decode(bytes: &StoredHeaderBytes, seed: ChecksumSeed) -> Option<Self> {
         let mut input = bytes.as_slice();
         let checksum = input.get_u32();
         let length = input.get_u32();
@@ -185,8 +185,8 @@ mod tests {
 
     use super::*;
 
-    fn seed(index: u32) -> Seed {
-        Seed::of(PartitionId {
+    fn seed(index: u32) -> ChecksumSeed {
+        ChecksumSeed::of(PartitionId {
             topic: TopicId::from_bytes([7; 16]),
             index: PartitionIndex(index),
         })

@@ -23,7 +23,8 @@ use super::{Log, LogOptions, Stats, StepOutcome};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
-/// The same for a backlog below [`SMALL_BACKLOG_BYTES`], whose flush costs mostly the wakeup.
+/// The flush delay for a backlog below [`SMALL_BACKLOG_BYTES`]. It is longer, because the wakeup dominates the cost of such
+/// a flush.
 const SMALL_FLUSH_DELAY: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the checkpoint thread looks for changes.
@@ -284,6 +285,7 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
         if stopping.flush.load(Ordering::Acquire) {
             return;
         }
+
         let unflushed = log.unflushed();
         let since = match unflushed {
             Some(_) => *waiting_since.get_or_insert_with(Instant::now),
@@ -298,6 +300,7 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
                 continue;
             }
         };
+
         let waited = since.elapsed();
         let enough = unflushed.is_some_and(|bytes| bytes >= log.options.flush_from_bytes());
         let is_small =
@@ -311,6 +314,7 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
             log.wakes.flush.wait(seen, delay - waited);
             continue;
         }
+
         match log.flush_step() {
             StepOutcome::Worked => waiting_since = None,
             StepOutcome::Blocked | StepOutcome::Idle => {

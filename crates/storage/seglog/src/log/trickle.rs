@@ -1,4 +1,5 @@
-//! Postpones the writes that would cost more than a trickle of small appends itself: empty groups and checkpoints.
+//! Postpones empty groups and checkpoints during a *trickle*: a slow, steady stream of small appends. These extra writes
+//! would otherwise cost more than the appends themselves.
 
 use std::time::{Duration, Instant};
 
@@ -6,12 +7,13 @@ use super::group::JournalPosition;
 
 /// Commits form a trickle while their pauses are shorter than this multiple of the usual delay of an empty group.
 const TRICKLE_FACTOR: u32 = 100;
-/// The growth of the journal that is worth a checkpoint, which creates two files and syncs four or more times.
+/// The journal growth that justifies a checkpoint, which creates two files and syncs four or more times.
 const CHECKPOINT_FROM_BYTES: u32 = 8 << 20;
-/// The interval between the checkpoints of a journal that grows less.
+/// The interval between checkpoints while the journal grows by less than that.
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
-/// The idle time after which an empty group is written. During a trickle, the next commit soon gives the same proof.
+/// Tracks the idle time after which an empty group is written. The time is longer during a trickle, because the next commit
+/// will soon prove to recovery that the last group was durable.
 #[derive(Debug)]
 pub(super) struct MarkTimer {
     usual: Duration,

@@ -65,7 +65,7 @@ pub(super) fn apply(
             partition,
             offsets,
             batches,
-        } => replace(connection, growth, shared, *partition, (offsets, batches)),
+        } => replace(connection, growth, shared, *partition, offsets, batches),
         Change::Restore { partition, batches } => {
             restore(connection, growth, shared, *partition, batches).map(|()| Vec::new())
         }
@@ -168,6 +168,7 @@ fn set_end(
     let Some(before) = shared.lock().partitions.get(&id).copied() else {
         return Ok(Vec::new());
     };
+
     let transaction = connection.unchecked_transaction()?;
     let mut after = before;
     if before.start <= end && end <= before.end {
@@ -185,6 +186,7 @@ fn set_end(
         after.key = save_partition(&transaction, id, &after)?;
     }
     transaction.commit()?;
+
     after.set_end(end);
     shared.lock().partitions.insert(id, after);
     Ok(if after.key == before.key {
@@ -226,7 +228,8 @@ fn replace(
     growth: &Preallocator,
     shared: &SharedState,
     id: PartitionId,
-    (offsets, batches): (&Range<Offset>, &[Frame]),
+    offsets: &Range<Offset>,
+    batches: &[Frame],
 ) -> Result<Vec<i64>, Fault> {
     let Some(partition) = shared.lock().partitions.get(&id).copied() else {
         return Ok(Vec::new());
@@ -235,6 +238,7 @@ fn replace(
         // The partition was truncated during the compaction, so discard the result.
         return Ok(Vec::new());
     }
+
     let transaction = connection.unchecked_transaction()?;
     let mut delete = transaction
         .prepare_cached("DELETE FROM batches WHERE partition = ?1 AND base >= ?2 AND base < ?3")?;
@@ -242,6 +246,7 @@ fn replace(
     let end = offsets.end.to_wire();
     delete.execute((partition.key, start, end))?;
     drop(delete);
+
     for batch in batches {
         insert_batch(&transaction, partition.key, batch)?;
     }
@@ -250,6 +255,7 @@ fn replace(
         partition.key,
         end_of_rows(&transaction, &partition)?,
     )?;
+
     transaction.pragma_update(None, "user_version", VERSION_OF_GAPS)?;
     growth.allow(&transaction)?;
     transaction.commit()?;

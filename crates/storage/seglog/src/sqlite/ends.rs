@@ -3,8 +3,9 @@
 //! A missing row in the middle leaves a hole in the offsets. Without the table `ends`, missing rows at the end would look
 //! like a shorter log, whose offsets would be used again.
 //!
-//! An end is only a lower bound, because earlier releases append without raising it. If they truncate a log, a trigger
-//! deletes its end. So the database keeps its version.
+//! A saved end is only a lower bound, because earlier releases append without raising it. If such a release truncates a
+//! log, a trigger deletes the saved end. Earlier releases can therefore still use the database, and the table needs no new
+//! format version.
 
 use model::{Offset, PartitionId};
 use rusqlite::{Connection, OptionalExtension};
@@ -24,7 +25,8 @@ const TABLE: &str = "
     END;
 ";
 
-/// Creates the table if necessary, and saves the ends that it lacks. On a full disk, that waits for the next start.
+/// Creates the table if necessary, and saves each end that is missing or outdated. On a full disk, this is left to the next
+/// startup.
 pub(super) fn complete(
     connection: &Connection,
     partitions: &SortedMap<PartitionId, Partition>,
@@ -58,7 +60,8 @@ pub(super) fn saved(connection: &Connection, key: i64) -> Result<Option<Offset>,
     Ok(valid.and_then(|(end, _)| Offset::from_wire(end)))
 }
 
-/// Saves an end, unless a higher one is saved. For batches that may lie anywhere in the log.
+/// Saves an end, unless a higher one is already saved. Use this after writing batches that may not be the last ones of the
+/// log.
 pub(super) fn raise(connection: &Connection, key: i64, end: Offset) -> Result<(), Fault> {
     if saved(connection, key)? < Some(end) {
         set(connection, key, end)?;

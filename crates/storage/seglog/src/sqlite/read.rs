@@ -125,17 +125,20 @@ impl Readers {
             )?;
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
+
             let mut parts: Vec<FinishedPart> = Vec::new();
             let mut open: Option<FinishedPart> = None;
             while let Some(row) = rows.next()? {
                 let base = offset(row.get(0)?)?;
                 let next = offset(row.get(1)?)?.saturating_add(1);
                 let size = unsigned(row.get(2)?)?;
-                let is_rolled =
-                    |it: &FinishedPart| it.offsets.start < rolled_before && rolled_before <= base;
-                parts.extend(open.take_if(|it| {
-                    it.bytes >= part_bytes || it.offsets.end != base || is_rolled(it)
-                }));
+
+                let is_finished = |part: &FinishedPart| {
+                    let is_rolled = part.offsets.start < rolled_before && rolled_before <= base;
+                    part.bytes >= part_bytes || part.offsets.end != base || is_rolled
+                };
+                parts.extend(open.take_if(|part| is_finished(part)));
+
                 let part = open.get_or_insert(FinishedPart {
                     offsets: base..next,
                     bytes: 0,
@@ -143,12 +146,14 @@ impl Readers {
                 part.offsets.end = next;
                 part.bytes += size;
             }
+
             parts.extend(open.filter(|it| it.offsets.end <= rolled_before));
             Ok(parts)
         })
     }
 
-    /// Returns true if the range starts at a batch, and ends at another or at the end of a log that was rolled there.
+    /// Returns true if the range lies on batch boundaries. The log end offset counts as a boundary only if the log was
+    /// rolled there.
     pub(super) fn is_run(
         &self,
         place: &PartitionView,
@@ -232,6 +237,7 @@ impl Scan<'_> {
         )?;
         let end = self.place.bounds.end;
         let mut rows = rows.query(params![self.place.key, base.to_wire(), end.to_wire()])?;
+
         let mut batches = Vec::new();
         let mut bytes = 0_usize;
         let mut expected = base;
@@ -242,6 +248,7 @@ impl Scan<'_> {
                 Ok(None) => Err(ScanError::At(expected)),
                 Err(error) => Err(error.into()),
             };
+
             match batch {
                 Ok(batch) => {
                     let size = batch.bytes().len();
@@ -257,6 +264,7 @@ impl Scan<'_> {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(batches)
     }
 

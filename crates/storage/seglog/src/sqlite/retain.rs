@@ -23,16 +23,18 @@ pub(super) fn moves(
         let Ok(place) = shared.place(partition) else {
             continue;
         };
+
         let cutoff = ages.get(&partition).copied().unwrap_or_default();
-        let enough = match place
+        let retention_bytes = place
             .settings
             .retention_bytes
-            .filter(|_| !cutoff.ignores_size)
-        {
+            .filter(|_| !cutoff.ignores_size);
+        let enough = match retention_bytes {
             Some(bytes) => readers.enough_from(&place, bytes)?,
             None => Offset::ZERO,
         };
         let enough = enough.min(cutoff.kept_from.unwrap_or(Offset::MAX));
+
         let start = cutoff.too_old.min(place.bounds.end).max(enough);
         if start > place.bounds.start {
             moves.push(NewStart {
@@ -42,6 +44,7 @@ pub(super) fn moves(
             });
         }
     }
+
     Ok(moves)
 }
 
@@ -81,6 +84,7 @@ impl Readers {
             )?;
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
+
             let mut written: Vec<(Offset, Timestamp)> = Vec::new();
             let mut newest = 0;
             let mut entry_start = i64::MIN;
@@ -98,6 +102,7 @@ impl Readers {
                     }
                 }
             }
+
             Ok(written)
         })
     }

@@ -74,6 +74,7 @@ pub(super) fn open_writer(
         connection.pragma_update(None, "fullfsync", true)?;
         // The page size takes effect only in a new database file.
         connection.pragma_update(None, "page_size", SqliteOptions::PAGE_BYTES)?;
+
         let application = connection.pragma_query_value(None, "application_id", |r| r.get(0))?;
         let version = connection.pragma_query_value(None, "user_version", |r| r.get(0))?;
         let tables = "SELECT EXISTS (SELECT 1 FROM sqlite_schema)";
@@ -82,6 +83,7 @@ pub(super) fn open_writer(
     };
     let (connection, application, version, tables) =
         open().map_err(|fault| opening(fault, path))?;
+
     match (application, version, tables) {
         (0, 0, false) | (APPLICATION_ID, VERSION..=VERSION_OF_GAPS, true) => {}
         (APPLICATION_ID, newer, _) => {
@@ -92,9 +94,9 @@ pub(super) fn open_writer(
         }
         _ => return Err(foreign(path)),
     }
+
     if tables {
-        let written = statedb::write_log_again(&connection, path);
-        written.map_err(|error| opening(error.into(), path))?;
+        statedb::write_log_again(&connection, path).map_err(|error| opening(error.into(), path))?;
     }
     prepare(&connection, options, !tables, path)?;
     Ok(connection)
@@ -232,29 +234,32 @@ fn prepare(
         let mode =
             connection.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0))?;
         connection.pragma_update(None, "synchronous", "FULL")?;
+
         // The writer runs checkpoints itself, so that it notices their errors.
         no_checkpoint_on_close(connection)?;
         connection.pragma_update(None, "wal_autocheckpoint", 0)?;
         connection.pragma_update(None, "journal_size_limit", 64 << 20)?;
+
         // The cache holds a whole group commit, so each page is written to the WAL only once.
         connection.pragma_update(None, "cache_size", -16 * 1024)?;
         // Without a limit, use SQLite's maximum of 2³² − 2, which overrides any earlier setting.
         let pages = options.pages_max.unwrap_or(u32::MAX - 1);
         connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
+
         if new {
             make_tables(connection)?;
         }
         Ok(mode)
     };
+
     let mode = prepare().map_err(|fault| opening(fault, path))?;
-    if mode.eq_ignore_ascii_case("wal") {
-        Ok(())
-    } else {
-        Err(StoreError::Format(format!(
+    if !mode.eq_ignore_ascii_case("wal") {
+        return Err(StoreError::Format(format!(
             "the file system of {} cannot hold a database in WAL mode",
             path.display()
-        )))
+        )));
     }
+    Ok(())
 }
 
 /// Disables the checkpoint on close, which would sync again even after a failed sync.

@@ -253,11 +253,13 @@ impl SharedState {
         let (error, health) = verdict(fault);
         let mut refused = group;
         let mut changes = Vec::new();
+
         let mut state = self.lock();
         if !matches!(state.health, Health::Failed(_)) {
             state.health = health;
         }
         let poisoned = matches!(state.health, Health::Failed(_));
+
         for job in std::mem::take(&mut state.queue) {
             match job {
                 Job::Append(append) => refused.push(append),
@@ -270,11 +272,13 @@ impl SharedState {
                 change @ Job::Change(..) => state.queue.push_back(change),
             }
         }
+
         state
             .partitions
             .values_mut()
             .for_each(|place| place.next = place.end);
         drop(state);
+
         for append in refused {
             (append.done)(Err(error.clone()));
         }

@@ -212,7 +212,8 @@ impl Writer {
         }
     }
 
-    /// Keeps the previous count after an error, which the next write reports.
+    /// Updates the size of the database's free pages. An error keeps the previous value, and is left for the next write to
+    /// report.
     fn count_free_pages(&self) {
         let pages = self
             .connection

@@ -20,9 +20,9 @@ const PIECE_BYTES_MAX: usize = 2 << 20;
 
 /// A lazily opened `O_DIRECT` handle for a file.
 #[derive(Debug, Default)]
-pub(super) struct Direct(OnceLock<Option<File>>);
+pub(super) struct DirectHandle(OnceLock<Option<File>>);
 
-impl Direct {
+impl DirectHandle {
     /// Returns the direct handle, or `None` if the file system does not support direct I/O.
     pub(super) fn file(&self, of: &File, platform: &dyn Platform) -> Option<&File> {
         let open = || with_descriptor(|| platform.open_direct(of)).ok();
@@ -38,15 +38,17 @@ pub(super) fn fits(parts: &[&[u8]], position: u64) -> bool {
 
 /// The idle staging buffers of a disk. Concurrent writes get one each, so that a commit never waits for another write.
 #[derive(Debug, Default)]
-pub(super) struct Staging(Mutex<Vec<Vec<u8>>>);
+pub(super) struct StagingBuffers(Mutex<Vec<Vec<u8>>>);
 
-impl Staging {
+impl StagingBuffers {
     /// Writes all parts back to back from `position`. An error may leave a partial write.
     pub(super) fn write(&self, file: &File, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let mut memory = self.0.lock().pop().unwrap_or_default();
-        let piece = aligned_piece(&mut memory, bytes.min(PIECE_BYTES_MAX));
-        let piece = piece.ok_or(io::ErrorKind::OutOfMemory)?;
+        let piece = aligned_piece(&mut memory, bytes.min(PIECE_BYTES_MAX))
+            .ok_or(io::ErrorKind::OutOfMemory)?;
+
+        // Direct I/O needs aligned memory, so copy the parts into the aligned buffer and write it whenever it is full.
         let mut at = position;
         let mut filled = 0;
         for part in parts {
@@ -58,6 +60,7 @@ impl Staging {
                 }
                 rest = later;
                 filled += now.len();
+
                 if filled == piece.len() {
                     file.write_all_at(piece, at)?;
                     at += filled as u64;
@@ -65,6 +68,7 @@ impl Staging {
                 }
             }
         }
+
         file.write_all_at(piece.get(..filled).unwrap_or_default(), at)?;
         self.0.lock().push(memory);
         Ok(())

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use system::os::Platform;
 
 use super::RealDisk;
-use super::direct::{self, Direct, Staging};
+use super::direct::{self, DirectHandle, StagingBuffers};
 use crate::DiskFile;
 
 /// The maximum number of buffers per `pwritev` (`IOV_MAX` of Linux and macOS).
@@ -24,8 +24,8 @@ const PAGE_BYTES: u64 = 4096;
 pub(super) struct RealFile {
     file: File,
     platform: &'static dyn Platform,
-    direct: Direct,
-    staging: Arc<Staging>,
+    direct: DirectHandle,
+    staging: Arc<StagingBuffers>,
     /// Set once the file system has rejected direct I/O.
     never_direct: AtomicBool,
     /// Set once the file system has rejected [`Platform::write_uncached`].
@@ -37,7 +37,7 @@ impl RealFile {
         Self {
             file,
             platform: disk.platform,
-            direct: Direct::default(),
+            direct: DirectHandle::default(),
             staging: Arc::clone(&disk.staging),
             never_direct: AtomicBool::new(false),
             always_caches: AtomicBool::new(false),

@@ -11,16 +11,16 @@
 //! | 16..24 | generation | u64, one more than the checkpoint before |
 //! | 24..32 | journal id | u64 |
 //! | 32..40 | next sequence | u64, of the first group that it does not cover |
-//! | 40..44 | file | u32, journal file where that group stands, or else it begins another file |
+//! | 40..44 | file | u32, the journal file that holds that group, unless the group starts another file |
 //! | 44..48 | position | u32, in that file |
 //! | 48..64 | | 0 |
 //!
-//! Then for each partition, 64 bytes: topic (16 bytes), partition u32, segments u32, settings (24
-//! bytes as in the journal), start i64, flushed i64 (one past the last record in segments). Behind
-//! it for each of its segments, 32 bytes: base i64, end i64, generation u16 (how often it was rewritten; 0 in
-//! version 1), bytes (48 bits), largest timestamp i64.
+//! Each partition follows with 64 bytes: topic (16 bytes), partition u32, segments u32, settings (24 bytes, as in the
+//! journal), start i64, flushed i64 (one past the last record in segments). After the partition come 32 bytes for each of
+//! its segments: base i64, end i64, generation u16 (the number of rewrites; 0 in version 1), bytes (48 bits), largest
+//! timestamp i64.
 //!
-//! At the end a checksum, u32: CRC-32C of all before it.
+//! The file ends with a u32 checksum: the CRC-32C of all preceding bytes.
 
 use bytes::{Buf, BufMut};
 use model::{Offset, PartitionId, Timestamp};
@@ -37,7 +37,8 @@ const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
 /// The version for a store with compacted segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
-/// Keeps out the releases that would take a group with an extent entry for a torn write, and drop its records.
+/// The version for a store whose journal may have extent entries. Earlier releases must refuse such a store, because they
+/// would mistake a group with an extent entry for a torn write, and drop its records.
 const VERSION_OF_EXTENTS: u16 = 3;
 /// A segment's size takes the lower 48 bits of a field, and its generation the upper 16.
 const SIZE_BITS: u32 = 48;

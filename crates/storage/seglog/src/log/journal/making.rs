@@ -1,7 +1,7 @@
 //! Preallocates the next journal file in the background, so that commits do not wait for it to be zero-filled.
 //!
-//! A journal that fills faster than the zeros are written gets the rest of the file without them. Its groups are then large,
-//! and gain less from the zeros than those would cost.
+//! If the journal fills faster than the zeros are written, the file is extended to its full size without them. Groups are
+//! large at that rate, so the zeros would cost more than they save.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ const UNFINISHED: &str = "journal/unfinished";
 
 /// A file is written and synced in this many pieces, so that it never delays the journal's sync for long.
 const PIECES: u64 = 128;
-/// The same for the first file, which delays no sync.
+/// The number of pieces for the first file, whose preallocation delays no sync.
 const FIRST_FILE_PIECES: u64 = 8;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -44,6 +44,7 @@ impl Log {
         if self.poison.is_set() {
             return StepOutcome::Idle;
         }
+
         let bytes = self.options.journal_file_bytes;
         let next = if let Some(begun) = making.take() {
             let is_late = self.is_file_ending.load(Ordering::Relaxed);
@@ -57,6 +58,7 @@ impl Log {
             drop(journal);
             Preallocation::begin(&*self.disk, number, bytes, is_first)
         };
+
         match next {
             Ok(PreallocationStep::Piece(begun)) => *making = Some(begun),
             Ok(PreallocationStep::Done(made)) => {
@@ -102,8 +104,8 @@ impl Preallocation {
         }
     }
 
-    /// Writes one piece, or skips all others if the file is late. The rename comes last, so a file with its final name is
-    /// always complete.
+    /// Writes one piece of zeros. With `is_late`, extends the file to its full size instead. The rename comes last, so a
+    /// file with its final name is always complete.
     fn advance(
         mut self,
         disk: &dyn Disk,
@@ -111,6 +113,7 @@ impl Preallocation {
         is_late: bool,
     ) -> Result<PreallocationStep, Failure> {
         let fatal = |error: io::Error| Failure::fatal("cannot create a journal file", error);
+
         let pieces = if self.is_first {
             FIRST_FILE_PIECES
         } else {
@@ -118,6 +121,7 @@ impl Preallocation {
         };
         let piece = (bytes / pieces).next_multiple_of(GROUP_ALIGN);
         let end = bytes.min(self.written + piece);
+
         let grown = if is_late {
             self.file.set_len(bytes).map(|()| bytes)
         } else {
@@ -131,6 +135,7 @@ impl Preallocation {
         if self.written < bytes {
             return Ok(PreallocationStep::Piece(self));
         }
+
         disk.rename(UNFINISHED, &path(self.number)).map_err(fatal)?;
         disk.sync_dir(JOURNAL_DIR).map_err(fatal)?;
         Ok(PreallocationStep::Done(RingFile {

@@ -1,6 +1,7 @@
 //! The large runs in the commit queue. A *run* is the queued appends of one partition.
 //!
-//! A run stays in the queue while it is written in place, so that a refusal fails all appends of its partition in order.
+//! A run stays in the queue while it is written in place. If the queue is rejected meanwhile, all appends of the partition
+//! therefore fail in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -19,20 +20,21 @@ use super::{Change, Item, Queue};
 #[derive(Default)]
 pub(in super::super) struct QueuedAppends {
     bytes: AtomicUsize,
-    /// True while earlier appends have left the run, and are not applied yet.
+    /// True while earlier appends of the partition have been taken from the queue, but are not applied yet.
     is_committing: AtomicBool,
-    /// True if the run could not be written in place, until the next group takes from it.
+    /// True if the run could not be written in place. Cleared when the next journal group takes appends from the run.
     is_declined: AtomicBool,
 }
 
 /// A copy of the first batches of a large run.
-pub(in super::super) struct Run {
+pub(in super::super) struct LargeRun {
     pub(in super::super) partition: Arc<Partition>,
     pub(in super::super) batches: Vec<StoredBatch>,
 }
 
 impl QueuedAppends {
-    /// Returns true if the run belongs to the in-place step.
+    /// Returns true if the run is left to the in-place step: it has at least `bytes_min` bytes, and that step has not
+    /// declined it.
     pub(in super::super) fn is_large(&self, bytes_min: usize) -> bool {
         self.bytes.load(SeqCst) >= bytes_min && !self.is_declined.load(SeqCst)
     }
@@ -59,15 +61,16 @@ impl QueuedAppends {
 }
 
 impl Queue {
-    /// Returns the oldest large runs that continue their partitions' durable records. Only the last batch may cross `bytes_max`.
-    pub(in super::super) fn large_runs(&self, bytes_max: usize, runs_max: usize) -> Vec<Run> {
-        // Each partition is judged once, because its commit may end during the loop.
-        let mut runs: SortedMap<PartitionId, Option<Run>> = SortedMap::new();
+    /// Returns the oldest large runs, skipping partitions with a commit in progress. Stops after the batch that brings
+    /// their total size to `bytes_max`.
+    pub(in super::super) fn large_runs(&self, bytes_max: usize, runs_max: usize) -> Vec<LargeRun> {
+        // Check `is_committing` only once per partition, because its commit may end during the loop.
+        let mut runs: SortedMap<PartitionId, Option<LargeRun>> = SortedMap::new();
         let mut bytes = 0;
         for item in self.items.iter().filter(|item| self.is_in_run(item)) {
             let run = runs.entry(item.partition.id).or_insert_with(|| {
                 let is_ready = !item.partition.queued.is_committing.load(SeqCst);
-                is_ready.then(|| Run {
+                is_ready.then(|| LargeRun {
                     partition: Arc::clone(&item.partition),
                     batches: Vec::new(),
                 })
@@ -83,10 +86,10 @@ impl Queue {
         runs.into_values().flatten().take(runs_max).collect()
     }
 
-    /// Replaces a run that is durable in its segment by one item, which calls its callbacks in order. Without an extension,
-    /// leaves the run to the journal.
-    pub(in super::super) fn finish_run(&mut self, run: Run, extension: Option<Extension>) {
-        let Run { partition, batches } = run;
+    /// Replaces a run that is durable in its segment with a single item, which calls the run's callbacks in order. If
+    /// `extension` is `None`, the run stays queued and goes through the journal.
+    pub(in super::super) fn finish_run(&mut self, run: LargeRun, extension: Option<Extension>) {
+        let LargeRun { partition, batches } = run;
         let Some(extension) = extension else {
             return partition.queued.is_declined.store(true, SeqCst);
         };

@@ -9,25 +9,26 @@ use crate::seal::Visit;
 use crate::{Disk, Frame, StoreError};
 
 use super::super::checkpoint::{SegmentRow, Table};
-use super::super::files::Files;
+use super::super::files::SegmentFileCache;
 use super::super::group::EntryChange;
 use super::super::index::FIRST_BATCH;
 use super::super::scan::Scan;
 use super::super::segment::Segment;
 use super::super::stored::check;
 use super::io_error;
-use super::tail::Tail;
+use super::tail::JournalTail;
 
 /// Visits the first batch of each segment, all batches in the journal, and the last batch of each partition, until the
 /// visitor returns false. Corrupt batches are skipped.
 pub(super) fn show(
     disk: &Arc<dyn Disk>,
     table: &Table,
-    tail: &Tail,
+    tail: &JournalTail,
     visit: Visit<'_>,
 ) -> Result<(), StoreError> {
-    let files = Files::new(Arc::clone(disk), 1);
+    let files = SegmentFileCache::new(Arc::clone(disk), 1);
     let failed = |error| io_error("cannot read a segment", error);
+
     let rows = table.partitions.iter();
     let segments = rows.flat_map(|row| row.segments.iter().map(|segment| (row.id, segment)));
     for (partition, row) in segments {
@@ -36,6 +37,7 @@ pub(super) fn show(
             return Ok(());
         }
     }
+
     for head in &tail.groups {
         let group = tail.read(&**disk, head)?;
         let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
@@ -50,23 +52,37 @@ pub(super) fn show(
             }
         }
     }
+
     for row in &table.partitions {
-        let newest = row.segments.last();
-        let last = newest.map(|newest| last_of(&files, row.id, newest));
-        let last = last.transpose().map_err(failed)?.flatten();
+        let last = row
+            .segments
+            .last()
+            .map(|newest| last_of(&files, row.id, newest))
+            .transpose()
+            .map_err(failed)?
+            .flatten();
         if last.is_some_and(|frame| !visit(row.id, frame)) {
             return Ok(());
         }
     }
+
     Ok(())
 }
 
-fn first_of(files: &Files, partition: PartitionId, row: &SegmentRow) -> io::Result<Option<Frame>> {
+fn first_of(
+    files: &SegmentFileCache,
+    partition: PartitionId,
+    row: &SegmentRow,
+) -> io::Result<Option<Frame>> {
     let segment = segment(partition, row);
     unless_lost(frame_from(files, &segment, FIRST_BATCH, segment.base))
 }
 
-fn last_of(files: &Files, partition: PartitionId, row: &SegmentRow) -> io::Result<Option<Frame>> {
+fn last_of(
+    files: &SegmentFileCache,
+    partition: PartitionId,
+    row: &SegmentRow,
+) -> io::Result<Option<Frame>> {
     let segment = segment(partition, row);
     let last = Offset::new(row.extent.end.get().saturating_sub(1)).unwrap_or(row.base);
     let found = segment.locate(files, last);
@@ -80,7 +96,7 @@ fn segment(partition: PartitionId, row: &SegmentRow) -> Arc<Segment> {
 
 /// Scans from `position` for the frame that holds `offset`, or the next one with a valid header.
 fn frame_from(
-    files: &Files,
+    files: &SegmentFileCache,
     segment: &Arc<Segment>,
     mut position: u64,
     offset: Offset,

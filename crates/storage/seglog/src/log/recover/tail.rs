@@ -24,7 +24,7 @@ use super::{Group, io_error, read_exact};
 const SEARCH_BYTES: u64 = 1 << 20;
 
 /// The groups that the checkpoint does not cover.
-pub(super) struct Tail {
+pub(super) struct JournalTail {
     /// Oldest first, without gaps.
     pub(super) groups: Vec<GroupHead>,
     pub(super) next_sequence: u64,
@@ -36,7 +36,7 @@ pub(super) struct Tail {
     files: Vec<(u32, u64)>,
 }
 
-struct Search<'a> {
+struct GroupSearch<'a> {
     journal: u64,
     files: Vec<SearchFile>,
     disk: &'a dyn Disk,
@@ -67,14 +67,14 @@ fn failed(error: io::Error) -> StoreError {
     io_error("cannot read the journal", error)
 }
 
-impl Tail {
+impl JournalTail {
     /// Scans the journal without modifying it.
     pub(super) fn find(
         disk: &dyn Disk,
         table: &Table,
         numbers: &[u32],
     ) -> Result<Self, StoreError> {
-        let search = Search::over(disk, table.journal, numbers).map_err(failed)?;
+        let search = GroupSearch::over(disk, table.journal, numbers).map_err(failed)?;
         let mut tail = Self {
             groups: Vec::new(),
             next_sequence: table.next_sequence,
@@ -87,6 +87,7 @@ impl Tail {
                 .map(|file| (file.number, file.length))
                 .collect(),
         };
+
         let mut place = table.end;
         while let Some(group) = search.next(place, tail.next_sequence).map_err(failed)? {
             place = group.head.end();
@@ -100,6 +101,8 @@ impl Tail {
             }
             tail.groups.push(group.head);
         }
+
+        // A torn write can only be the last one. If a later group exists, the missing group is corrupt.
         if let Some(later) = search.later(place, tail.next_sequence).map_err(failed)? {
             let missing = tail.next_sequence;
             let file = journal::path(later.place.file);
@@ -109,6 +112,7 @@ impl Tail {
             );
             return Err(damaged(place, &what));
         }
+
         tail.drop_torn(disk)?;
         Ok(tail)
     }
@@ -122,7 +126,8 @@ impl Tail {
         let rows = table.partitions.iter_mut();
         let mut rows: SortedMap<_, _> = rows.map(|row| (row.id, row)).collect();
         for (group, partition, segment) in &self.extents {
-            // The checkpoint may be ahead of the groups that it covers, and already have the run or lack the partition.
+            // A checkpoint may reflect changes from groups that it does not cover. It may then already include this run, or
+            // no longer list the partition.
             let row = rows.get_mut(partition);
             let Some(row) = row.filter(|row| row.flushed < segment.extent.end) else {
                 continue;
@@ -223,7 +228,7 @@ fn frames_are_valid(head: &GroupHead, group: &Group) -> bool {
     })
 }
 
-impl<'a> Search<'a> {
+impl<'a> GroupSearch<'a> {
     fn over(disk: &'a dyn Disk, journal: u64, numbers: &[u32]) -> io::Result<Self> {
         let mut search = Self {
             journal,

@@ -1,4 +1,5 @@
-//! Batches that are written beyond a segment's extent, and join it once the journal has recorded that.
+//! Batches that are written in place beyond a segment's extent. They become part of the segment once the journal has
+//! recorded the new extent.
 
 use std::io;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ impl Extension {
     /// Makes the batches part of the segment.
     pub(in super::super) fn apply(self) {
         self.segment.extend(&self.batches);
-        // Starting writeback again would evict the pages, which are clean now.
+        // Mark the range as written back. Starting writeback again would evict its pages, which are clean by now.
         self.segment.take_unsent(0);
     }
 }

@@ -7,7 +7,7 @@ use model::{Offset, Timestamp};
 
 use crate::Disk;
 
-use super::super::files::Files;
+use super::super::files::SegmentFileCache;
 use super::super::index::{FIRST_BATCH, Index};
 use super::super::scan::Scan;
 use super::{Extent, Segment, SegmentState};
@@ -16,7 +16,7 @@ impl Segment {
     /// Returns the position from which to scan for `offset`, and whether the batch starts exactly there.
     pub(in super::super) fn locate(
         self: &Arc<Self>,
-        files: &Files,
+        files: &SegmentFileCache,
         offset: Offset,
     ) -> io::Result<(u64, bool)> {
         let (hint, position) = {
@@ -37,7 +37,7 @@ impl Segment {
     /// Returns the segment's extent if truncated at `end`, or `None` if `end` is not a batch boundary.
     pub(in super::super) fn extent_before(
         self: &Arc<Self>,
-        files: &Files,
+        files: &SegmentFileCache,
         end: Offset,
     ) -> io::Result<Option<Extent>> {
         self.load_index(files)?;
@@ -65,7 +65,7 @@ impl Segment {
 
     pub(in super::super) fn locate_time(
         self: &Arc<Self>,
-        files: &Files,
+        files: &SegmentFileCache,
         timestamp: Timestamp,
     ) -> io::Result<u64> {
         self.load_index(files)?;
@@ -122,7 +122,10 @@ impl Segment {
     }
 
     /// Loads the missing part of the index, from its file or by scanning the segment.
-    pub(in super::super) fn load_index(self: &Arc<Self>, files: &Files) -> io::Result<()> {
+    pub(in super::super) fn load_index(
+        self: &Arc<Self>,
+        files: &SegmentFileCache,
+    ) -> io::Result<()> {
         let _one_loads = self.loading.lock();
         let known_from = {
             let state = self.state.lock();
@@ -140,7 +143,7 @@ impl Segment {
         Ok(())
     }
 
-    fn read_index(&self, files: &Files, segment_bytes: u64) -> Option<Index> {
+    fn read_index(&self, files: &SegmentFileCache, segment_bytes: u64) -> Option<Index> {
         let file = files.open_path(&self.index_path()).ok()?;
         let bytes = file
             .len()
@@ -154,7 +157,7 @@ impl Segment {
     /// Extends a partial or missing index up to position `until` by scanning the segment.
     fn rest_of_index(
         self: &Arc<Self>,
-        files: &Files,
+        files: &SegmentFileCache,
         until: u64,
         from_file: Option<Index>,
     ) -> io::Result<Index> {
