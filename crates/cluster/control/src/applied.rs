@@ -1,7 +1,9 @@
-//! The state that this node has applied, as an edge node that is confined to users may see it.
+//! Redacts the applied state for edge nodes that are confined to certain users.
 //!
-//! Such a node cannot evaluate conditions on credentials that it lacks. So it receives an entry only after the leader has
-//! applied it: redacted if it has changed the catalog, and blank if not. It crosses a change of its users with a snapshot.
+//! Such a node cannot evaluate a command that depends on credentials which it lacks. So the leader sends it an entry only
+//! after applying that entry itself. An entry that has changed the catalog is sent redacted, and any other command is sent
+//! as a blank entry. When the node's list of users changes, it receives a snapshot instead of the entries up to that
+//! change.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::dedup::DedupCache;
 use crate::raft_types::{Entry, Payload, Proposal, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::snapshot;
 
-/// More than the log holds between two snapshots.
+/// The number of entries whose revisions are remembered. It exceeds the number of entries between two snapshots.
 const REVISIONS_MAX: usize = 8192;
 
 #[derive(Debug, Default)]
@@ -36,7 +38,8 @@ pub(crate) enum RedactionError {
 }
 
 impl AppliedState {
-    /// `revisions` has the revision after each new entry, or is `None` if a snapshot has replaced the log.
+    /// Records newly applied entries. `revisions` has the catalog's revision after each of them, or is `None` if a snapshot
+    /// has replaced the log.
     pub(crate) fn advance(
         &mut self,
         catalog: Arc<Catalog>,
@@ -53,8 +56,10 @@ impl AppliedState {
         self.revisions.drain(..excess);
     }
 
-    /// Returns the request to send instead, or `None` if the node may have the log as it is. The entries that only a
-    /// snapshot can replace are left out, and the last of them becomes the previous entry.
+    /// Returns the redacted form of `request`, or `None` if the node may receive the log unchanged.
+    ///
+    /// Entries that the node can receive only as part of a snapshot are omitted. The last omitted entry becomes the
+    /// request's `prev_log_id`.
     pub(crate) fn redact_entries(
         &self,
         node: NodeId,
@@ -126,7 +131,8 @@ impl AppliedState {
         } else {
             let command = Command::decode(&proposal.command).ok()?;
             Payload::Normal(Proposal {
-                // Unique, because the hubs have decided already whether a proposal is a retry.
+                // Use a unique id, so that the node never deduplicates the proposal. The hubs have already decided whether
+                // it is a retry.
                 id: u128::from(index).to_be_bytes(),
                 command: confinement.redact_command(&command).encode().into(),
             })

@@ -24,7 +24,7 @@ use crate::lost_history::HistoryCheck;
 use crate::raft_types::{self, Raft};
 use crate::rpc_client::{ClientFactory, LeaderGate};
 use crate::runtime::Scope;
-use crate::state_machine::{StateMachine, Views};
+use crate::state_machine::{AppliedViews, StateMachine};
 use crate::time_scale::TimeScale;
 use crate::writer::Writer;
 use crate::{ControlDeps, Entropy, OpenError, Status, Store, StoreError, Timings, controller};
@@ -57,9 +57,9 @@ pub struct ControlOptions {
     pub snapshot_after: Option<u64>,
     /// The encryption of this node's records, which its boot id announces.
     pub encryption: catalog::Encryption,
-    /// True for an edge node, which its boot id announces too.
+    /// True for an edge node. The boot id announces this too.
     pub is_edge: bool,
-    /// The bytes that this node has for topics, which its boot id announces unless they are zero.
+    /// The memory that this node has for topics, in bytes. The boot id announces it unless it is zero.
     pub topic_memory: usize,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Inner {
     pub(crate) deps: ControlDeps,
     pub(crate) scope: Scope,
     pub(crate) boot: BootId,
-    pub(crate) views: Views,
+    pub(crate) views: AppliedViews,
     pub(crate) gate: LeaderGate,
     pub(crate) engine: OnceLock<RaftNode>,
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
@@ -182,6 +182,7 @@ impl Control {
             let Some(machine) = inner.machine.lock().take() else {
                 return Ok(());
             };
+
             let me = member.raft_id;
             let config = raft_types::config(&inner.base, inner.snapshot_after)?;
             let members = RaftMembers::default();
@@ -194,9 +195,14 @@ impl Control {
                 gate: inner.gate.clone(),
                 views: inner.views.clone(),
             };
+
             let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
-            let raft = inner.scope.run(raft).await;
-            let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
+            let raft = inner
+                .scope
+                .run(raft)
+                .await
+                .map_err(|error| OpenError::Engine(error.to_string()))?;
+
             members.set(raft.server_metrics());
             let _ = inner.engine.set(RaftNode { raft, me });
             inner.scope.spawn(controller::run(Arc::downgrade(inner)));

@@ -45,11 +45,13 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 continue;
             }
         }
+
         let Some(inner) = inner.upgrade() else {
             return;
         };
         inner.forget_stale_snapshot();
         inner.erase_withheld(&mut erased);
+
         let Some(facts) = inner.facts() else {
             return;
         };
@@ -58,6 +60,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         if heard.is_some_and(|heard| heard < inner.timings().election_max) {
             inner.record_leader_contact();
         }
+
         let actions = decide(&mut memory, &inner.timings(), &facts, work.is_some());
         let actions = inner.silence(actions);
         if !actions.is_empty() {
@@ -220,6 +223,7 @@ async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Resul
         // An empty change makes openraft leave the joint configuration.
         Action::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
     };
+
     let changed = running.raft.change_membership(changes, true).await;
     changed.map(drop).map_err(|error| error.to_string())
 }

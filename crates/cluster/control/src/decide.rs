@@ -122,6 +122,7 @@ pub fn decide(
     let Some(leading) = &facts.leading else {
         return vec![Action::Silence(false)];
     };
+
     let evaluation = Evaluation {
         memory,
         timings,
@@ -132,10 +133,13 @@ pub fn decide(
     let heard = leading
         .quorum_heard
         .is_some_and(|ago| ago < timings.election_max);
+
     let mut actions = vec![Action::Silence(silent)];
-    if silent || busy || !heard || memory.transfer_started.is_some() {
+    let must_wait = silent || busy || !heard || memory.transfer_started.is_some();
+    if must_wait {
         return actions;
     }
+
     actions.extend(evaluation.fences());
     if let Some(change) = evaluation.membership() {
         actions.push(change);

@@ -11,7 +11,8 @@ use crate::rpc::{Request, Response};
 use crate::rpc_server::leader_of;
 
 impl Inner {
-    /// Returns the refusal of a request from another node, if that is an edge node without the right.
+    /// Returns a refusal if the sender is an edge node that may not make this request. Returns `None` for all other
+    /// requests.
     pub(crate) fn refuse_edge(
         &self,
         from: RaftId,
@@ -22,6 +23,7 @@ impl Inner {
         if !is_edge_boot(boot) && !catalog.is_edge(from.node()) {
             return None;
         }
+
         let response = match request {
             Request::Read
             | Request::GetBootId
@@ -46,6 +48,7 @@ impl Inner {
                 Response::Proposed(0, Err(rights.check_command(&command).err()?.into()))
             }
         };
+
         if let Some(suppressed) = self.edge_refusal_log.permit() {
             tracing::warn!(
                 suppressed,
@@ -70,8 +73,10 @@ impl Inner {
         })
     }
 
-    /// Overwrites what a snapshot has replaced, if this node is confined to users. `erased` is the purged position at the
-    /// last call. Each start erases too, because the last process may have ended before it could.
+    /// Erases the remains of purged log entries and replaced snapshots from the store, if this node is confined to users.
+    ///
+    /// `erased` is the purged position at the last erasure. It is `None` after a start, so the node erases again in case
+    /// the previous process ended before it could.
     pub(crate) fn erase_withheld(&self, erased: &mut Option<Position>) {
         let Some(running) = self.engine.get() else {
             return;
@@ -85,7 +90,8 @@ impl Inner {
         }
     }
 
-    /// A hub that restarts as an edge node has its vote until the controller has moved it.
+    /// Returns whether a node is a voter or the leader. A hub that restarts as an edge node keeps its vote until the
+    /// controller has moved it.
     fn votes_or_leads(&self, node: RaftId) -> bool {
         self.engine.get().is_some_and(|running| {
             let metrics = running.raft.server_metrics();

@@ -25,10 +25,12 @@ impl Control {
         if leader != Some(node) {
             return;
         }
+
         let members = self.inner.deps.liveness.members();
         let is_alive = |id: NodeId| {
             let mut members = members.iter();
-            id == RaftId(metrics.id).node() || members.any(|(member, is)| *member == id && is.alive)
+            id == RaftId(metrics.id).node()
+                || members.any(|(member, status)| *member == id && status.alive)
         };
         let voters = metrics.membership_config.membership().voter_ids();
         let candidates = voters.filter(|id| {
@@ -38,6 +40,7 @@ impl Control {
         let Some(successor) = candidates.max_by_key(|id| RaftId(*id).node()) else {
             return;
         };
+
         let request = TransferLeaderRequest::new(metrics.vote, successor, None);
         let successor = RaftId(successor).node();
         match running.raft.handle_transfer_leader(request).await {
@@ -52,8 +55,10 @@ impl Control {
 }
 
 impl Inner {
-    /// Returns whether to refuse the pre-vote of `candidate`, which extends the leader's lease by the failure grace.
-    /// A leader that gossip does not see, or that has restarted and is the candidate itself, is not waited for.
+    /// Returns whether to refuse the pre-vote of `candidate`. Refusing extends the leader's lease by the failure grace.
+    ///
+    /// The lease is not extended if gossip does not see the leader as alive, or if the leader has restarted and is itself
+    /// the candidate.
     pub(crate) fn awaits_leader(&self, running: &RaftNode, candidate: RaftId) -> bool {
         let timings = self.timings();
         let is_alive = |leader: RaftId| {

@@ -85,8 +85,8 @@ impl HeartbeatThrottle {
     }
 }
 
-/// The state of the heartbeats to an edge node. They serve only to deliver a commit index that replication has failed
-/// to deliver. Each runs in a task, because openraft expects a response as quickly as from a voter.
+/// The state of the heartbeats to an edge node. Their only purpose is to deliver a commit index that replication has failed
+/// to deliver. Each is sent from a background task, because openraft would expect the response as quickly as from a voter.
 #[derive(Debug, Default)]
 pub(crate) struct EdgeHeartbeats {
     acknowledged: Option<Heartbeat>,

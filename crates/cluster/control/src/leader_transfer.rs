@@ -30,20 +30,24 @@ impl Control {
         let Some(successor) = self.successor(&begin) else {
             return;
         };
+
         let handed_over = async {
             if votes_alone(&begin) {
-                // A successor that has stopped since its last response would be needed at the next start.
+                // Check that the successor still runs. If the sole vote moved to a stopped node, this node could not
+                // restart without it.
                 let asked = self
                     .inner
                     .send_request(successor, &Request::Status, timeout);
                 Box::pin(asked).await?;
             }
+
             Box::pin(transfer_to(running, successor, votes_alone(&begin))).await?;
             while metrics().state.is_leader() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok::<(), String>(())
         };
+
         let to = successor.node();
         let timeout = self.inner.scope.time_scale().stretch(timeout);
         let handed_over = self.inner.scope.run(handed_over);

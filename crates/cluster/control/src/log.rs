@@ -66,8 +66,10 @@ impl LogStore {
         })
     }
 
-    /// Waits until the commit index is on disk, so that a restart without a majority applies the same entries. A disk that
-    /// is full or hangs delays only the first call, because its node must still learn of failovers and deletions.
+    /// Waits until the commit index is on disk, so that a restart without a majority applies the same entries.
+    ///
+    /// If the disk is full or hangs, only the first call waits for the timeout. Later calls return at once until that write
+    /// completes, because the node must still learn of failovers and deletions.
     pub(crate) async fn until_commit_written(&self) {
         if *self.written_commit.borrow() < self.cache.lock().overdue_commit {
             return;
@@ -165,7 +167,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<Position>) -> io::Result<()> {
         self.cache.lock().committed = committed;
-        // A wait here would stop Raft's main loop, so the state machine waits instead.
+        // Do not wait for this write, which would block Raft's main loop. The state machine waits for it instead.
         let written = self.written_commit.clone();
         let done = Box::new(move |_| written.send_replace(committed.map(|it| it.index)));
         let change = Change::Put(Key::Committed, sealed(&committed));

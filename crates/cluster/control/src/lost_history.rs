@@ -1,7 +1,8 @@
-//! Keeps a node that was away during a restore of the others from mixing their history with its own.
+//! Protects a node that was away while the other nodes were restored, so that it does not mix their history with its own.
 //!
-//! Its log has committed entries that the restored voters lack, and they may since have written others with the same terms
-//! and indexes. So before it accepts entries from a boot that it does not know, it asks for the sender's last rollback.
+//! The log of such a node has committed entries that the restored voters lack. Those voters may since have written
+//! different entries with the same terms and indexes. So before a node accepts entries from a boot that it does not know,
+//! it asks the sender for its last rollback.
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,7 +23,7 @@ type Answer = Shared<BoxFuture<'static, Option<bool>>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct HistoryCheck {
-    /// The last boot that was asked.
+    /// The boot of the leader that was asked last, and its pending or cached answer.
     latest: Mutex<Option<(BootId, Answer)>>,
     is_lost: OnceLock<()>,
 }
@@ -30,7 +31,7 @@ pub(crate) struct HistoryCheck {
 impl Control {
     /// Returns true if this node has followed a history that the cluster has lost. It must stop, and rejoin.
     ///
-    /// `outdated` has the nodes that keep running on what this node takes for old copies of their directories.
+    /// `outdated` lists the peers that keep running although this node considers their data directories stale copies.
     pub fn has_lost_history(&self, outdated: &SortedSet<NodeId>) -> bool {
         let status = self.status();
         let is_learner = status.me.is_some_and(|me| !status.voters.contains(&me));
@@ -38,10 +39,12 @@ impl Control {
             || is_learner && is_majority(outdated, &status.voters)
     }
 
-    /// Returns true if this node must stop because `by` and the other `refusing` nodes call its data directory outdated.
+    /// Returns true if this node must stop because `by` has rejected its data directory as a stale copy. `refusing` lists
+    /// all nodes that have done so.
     ///
-    /// They may have missed a restore of the cluster instead, which its voters would know. So a node that does not vote
-    /// counts only against a sole voter, and after a restore one voter does not count either.
+    /// The rejecting nodes may themselves have missed a restore of the cluster, which the voters would know about. So a
+    /// rejection by a non-voter counts only if the cluster has a sole voter and was never restored. After a restore, only
+    /// rejections by a majority of the voters count.
     pub fn yields_to(&self, by: NodeId, refusing: &SortedSet<NodeId>) -> bool {
         let catalog = self.view();
         let voters = self.status().voters;
@@ -65,8 +68,10 @@ fn is_majority(nodes: &SortedSet<NodeId>, voters: &SortedSet<RaftId>) -> bool {
 }
 
 impl Inner {
-    /// Returns false if a leader's log may not continue this node's. A voter also follows one that does not answer, because
-    /// a cluster that restarts as a whole must not depend on links in both directions.
+    /// Returns false if the leader's log may not continue this node's history.
+    ///
+    /// If the leader does not answer the check, only a voter follows it. A cluster that restarts as a whole must not depend
+    /// on links that work in both directions.
     pub(crate) async fn may_follow(
         self: &Arc<Self>,
         running: &RaftNode,
@@ -79,19 +84,22 @@ impl Inner {
             .borrow()
             .node(leader.node())
             .map(|it| it.boot);
-        if registered.is_none_or(|it| it == boot) {
+        if registered.is_none_or(|registered| registered == boot) {
             return true;
         }
+
+        // Reuse the latest request to this boot of the leader, unless it ended without an answer.
         let answer = {
             let mut latest = self.history.latest.lock();
-            let known = latest
+            let reusable = latest
                 .take()
                 .filter(|(asked, answer)| *asked == boot && answer.peek() != Some(&None));
             latest
-                .insert(known.unwrap_or_else(|| (boot, self.ask_for_rollback(leader))))
+                .insert(reusable.unwrap_or_else(|| (boot, self.ask_for_rollback(leader))))
                 .1
                 .clone()
         };
+
         let is_voter = || {
             running
                 .raft
@@ -104,7 +112,8 @@ impl Inner {
         answer.await.unwrap_or_else(is_voter)
     }
 
-    /// Spawned, so that a caller that times out finds the answer on its retry.
+    /// Asks the leader for its last rollback. The request runs in its own task, so that a caller that times out finds the
+    /// answer on its retry.
     fn ask_for_rollback(self: &Arc<Self>, leader: RaftId) -> Answer {
         let inner = Arc::clone(self);
         let asking = self.scope.spawn(async move {

@@ -33,6 +33,7 @@ impl Control {
                 catalog::ExceededLimit::Other(why),
             )));
         }
+
         let request = Request::Propose(Proposal {
             id: self.inner.draw(),
             command: encoded.into(),
@@ -103,6 +104,7 @@ impl Inner {
             let why = "this node has not joined a cluster yet".to_owned();
             return Err(ProposeError::Unavailable(why));
         };
+
         let deadline = Instant::now() + self.timings().propose;
         let mut changes = running.raft.server_metrics();
         let mut why = "no controller is known".to_owned();
@@ -114,6 +116,7 @@ impl Inner {
                 let why = format!("no controller took it within {timeout:?}: {why}");
                 return Err(ProposeError::Unavailable(why));
             }
+
             let hinted = hint.take();
             let was_hinted = hinted.is_some();
             if let Some(leader) = hinted.or_else(|| leader_of(running)) {
@@ -124,6 +127,7 @@ impl Inner {
                 {
                     Ok(Response::NotLeader(other)) => {
                         why = format!("node {} does not lead", leader.node());
+                        // A redirect is followed without a pause, but not twice in a row.
                         hint = other.filter(|other| *other != leader && !was_hinted);
                     }
                     Ok(Response::Failed(reason)) | Err(reason) => {
@@ -132,6 +136,7 @@ impl Inner {
                     Ok(answer) => return Ok(answer),
                 }
             }
+
             if hint.is_none() {
                 self.pause(&mut changes, left).await?;
             }

@@ -61,6 +61,7 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
     let millis =
         |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let per_snapshot = snapshot_after.unwrap_or(ENTRIES_PER_SNAPSHOT);
+
     let config = Config {
         cluster_name: "hark".to_owned(),
         heartbeat_interval: millis(timings.heartbeat),
@@ -75,11 +76,13 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because it may have been replaced.
         enable_leader_restore: Some(false),
-        // A learner discards its log to rejoin after a restore. The chain of boots keeps a voter from doing so.
+        // A learner discards its log when it rejoins after a restore. A voter cannot go back like that, because the check
+        // of its boot history rejects a stale data directory.
         allow_log_reversion: Some(true),
         backoff: Some("100ms 200ms ...1000ms".to_owned()),
         ..Config::default()
     };
+
     config
         .validate()
         .map_err(|error| OpenError::Engine(error.to_string()))

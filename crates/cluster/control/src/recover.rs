@@ -26,7 +26,7 @@ use crate::identity::{Identity, Member};
 use crate::log::LogStore;
 use crate::raft_types::{Entry, Membership, Position, Snapshot, SnapshotMeta, StoredMembership};
 use crate::runtime::Scope;
-use crate::state_machine::{StateMachine, Views};
+use crate::state_machine::{AppliedViews, StateMachine};
 use crate::writer::Writer;
 use crate::{Change, Key, SavedState, Store, StoreError, snapshot};
 
@@ -88,20 +88,28 @@ impl StoppedNode {
     async fn read_in(scope: &Scope, store: Arc<dyn Store>) -> Result<Self, RecoverError> {
         let saved = store.load().await?;
         let identity = read_identity(&saved)?;
-        let member = identity.member.filter(|_| !identity.founding);
-        let member = member.ok_or(RecoverError::NeverJoined)?;
+        let member = identity
+            .member
+            .filter(|_| !identity.founding)
+            .ok_or(RecoverError::NeverJoined)?;
+
         let writer = Writer::start(Arc::clone(&store), scope);
-        let views = Views::default();
+        let views = AppliedViews::default();
         let mut log = LogStore::new(&saved, writer)?;
         let mut machine = StateMachine::new(&saved, views.clone(), log.clone())?;
         let snapshot = views.catalog.borrow().clone();
+
         let (applied, _) = machine.applied_state().await.map_err(unusable)?;
         let begin = applied.map_or(0, |applied| applied.index + 1);
         let entries = log.try_get_log_entries(begin..).await.map_err(unusable)?;
         let boots = boots(&identity, &snapshot, &entries);
+
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
-        let applying = machine.apply(futures_util::stream::iter(entries));
-        applying.await.map_err(unusable)?;
+        machine
+            .apply(futures_util::stream::iter(entries))
+            .await
+            .map_err(unusable)?;
+
         let (last, membership) = machine.applied_state().await.map_err(unusable)?;
         let committed = log.read_committed().await.map_err(unusable)?;
         Ok(Self {
@@ -207,7 +215,8 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Returns true if this is an edge node, and `cluster` can only have been restored from a backup of its own.
+    /// Returns true if this is an edge node and `cluster` is unrelated to its own. The node can then belong to `cluster`
+    /// only if that was restored from a backup of its own cluster.
     pub fn is_stranded_from(&self, cluster: ClusterId) -> bool {
         self.catalog.is_edge(self.member.raft_id.node())
             && self.member.cluster.lineage(cluster) == ClusterLineage::Unrelated

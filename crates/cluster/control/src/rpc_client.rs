@@ -31,7 +31,7 @@ use crate::heartbeat::{EdgeHeartbeats, HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
 use crate::rpc::{AppendEntriesResponse, Request, Response, SnapshotChunk};
 use crate::runtime::Scope;
-use crate::state_machine::Views;
+use crate::state_machine::AppliedViews;
 use crate::{Network, NetworkError, Timings};
 
 /// A switch that stops this node from sending heartbeats, entries and snapshots.
@@ -61,7 +61,7 @@ pub(crate) struct ClientFactory {
     /// Provides the current time scale.
     pub(crate) scope: Scope,
     pub(crate) members: RaftMembers,
-    pub(crate) views: Views,
+    pub(crate) views: AppliedViews,
 }
 
 impl ClientFactory {
@@ -139,6 +139,7 @@ impl RpcClient {
             .factory
             .network
             .call(self.to, request.encode(), deadline);
+
         // Entries and snapshots take as long as the link needs, whereas a late vote or heartbeat is useless.
         let is_bulk = match request {
             Request::Append(append) => !append.entries.is_empty() || self.is_to_edge(),
@@ -151,6 +152,7 @@ impl RpcClient {
                 .await
                 .unwrap_or(Err(NetworkError::TimedOut))
         };
+
         let bytes = answer.map_err(|error| match error {
             NetworkError::Unreachable(why) => RPCError::Unreachable(Unreachable::from_string(why)),
             NetworkError::TimedOut => RPCError::Timeout(Timeout {
@@ -160,6 +162,7 @@ impl RpcClient {
                 timeout: deadline,
             }),
         })?;
+
         match Response::decode(bytes) {
             Ok(Response::Failed(why)) => Err(failed(why)),
             Ok(response) if deposes(request, &response) && self.is_to_edge() => {
@@ -211,16 +214,24 @@ impl RpcClient {
         let mut budget = 2 * snapshot.snapshot.len() + 8 * limits::SNAPSHOT_CHUNK_BYTES;
         while budget > 0 {
             self.pass_gate()?;
-            let bytes_max = self.factory.network.request_bytes_max(self.to);
-            let bytes_max = bytes_max.min(limits::SNAPSHOT_CHUNK_BYTES);
+
+            let bytes_max = self
+                .factory
+                .network
+                .request_bytes_max(self.to)
+                .min(limits::SNAPSHOT_CHUNK_BYTES);
             budget = budget.saturating_sub(bytes_max);
             let bytes = chunk(&snapshot.snapshot, offset, bytes_max);
+
             let length = snapshot.snapshot.len() as u64;
-            let timeout = if offset.saturating_add(bytes.len() as u64) >= length {
+            let is_last = offset.saturating_add(bytes.len() as u64) >= length;
+            // The receiver installs the snapshot before it responds to the last chunk.
+            let timeout = if is_last {
                 self.factory.timeout() * install_timeout_factor(snapshot.snapshot.len())
             } else {
                 self.factory.timeout()
             };
+
             let request = Request::Snapshot(SnapshotChunk {
                 vote,
                 meta: snapshot.meta.clone(),
@@ -238,12 +249,13 @@ impl RpcClient {
                 other => return Err(unexpected(&other)),
             }
         }
+
         Err(failed("the snapshot transfer makes no progress"))
     }
 }
 
-/// Returns true if a response would make the leader step down. An edge node's word does not count: a leader that was really
-/// deposed learns that from the voters.
+/// Returns true if a response would make the leader step down. Such a response from an edge node is not trusted: a leader
+/// that was really deposed learns that from the voters.
 fn deposes(request: &Request, response: &Response) -> bool {
     match response {
         Response::Appended(AppendEntriesResponse::HigherVote(_)) => true,
@@ -282,10 +294,12 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
             let why = "heartbeats to an edge node are not awaited";
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));
         }
+
         self.throttle_heartbeat(&request)?;
         if let Some(redacted) = self.redact_entries(&request).await? {
             return Box::pin(self.append_redacted(&request, redacted)).await;
         }
+
         let begin = Instant::now();
         // Entries need time to reach the disk.
         let deadline = if request.entries.is_empty() && !is_to_edge {
@@ -293,6 +307,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         } else {
             self.factory.timeout()
         };
+
         let asked = Request::Append(request.clone());
         match self
             .send_request(&asked, RPCTypes::AppendEntries, deadline)

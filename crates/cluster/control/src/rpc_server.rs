@@ -43,6 +43,7 @@ impl Inner {
         boot: BootId,
         request: Request,
     ) -> Response {
+        // These requests need no Raft instance, so a node answers them even before it has joined.
         match &request {
             Request::GetBootId => return Response::BootId(self.boot),
             Request::Status => return Response::Status(Box::new(Status::of(self))),
@@ -52,6 +53,7 @@ impl Inner {
             }
             _ => {}
         }
+
         let Some(running) = self.engine.get() else {
             return Response::Failed("this node has not joined a cluster yet".to_owned());
         };
@@ -61,12 +63,14 @@ impl Inner {
             tracing::error!(%refusal, from = from.0, "rejected a Raft request");
             return Response::Failed(refusal);
         }
+
         let is_from_leader = matches!(request, Request::Append(_) | Request::Snapshot(_));
         if is_from_leader && !self.may_follow(running, from, boot).await {
             return Response::Failed(
                 "this node cannot confirm that the leader continues its history".to_owned(),
             );
         }
+
         self.scope.run(self.dispatch(running, from, request)).await
     }
 
@@ -94,7 +98,8 @@ impl Inner {
         ))
     }
 
-    /// Boxed, because openraft's futures nest too deeply to be a part of the callers'.
+    /// Passes a request to its handler. The future is boxed, because openraft's futures nest too deeply to be inlined in
+    /// the caller's.
     fn dispatch<'a>(
         &'a self,
         running: &'a RaftNode,
@@ -190,6 +195,7 @@ impl Inner {
             Ok(proposal) => proposal,
             Err(answer) => return answer,
         };
+
         let write = running.raft.client_write(proposal);
         let Ok(written) = tokio::time::timeout(self.timings().call, write).await else {
             let why = if self.writer.is_full() {
@@ -199,6 +205,7 @@ impl Inner {
             };
             return Response::Failed(why.to_owned());
         };
+
         match written {
             Ok(response) => match response.data {
                 Some(result) => Response::Proposed(response.log_id.index, result),
@@ -261,20 +268,23 @@ impl Inner {
         let Some(holder) = holder.filter(|holder| holder.boot != registration.boot) else {
             return Ok(false);
         };
+
         if holder.raft_id() == me {
             return Ok(registration.boot != self.boot);
         }
+
         let timeout = self.timeout(holder.raft_id(), BOOT_CHECK_TIMEOUT);
         let asked = self.send_request(holder.raft_id(), &Request::GetBootId, timeout);
         if let Ok(Response::BootId(boot)) = asked.await {
             return Ok(boot == holder.boot);
         }
+
         let members = self.deps.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
         // The holder did not respond. It is dead if gossip says so, or if it is fenced and gossip has not seen it.
         // An edge node is never fenced.
         match seen {
-            Some((_, is)) if !is.alive => Ok(false),
+            Some((_, status)) if !status.alive => Ok(false),
             None if holder.fenced || holder.is_edge() => Ok(false),
             _ => Err(format!(
                 "whether node {} at {} still runs is not known yet",
@@ -303,8 +313,9 @@ impl Inner {
     }
 }
 
-/// Handles a vote request. A transfer counts as authorised by the leader that this node follows, and so overrides its
-/// lease. That is safe for a delayed request too, because no read relies on a lease.
+/// Handles a vote request. A request that is flagged as a leadership transfer counts as authorised by the leader that this
+/// node follows, and so overrides that leader's lease. This is safe even for a delayed request, because no read relies on a
+/// lease.
 async fn handle_vote(raft: &Raft, received: rpc::VoteRequest) -> Response {
     let mut request = VoteRequest::new(received.vote, received.last_log_id);
     if received.leadership_transfer {

@@ -79,7 +79,8 @@ impl Scope {
         self.spawn_boxed(Box::pin(future))
     }
 
-    /// tokio compiles its task code for each type of future. With boxes, that is once for each type of output.
+    /// Spawns a boxed future. tokio's task code is compiled for each type of future, and boxing reduces that to once per
+    /// output type.
     fn spawn_boxed<T: Send + 'static>(&self, future: BoxFuture<'static, T>) -> JoinHandle<T> {
         let future = SCOPE.scope(self.clone(), future);
         #[cfg(any(test, feature = "testing"))]

@@ -31,7 +31,7 @@ pub(crate) struct StateMachine {
     applied: Option<Position>,
     membership: StoredMembership,
     current: CurrentSnapshot,
-    views: Views,
+    views: AppliedViews,
     log: LogStore,
 }
 
@@ -48,15 +48,15 @@ type CurrentSnapshot = Arc<Mutex<Option<Snapshot>>>;
 
 /// The watch channels on which the state machine publishes its progress.
 #[derive(Debug, Clone)]
-pub(crate) struct Views {
+pub(crate) struct AppliedViews {
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     /// The last applied index, published after the catalog. Its many waiters are woken in a deterministic order.
     pub(crate) applied: runtime::watch::Sender<Option<u64>>,
-    /// Never behind `applied`.
+    /// The state for redacting what edge nodes receive. It is never behind `applied`.
     pub(crate) state: Arc<Mutex<AppliedState>>,
 }
 
-impl Default for Views {
+impl Default for AppliedViews {
     fn default() -> Self {
         Self {
             catalog: watch::Sender::new(Arc::default()),
@@ -66,7 +66,7 @@ impl Default for Views {
     }
 }
 
-impl Views {
+impl AppliedViews {
     /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
     pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
         let mut applied = self.applied.subscribe();
@@ -77,7 +77,11 @@ impl Views {
 }
 
 impl StateMachine {
-    pub(crate) fn new(saved: &SavedState, views: Views, log: LogStore) -> Result<Self, StoreError> {
+    pub(crate) fn new(
+        saved: &SavedState,
+        views: AppliedViews,
+        log: LogStore,
+    ) -> Result<Self, StoreError> {
         let mut machine = Self {
             catalog: Catalog::default(),
             dedup: DedupCache::default(),

@@ -24,7 +24,7 @@ struct State {
     pauses: usize,
     /// True while the reader waits for the rest of a frame.
     is_in_frame: bool,
-    /// The last times at which frames that take long to arrive made progress, in each direction.
+    /// For each direction, the last time at which a slowly arriving frame made progress.
     send_progress: Option<Instant>,
     receive_progress: Option<Instant>,
 }
@@ -94,9 +94,9 @@ impl Activity {
     }
 
     /// Stops counting silence until the guard is dropped. Used while this node deliberately does not read.
-    pub(crate) fn pause(&self) -> Paused<'_> {
+    pub(crate) fn pause(&self) -> PauseGuard<'_> {
         self.state.lock().pauses += 1;
-        Paused(self)
+        PauseGuard(self)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
@@ -113,9 +113,9 @@ impl Activity {
     }
 }
 
-pub(crate) struct Paused<'a>(&'a Activity);
+pub(crate) struct PauseGuard<'a>(&'a Activity);
 
-impl Drop for Paused<'_> {
+impl Drop for PauseGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.pauses -= 1;

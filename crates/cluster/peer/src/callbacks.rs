@@ -1,6 +1,7 @@
 //! Callback connections, over which a hub calls an edge node.
 //!
-//! An edge node keeps one open to each hub. Both ends take an open one as proof that the other node is reachable.
+//! An edge node keeps one such connection open to each hub. Both ends treat an open connection as proof that the other node
+//! is reachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,7 @@ struct Entry {
     state: CallbackState,
     /// The open connection, on a hub.
     connection: Option<Arc<Connection>>,
-    /// Ends the latest connection, on an edge node.
+    /// On an edge node, the signal that closes the latest connection.
     close: Arc<Notify>,
 }
 
@@ -147,7 +148,8 @@ pub(crate) async fn accept(shared: &PeerContext, session: Session, transport: Tr
     let Some(node) = session.they.id.filter(|_| session.they.is_edge()) else {
         return;
     };
-    // A second process with a copy of the data directory must not displace the first, or it could register.
+    // A second process on a copy of the data directory must not displace a live connection of the first. Otherwise the copy
+    // could register.
     let other_boot = shared.callbacks.connection(node);
     if other_boot.is_some_and(|it| it.they().boot != session.they.boot) {
         let ping = call(

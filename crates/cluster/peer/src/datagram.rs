@@ -143,7 +143,7 @@ impl Sealer {
 
     /// Decrypts a datagram. Returns `None` if it is invalid or a replay.
     pub fn open(&mut self, datagram: &[u8]) -> Option<OpenedDatagram> {
-        let Some(parts) = Parts::split(datagram) else {
+        let Some(parts) = DatagramParts::split(datagram) else {
             self.counters.foreign += 1;
             return None;
         };
@@ -178,7 +178,7 @@ impl fmt::Debug for Sealer {
     }
 }
 
-struct Parts<'a> {
+struct DatagramParts<'a> {
     prefix: &'a [u8],
     key_id: [u8; KEY_ID_BYTES],
     nonce: [u8; NONCE_BYTES],
@@ -186,7 +186,7 @@ struct Parts<'a> {
     tag: [u8; TAG_BYTES],
 }
 
-impl<'a> Parts<'a> {
+impl<'a> DatagramParts<'a> {
     fn split(datagram: &'a [u8]) -> Option<Self> {
         if datagram.len() > DATAGRAM_RECEIVED_BYTES_MAX {
             return None;

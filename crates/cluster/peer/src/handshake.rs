@@ -71,7 +71,8 @@ impl Session {
         self.we.is_edge() || self.they.is_edge()
     }
 
-    /// Returns the silence after which the caller pings, if one end is an edge node. Other connections ping all the time.
+    /// Returns the idle time after which the caller sends a ping, if one end is an edge node. Returns `None` for other
+    /// connections, which ping continuously.
     pub(crate) fn keep_alive(&self, timings: &PeerTimings) -> Option<Duration> {
         self.has_edge().then_some(match self.lane {
             Lane::Callback => timings.callback_keep_alive,
@@ -116,18 +117,22 @@ async fn run_client<S: Duplex>(
     let (we, our_hello) = local.hello(lane)?;
     stream.write_all(&our_hello).await?;
     stream.flush().await?;
+
     let (their_hello, they) = read_hello(stream).await.map_err(distrust_refusal)?;
     let transcript = Transcript {
         binding: local.binding,
         dialler: &our_hello,
         answerer: &their_hello,
     };
+
+    // The server proves its identity first. This node sends its own proof only after all checks have passed.
     let proof = read_proof(stream).await.map_err(distrust_refusal)?;
     transcript.check(Role::Answerer, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     check_expected(expected, they.claim.id)?;
     let release = check_release(they.release, they.claim.id)?;
     local.admit(&we, &they.claim)?;
+
     let proof = transcript.prove(Role::Dialler, local.keys)?;
     send(stream, &Message::Proof(proof)).await?;
     match read(stream).await?.1 {
@@ -234,7 +239,7 @@ fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     }
 }
 
-/// Both nodes log the reason, so it names the one to upgrade.
+/// Rejects a peer whose release is too old. Both nodes log the reason, so it names the node that must be upgraded.
 fn check_release(release: Option<Release>, node: Option<NodeId>) -> Result<Release, Rejection> {
     release
         .filter(|it| it.commands >= OLDEST_PEER_VERSION)

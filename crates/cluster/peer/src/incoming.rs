@@ -94,6 +94,7 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
             Some(_) = connections.join_next() => Event::Finished,
             _ = closing.wait_for(|closing| *closing) => Event::Closing,
         };
+
         match event {
             Event::Arrived(Ok((stream, address))) => {
                 if let Some(permit) = ConnectionPermit::take(&server, address) {
@@ -109,6 +110,7 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
             Event::Closing => break,
         }
     }
+
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
@@ -153,6 +155,7 @@ async fn serve_connection(
     } else {
         server.shared.timings.handshake
     };
+
     let mut closing = server.closing.clone();
     let session = tokio::select! {
         session = timeout(limit, authenticate(stream, &server)) => session,
@@ -162,6 +165,7 @@ async fn serve_connection(
         }
         _ = closing.wait_for(|closing| *closing) => return,
     };
+
     let (session, transport) = match session {
         Ok(Ok(session)) => session,
         // Other nodes and load balancers connect only to see that the port is open.
@@ -171,15 +175,18 @@ async fn serve_connection(
         Ok(Err(error)) => return server.log_rejection(address, &error),
         Err(_) => return server.log_rejection(address, &"no handshake in time"),
     };
+
     drop(permit.slot);
     server.shared.record_handshake(&session, address.ip());
     tracing::debug!(%address, node = session.they.id.map(tracing::field::display), "a node has connected");
+
     if session.lane == Lane::Callback {
         return tokio::select! {
             () = callbacks::accept(&server.shared, session, transport) => {}
             _ = closing.wait_for(|closing| *closing) => {}
         };
     }
+
     let end = Connection::serve(&server, session, transport).await;
     tracing::debug!(%address, %end, "a peer connection was closed");
 }

@@ -111,7 +111,8 @@ impl ClusterKeys {
         &self.0[0]
     }
 
-    /// Returns the keys for nodes with an edge node's certificate. They pass the handshake, but seal no datagram of the hubs.
+    /// Returns the keys for nodes with an edge node's certificate. These keys pass the handshake, but cannot encrypt or
+    /// decrypt the gossip datagrams of the hubs.
     #[must_use]
     pub fn for_edge_nodes(&self) -> Self {
         Self(self.iter().map(ClusterKey::for_edge_nodes).collect())

@@ -1,7 +1,8 @@
 //! Estimates the speed of the link to a node, from which callers choose the size of their transfers.
 //!
-//! Sizes start small. They grow with each transfer that arrives without delay, and otherwise follow the rate that its
-//! receiver measured. Only time on the wire counts, so a slow disk or handler does not shrink them.
+//! The transfer size starts small, and grows with each transfer that arrives without delay. After a delayed transfer, it
+//! follows the rate that the receiver has measured. Only time on the wire counts, so a slow disk or handler does not shrink
+//! it.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -19,7 +20,8 @@ const TRANSFER_BYTES_MIN: usize = 4 * 1024;
 const GROWTH: usize = 4;
 /// The time that a transfer should take. Small messages wait behind it for about that long.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
-/// On a long link it takes this many round trips instead, because the link idles for one between two transfers.
+/// On a high-latency link, a transfer should take this many round trips instead, because the link is idle for one round
+/// trip between two transfers.
 const TRANSFER_ROUND_TRIPS: u32 = 5;
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 /// A link below this rate needs more than [`TRANSFER_TIME`] for the 4 MiB that callers send at most.
@@ -28,12 +30,12 @@ const SLOW_BYTES_PER_SECOND: f64 = 8e6;
 const NARROW_BYTES_PER_SECOND: f64 = 2e6;
 /// The time for which a link counts as slow. It covers repeated retransmissions on a lossy link.
 const SLOW_FOR: Duration = Duration::from_secs(10);
-/// A very long link counts as slow for this many retransmission times more, because its transfers are far apart.
+/// A high-latency link counts as slow for this many additional retransmission times, because its transfers are far apart.
 const SLOW_FOR_RETRANSMISSIONS: u32 = 25;
 const LOSSES_IN_A_ROW: u32 = 3;
 
-/// Returns the further silence that is normal on a very long link, such as a satellite's. Those lose packets, and TCP
-/// needs several round trips to repair each loss.
+/// Returns the additional silence that is normal on a high-latency link, such as a satellite link. Such links lose packets,
+/// and TCP needs several round trips to repair each loss.
 pub fn retransmission_time(round_trip: Duration) -> Duration {
     let excess = round_trip.saturating_sub(Duration::from_millis(200));
     // Capped, because a round trip of seconds more likely comes from a stalled process.
@@ -75,12 +77,13 @@ pub(crate) struct LinkMeter {
     is_narrow: AtomicBool,
     /// True if one end is an edge node, whose link is often metered.
     has_edge: AtomicBool,
-    times: Mutex<Times>,
+    times: Mutex<LinkTimes>,
 }
 
 #[derive(Debug, Default)]
-struct Times {
-    /// The minimum since the last handshake. Later samples include the queue that the transfers themselves cause.
+struct LinkTimes {
+    /// The minimum round-trip time since the last handshake. Later samples also include the queueing delay that the
+    /// transfers themselves cause.
     round_trip: Option<Duration>,
     slow_progress: Option<Instant>,
 }
@@ -120,13 +123,13 @@ impl LinkMeter {
         self.is_narrow.load(Relaxed) || self.has_edge.load(Relaxed)
     }
 
-    /// Starts small again, because a node may return on a worse link.
+    /// Lowers the transfer sizes to at most their initial value, because a node may reconnect over a worse link.
     pub(crate) fn on_handshake(&self, session: &Session) {
         self.has_edge.store(session.has_edge(), Relaxed);
         self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
         self.receive_bytes
             .fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
-        // The other connections of an edge node do not ping often enough to measure it again.
+        // On a link with an edge node, only the callback connection pings often enough to measure the round trip again.
         if !session.has_edge() || session.lane == Lane::Callback {
             self.times.lock().round_trip = None;
         }
@@ -136,7 +139,7 @@ impl LinkMeter {
         self.times.lock().round_trip
     }
 
-    /// Returns the time to add to a timeout for silence, so that it outlasts repeated losses of one packet.
+    /// Returns the time to add to a silence timeout, so that the timeout outlasts repeated losses of one packet.
     pub(crate) fn time_for_losses(&self) -> Duration {
         retransmission_time(self.round_trip().unwrap_or_default()) * LOSSES_IN_A_ROW
     }

@@ -96,6 +96,7 @@ impl Resolver {
         let (answer, pending) = watch::channel(None);
         cache.pending.insert(name.to_owned(), pending.clone());
         drop(cache);
+
         let threads = Arc::clone(&self.threads);
         let cache = Arc::clone(&self.cache);
         let resolve = self.resolve;
@@ -103,12 +104,13 @@ impl Resolver {
         tasks::spawn(async move {
             // The semaphore is never closed.
             let permit = threads.acquire_owned().await;
+
             let thread = std::thread::Builder::new().name("names".to_owned());
             let key = name.clone();
-            let of_thread = Arc::clone(&cache);
+            let thread_cache = Arc::clone(&cache);
             let started = thread.spawn(move || {
                 let found = resolve(&name).map_err(|error| error.to_string());
-                of_thread.lock().answered(&name, &found);
+                thread_cache.lock().answered(&name, &found);
                 answer.send_replace(Some(found));
                 drop(permit);
             });
@@ -116,6 +118,7 @@ impl Resolver {
                 cache.lock().pending.remove(&key);
             }
         });
+
         pending
     }
 }

@@ -1,7 +1,7 @@
 //! The write queue of a connection, and the task that drains it.
 //!
-//! Frames leave in order, except that a small response passes the large frames that still wait. Otherwise a receipt would
-//! queue behind megabytes for readers.
+//! Frames are written in order, except that a small response overtakes the large frames that are still queued. Otherwise
+//! the receipt for a publish would wait behind megabytes of responses to readers.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -28,8 +28,8 @@ const BATCH_BYTES: usize = 64 * 1024;
 const BATCH_FRAMES: usize = 256;
 /// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
-/// The same on a very slow link. TLS delivers only whole records, so the receiver can measure a body only if its
-/// header arrives in an earlier record.
+/// The copy limit on a very slow link. TLS delivers only whole records, so the receiver can time the arrival of a body only
+/// if the frame's header arrives in an earlier record.
 const COPIED_BYTES_MAX_WHEN_SLOW: usize = 1024;
 /// Large bodies are written in chunks of this size, each with its own stall timeout.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -45,7 +45,7 @@ pub(crate) struct Outbox {
     queue: Arc<Queue>,
 }
 
-/// Whether a small frame may pass earlier ones.
+/// Whether a small frame may overtake earlier frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     Kept,
@@ -151,7 +151,8 @@ impl OutboxReceiver {
             queue: self.queue,
             unflushed: 0,
         };
-        // The backlog is empty, or begins with a large frame.
+
+        // Invariant: between rounds, the backlog is either empty or begins with a large frame.
         let mut arrived = Vec::new();
         let mut backlog = VecDeque::new();
         loop {
@@ -160,23 +161,30 @@ impl OutboxReceiver {
             {
                 break;
             }
+
+            // Small frames overtake large ones, unless they must keep their order.
             for item in arrived.drain(..) {
-                if item.is_large() || item.order == Order::Kept && !backlog.is_empty() {
+                let must_wait = item.is_large() || item.order == Order::Kept && !backlog.is_empty();
+                if must_wait {
                     backlog.push_back(item);
                 } else {
                     writer.write(item).await?;
                 }
             }
+
+            // Write at most one large frame, and the small ones behind it, before checking for new frames.
             let mut next = backlog.pop_front();
             while let Some(item) = next {
                 writer.write(item).await?;
                 next = backlog.pop_front_if(|it| !it.is_large());
             }
+
             writer.flush().await?;
             if backlog.is_empty() {
                 backlog.shrink_to(BATCH_FRAMES);
             }
         }
+
         timeout(stall, writer.io.shutdown()).await?
     }
 }
@@ -235,7 +243,7 @@ struct FrameWriter<W> {
     stall: Duration,
     batch: BytesMut,
     queue: Arc<Queue>,
-    /// The bytes that are written, and still count as queued.
+    /// The bytes that are written but not flushed, and so still count as queued.
     unflushed: usize,
 }
 

@@ -44,7 +44,8 @@ impl Outgoing {
     pub(crate) async fn call(
         &self,
         to: &Target,
-        (lane, service): (Lane, Service),
+        lane: Lane,
+        service: Service,
         body: Bytes,
         deadline: Instant,
         dispatch: &SentFlag,

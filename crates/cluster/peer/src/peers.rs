@@ -289,8 +289,12 @@ impl Peers {
         deadline: Duration,
         dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
+        let (lane, service) = on;
         let deadline = Instant::now() + deadline;
-        self.0.outgoing.call(to, on, body, deadline, dispatch).await
+        self.0
+            .outgoing
+            .call(to, lane, service, body, deadline, dispatch)
+            .await
     }
 
     /// Connects if necessary, and returns the identity that the peer presented in the handshake.

@@ -327,6 +327,7 @@ pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, Securi
     if is_there {
         return Ok(dir.to_owned());
     }
+
     let holders = id
         .map(CertHolder::Node)
         .into_iter()
@@ -415,7 +416,8 @@ fn years() -> (i32, i32) {
     (year - 1, year + VALID_YEARS + 1)
 }
 
-fn set_validity(params: &mut CertificateParams, (from, until): (i32, i32)) {
+fn set_validity(params: &mut CertificateParams, years: (i32, i32)) {
+    let (from, until) = years;
     params.not_before = date_time_ymd(from, 1, 1);
     params.not_after = date_time_ymd(until, 1, 1);
 }

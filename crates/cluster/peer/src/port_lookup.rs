@@ -2,7 +2,7 @@
 //!
 //! The request is the line `HARKPORT ?`, without TLS. A client port responds with `HARKPORT 7946`, or with
 //! `HARKPORT 7946 loopback` if the peer port is bound to 127.0.0.1. A peer port responds with `HARKPORT`. Lines end
-//! with CRLF. The response names no host, so it can neither reveal one nor lead to another.
+//! with CRLF. The response names no host, so it can neither reveal a host name nor redirect the caller to another host.
 //!
 //! The client port never carries the calls themselves: a proxy in front of it would make remote connections look local.
 
@@ -11,7 +11,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Longer than the header of a handshake, so that an earlier release refuses it at once.
+/// The lookup request. It is longer than a handshake header, so that an earlier release refuses it at once instead of
+/// waiting for more bytes.
 pub const REQUEST: &[u8] = b"HARKPORT ?\r\n";
 const PEER_RESPONSE: &[u8] = b"HARKPORT\r\n";
 /// The refusals of an earlier release's peer port begin with one of these: the handshake's magic, or a TLS alert.
@@ -52,7 +53,8 @@ pub fn client_response(peer_bind: SocketAddr) -> String {
     format!("HARKPORT {}{scope}\r\n", peer_bind.port())
 }
 
-/// Asks a port what it is, without a timeout. Returns `None` if it is closed, or not that of a node.
+/// Asks which kind of port listens at an address, without a timeout. Returns `None` if the port is closed or does not
+/// belong to a node.
 pub async fn ask(address: SocketAddr) -> Option<PortKind> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     stream.write_all(REQUEST).await.ok()?;

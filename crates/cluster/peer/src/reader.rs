@@ -28,7 +28,7 @@ const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 
 #[derive(Debug)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedFrame {
     pub(crate) frame: Frame,
     pub(crate) held: Option<BudgetPermits>,
 }
@@ -67,7 +67,7 @@ pub(crate) fn frames<R>(
     read_limits: Option<ReadLimits>,
     activity: Arc<Activity>,
     outbox: Outbox,
-) -> impl Stream<Item = Result<Received, ReadError>>
+) -> impl Stream<Item = Result<ReceivedFrame, ReadError>>
 where
     R: AsyncRead + Unpin,
 {
@@ -108,18 +108,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    async fn next(&mut self) -> Result<Received, ReadError> {
+    async fn next(&mut self) -> Result<ReceivedFrame, ReadError> {
         let header = loop {
             match FrameHeader::decode(&self.buffer)? {
                 Some(header) => break header,
                 None => self.read_more(READ_BYTES).await?,
             }
         };
+
         let total = FRAME_HEADER_BYTES + header.body_bytes;
         let mut held = self.acquire_budget(total).await?;
         while self.buffer.len() < total {
             self.read_more(total - self.buffer.len()).await?;
         }
+
         let mut frame = self.buffer.split_to(total);
         let body = frame.split_off(FRAME_HEADER_BYTES);
         let body = if body.len() <= SMALL_BYTES_MAX {
@@ -128,20 +130,22 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             body.freeze()
         };
         let frame = Frame::from_parts(header, body)?;
+
         if let Frame::Compressed { body, .. } = &frame {
             self.transit
                 .on_compressed(body.payload_bytes().saturating_sub(header.body_bytes));
-            // Released first, because two readers that each wait while they hold permits could block each other.
+            // Release the old permits first. Two readers that wait for more permits while holding some could deadlock.
             drop(held);
             held = self
                 .acquire_budget(FRAME_HEADER_BYTES + body.payload_bytes())
                 .await?;
         }
+
         if self.buffer.is_empty() {
             self.transit.on_drained();
         }
         let frame = frame.expanded()?;
-        Ok(Received { frame, held })
+        Ok(ReceivedFrame { frame, held })
     }
 
     async fn acquire_budget(&mut self, bytes: usize) -> Result<Option<BudgetPermits>, FrameError> {

@@ -114,6 +114,7 @@ impl Routes {
         };
         let mut in_flight = self.track(direct, to);
         let mut attempts = 0;
+
         loop {
             let relay = in_flight.path().route().relay();
             let started = Instant::now();
@@ -125,6 +126,7 @@ impl Routes {
                 Err(error) if blames_route(&error, relay) => error,
                 answer => return answer,
             };
+
             // If the target's process may have exited, return the error without waiting for a probe, for fast failover.
             let may_have_ended = relay.is_none()
                 && (error.delivery() == DeliveryState::Unknown
@@ -135,6 +137,7 @@ impl Routes {
             {
                 let _ = timeout_at(call.deadline, probed).await;
             }
+
             attempts += 1;
             if path.route().relay() == relay || call.time_left().is_zero() {
                 return Err(error);
@@ -181,6 +184,7 @@ impl Routes {
         let Ok(_permit) = self.0.relayed_calls.try_acquire() else {
             return refused("too many calls are passed on here");
         };
+
         let passed = ForwardedCall {
             from,
             service,
@@ -192,6 +196,7 @@ impl Routes {
             body: passed.encode(),
             deadline: Instant::now() + relayed.timeout,
         };
+
         let lane = service.lane();
         let answer = match service {
             // A relayed ping must not start probes, or the probes for a dead node would trigger each other endlessly.

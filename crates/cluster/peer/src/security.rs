@@ -165,14 +165,16 @@ impl Tls {
             roots.add(certificate)?;
         }
         let roots = Arc::new(roots);
+
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())?;
         client.resumption = Resumption::disabled();
         client.alpn_protocols = vec![PROTOCOL.to_vec()];
-        let nodes = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-        let nodes = nodes.build()?;
+
+        let nodes =
+            WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::clone(&nodes))
@@ -181,6 +183,7 @@ impl Tls {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.alpn_protocols = vec![PROTOCOL.to_vec()];
+
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),

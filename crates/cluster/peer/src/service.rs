@@ -45,7 +45,8 @@ impl Service {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 
-    /// Returns whether an edge node may call the service, which then checks each request. A relay could name any caller.
+    /// Returns whether an edge node may call the service. Such a service checks each request itself. Relaying is excluded,
+    /// because a relay could claim any caller's identity.
     pub const fn is_open_to_edge_nodes(self) -> bool {
         match self {
             Self::Discover | Self::Join | Self::Control | Self::Broker | Self::Ping => true,
@@ -70,7 +71,8 @@ numbered! {
         Data = 1,
         /// All calls to an edge node. That node dials, and the roles are swapped after the handshake.
         Callback = 2,
-        /// Large transfers of records between hubs, which small ones must not wait for.
+        /// Large transfers of records between hubs. They have their own lane, so that small transfers do not queue behind
+        /// them.
         Bulk = 3,
     }
 }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use self::capped::Capped;
+use self::capped::CappedStream;
 pub(crate) use self::tls_error::tls_error;
 use crate::Security;
 use crate::error::{Rejection, RejectionCode};
@@ -30,8 +30,8 @@ pub(crate) struct Transport {
 }
 
 pub(crate) enum Stream {
-    Plain(Capped<TcpStream>),
-    Tls(Box<tokio_rustls::TlsStream<Capped<TcpStream>>>),
+    Plain(CappedStream<TcpStream>),
+    Tls(Box<tokio_rustls::TlsStream<CappedStream<TcpStream>>>),
 }
 
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
@@ -72,7 +72,7 @@ pub(crate) async fn accept(
 }
 
 impl Transport {
-    const fn plain(stream: Capped<TcpStream>, address: SocketAddr) -> Self {
+    const fn plain(stream: CappedStream<TcpStream>, address: SocketAddr) -> Self {
         Self {
             stream: Stream::Plain(stream),
             certificate: None,
@@ -82,7 +82,7 @@ impl Transport {
     }
 
     fn tls(
-        stream: tokio_rustls::TlsStream<Capped<TcpStream>>,
+        stream: tokio_rustls::TlsStream<CappedStream<TcpStream>>,
         address: SocketAddr,
     ) -> Result<Self, HandshakeError> {
         let mut binding = [0; 32];
@@ -102,12 +102,14 @@ impl Transport {
                 connection.peer_certificates()
             }
         };
+
         let certificate = chain
             .and_then(<[_]>::first)
             .map(|certificate| certificate.clone().into_owned())
             .ok_or_else(|| {
                 Rejection::ours(RejectionCode::Certificate, "no certificate was shown")
             })?;
+
         Ok(Self {
             stream: Stream::Tls(Box::new(stream)),
             certificate: Some(certificate),
@@ -137,7 +139,7 @@ impl Stream {
 fn prepared(
     stream: TcpStream,
     security: &Security,
-) -> Result<(Capped<TcpStream>, SocketAddr), HandshakeError> {
+) -> Result<(CappedStream<TcpStream>, SocketAddr), HandshakeError> {
     let address = stream.peer_addr()?;
     if !security.allows(address.ip()) {
         return Err(Rejection::ours(
@@ -149,7 +151,7 @@ fn prepared(
         .into());
     }
     stream.set_nodelay(true)?;
-    Ok((Capped::new(stream), address))
+    Ok((CappedStream::new(stream), address))
 }
 
 impl AsyncRead for Stream {

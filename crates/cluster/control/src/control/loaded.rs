@@ -10,8 +10,8 @@ use tasks::LogRateLimiter;
 use tokio::sync::watch;
 
 use super::{
-    Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope, StateMachine,
-    Views, Writer, draw,
+    AppliedViews, Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope,
+    StateMachine, Writer, draw,
 };
 use crate::lost_history::HistoryCheck;
 use crate::{
@@ -28,7 +28,7 @@ pub struct LoadedControl {
     machine: StateMachine,
     store: Weak<dyn Store>,
     scope: Scope,
-    views: Views,
+    views: AppliedViews,
     writer: Writer,
 }
 
@@ -52,10 +52,12 @@ impl Control {
         let store = Arc::downgrade(&options.store);
         let writer = Writer::start(options.store, &scope);
         let identity = read_identity(&saved, entropy, &writer).await?;
-        let views = Views::default();
+
+        let views = AppliedViews::default();
         let boot = catalog::new_boot_id(draw(entropy), options.encryption);
         let boot = catalog::with_topic_memory(boot, options.topic_memory);
         let log = LogStore::new(&saved, writer.clone())?;
+
         Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
@@ -111,6 +113,7 @@ impl LoadedControl {
         let control = Control {
             inner: Arc::new(inner),
         };
+
         if let Some(member) = control.identity().member {
             control.start_engine(member).await?;
         }

@@ -104,24 +104,28 @@ impl Evaluation<'_> {
         } else {
             voters
         };
+
         let is_leaving = self.leaves(me) || !voters.contains(&me);
         let target = if is_leaving {
             self.successor(candidates)
         } else {
             self.highest_fit(candidates)
         }?;
+
         let cooldown = if is_leaving {
             self.timings.quorum_timeout
         } else {
             self.timings.between_transfers
         };
         let last = self.memory.last_transfer;
-        // A new sole voter does not campaign while this node leads, so the transfer follows the vote at once.
+        // A new sole voter does not campaign while this node leads. So once the vote has moved, transfer leadership without
+        // a cooldown.
         let has_moved_vote = voters.iter().eq([&target]);
         let is_early = !has_moved_vote && last.is_some_and(|at| self.since(at) < cooldown);
         if !self.facts.stable || is_early || !self.can_take_over(target) {
             return None;
         }
+
         let is_preferred = target.node() > me.node() && self.is_steady(target);
         (is_leaving || is_preferred).then(|| {
             if votes_alone {

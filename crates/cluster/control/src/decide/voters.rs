@@ -71,8 +71,10 @@ impl Evaluation<'_> {
         (self.survives_any_rack(&next) || !can_do_better).then_some(next)
     }
 
-    /// Moves a vote from the most crowded rack to one that has at least two fewer. With two racks, one has the majority
-    /// anyway, and a vote in a remote one would only make it depend on the link.
+    /// Moves a vote from the most crowded rack to a rack with at least two voters fewer.
+    ///
+    /// Does nothing with fewer than three racks. One of two racks has the majority anyway, and a voter in the remote rack
+    /// would only make the quorum depend on the link between them.
     fn spread(&self) -> Option<SortedSet<RaftId>> {
         let racks = self
             .fit()
@@ -88,7 +90,7 @@ impl Evaluation<'_> {
         (self.in_rack_of(spare, voters) + 1 < self.in_rack_of(out, voters)).then_some(next)
     }
 
-    /// Drops two voters if that ends a rack's majority.
+    /// Drops two voters if the remaining ones then survive the loss of any rack, and the current ones do not.
     fn thinned(&self) -> Option<SortedSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if self.survives_any_rack(&next) {

@@ -8,7 +8,7 @@ use openraft::type_config::TypeConfigExt;
 
 use super::*;
 use crate::runtime::Scope;
-use crate::state_machine::{StateMachine, Views};
+use crate::state_machine::{AppliedViews, StateMachine};
 use crate::testing::MemoryDisk;
 use crate::{SqliteStore, Store};
 
@@ -16,7 +16,7 @@ async fn build(store: Arc<dyn Store>) -> (LogStore, StateMachine) {
     let saved = store.load().await.unwrap();
     let writer = Writer::start(store, &Scope::new(1));
     let log = LogStore::new(&saved, writer).unwrap();
-    let machine = StateMachine::new(&saved, Views::default(), log.clone()).unwrap();
+    let machine = StateMachine::new(&saved, AppliedViews::default(), log.clone()).unwrap();
     (log, machine)
 }
 

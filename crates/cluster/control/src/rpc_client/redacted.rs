@@ -1,4 +1,5 @@
-//! Replicates to edge nodes without the credentials that they may not have. [`applied`](crate::applied) decides what they get.
+//! Replicates to edge nodes, omitting the credentials that they may not have. [`applied`](crate::applied) does the
+//! redaction.
 
 use openraft::errors::RPCError;
 use openraft::network::RPCTypes;
@@ -13,8 +14,10 @@ use crate::runtime::compute;
 type Append = AppendEntriesRequest<TypeConfig>;
 
 impl RpcClient {
-    /// Returns the request to send instead, if the receiver is confined to users. Every edge node waits until the leader
-    /// has applied the entries, because one of them may confine it.
+    /// Returns the redacted form of `request` if the receiver is confined to users.
+    ///
+    /// For any edge node, this first waits until the leader has applied the entries, because one of them may confine that
+    /// node.
     pub(super) async fn redact_entries(
         &self,
         request: &Append,
@@ -69,8 +72,11 @@ impl RpcClient {
         }
     }
 
-    /// A leader that has just restarted may not know a learner yet. A former hub that still votes cannot be confined to
-    /// users, and must not wait for a commit that may need it.
+    /// Returns whether the receiver must be treated as an edge node.
+    ///
+    /// An unknown node counts as one, because a leader that has just restarted may not know a learner yet. A voter never
+    /// counts, even if it has become an edge node. It cannot be confined to users, and holding its entries back until they
+    /// are applied could block a commit that needs its acknowledgement.
     fn may_be_edge(&self) -> bool {
         let catalog = self.factory.views.catalog.borrow().clone();
         catalog.node(self.to.node()).is_none_or(|it| it.is_edge())

@@ -61,7 +61,7 @@ async fn a_catalog_that_uses_later_features_is_refused() {
             ..SavedState::default()
         };
         let log = LogStore::new(&saved, writer.clone()).unwrap();
-        StateMachine::new(&saved, Views::default(), log)
+        StateMachine::new(&saved, AppliedViews::default(), log)
     };
     assert_eq!(open(NEWEST_VERSION + 1).err(), Some(StoreError::Newer));
     let mut machine = open(0).unwrap();

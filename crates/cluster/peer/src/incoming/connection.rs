@@ -18,7 +18,7 @@ use crate::handshake::Session;
 use crate::link_meter::Direction;
 use crate::outbox::{Order, Outbox, Writer};
 use crate::protocol::{Frame, FrameError, Role};
-use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, Received};
+use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, ReceivedFrame};
 use crate::transport::Transport;
 use crate::{Caller, Lane, Service};
 
@@ -35,7 +35,7 @@ pub(crate) struct Connection<'a> {
 }
 
 enum Event {
-    Received(Option<Result<Received, ReadError>>),
+    Received(Option<Result<ReceivedFrame, ReadError>>),
     Done(Result<Id, JoinError>),
     Tick,
     WriterEnded(String),
@@ -64,6 +64,7 @@ impl<'a> Connection<'a> {
         let (read, write) = transport.stream.into_halves();
         let silence = server.shared.timings.silence;
         let mut writer = receiver.spawn(write, Arc::clone(&activity), silence);
+
         let read_limits = read_limits(server, &session);
         let frames = reader::frames(
             read,
@@ -71,6 +72,7 @@ impl<'a> Connection<'a> {
             Arc::clone(&activity),
             outbox.clone(),
         );
+
         let keep_alive = session.keep_alive(&server.shared.timings);
         let connection = Self {
             server,
@@ -87,6 +89,7 @@ impl<'a> Connection<'a> {
             closing: None,
         };
         let end = connection.run(frames, &activity, &mut writer).await;
+
         // `run` has dropped the outbox, so the writer exits after flushing the queued frames.
         if !writer.has_ended() {
             let _closed = timeout(silence, writer.ended()).await;
@@ -96,7 +99,7 @@ impl<'a> Connection<'a> {
 
     async fn run(
         mut self,
-        frames: impl futures_util::Stream<Item = Result<Received, ReadError>>,
+        frames: impl futures_util::Stream<Item = Result<ReceivedFrame, ReadError>>,
         activity: &Activity,
         writer: &mut Writer,
     ) -> String {
@@ -104,6 +107,7 @@ impl<'a> Connection<'a> {
         let mut closing = self.server.closing.clone();
         let begin = Instant::now();
         let mut ticks = interval((self.server.shared.timings.silence / 4).max(TICK_MIN));
+
         loop {
             let drain_check = self.closing;
             let event = tokio::select! {
@@ -116,6 +120,7 @@ impl<'a> Connection<'a> {
                     Event::DrainCheck
                 }
             };
+
             let result = match event {
                 Event::Received(Some(Ok(received))) => self.on_frame(received, activity),
                 Event::Received(Some(Err(error))) => Err(error.to_string()),
@@ -136,7 +141,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_frame(&mut self, received: Received, activity: &Activity) -> LoopResult {
+    fn on_frame(&mut self, received: ReceivedFrame, activity: &Activity) -> LoopResult {
         match received.frame {
             Frame::Request {
                 call,
@@ -175,17 +180,19 @@ impl<'a> Connection<'a> {
             self.not_taken(call, &rejection.reason);
             return Err(format!("not admitted any more: {}", rejection.reason));
         }
+
         if self.closing.is_some() {
             self.not_taken(call, &stopping().reason);
             return Ok(());
         }
+
         let has_joined = self.caller.claim.id.is_some();
         match Service::from_number(service).filter(|service| service.travels_on(self.lane)) {
             None => self.outbox.push(Frame::UnknownService { call }),
             Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
-            // The admission has checked that no edge node claims to be a hub.
+            // The claim can be trusted, because `Admission` rejects an edge node that claims to be a hub.
             Some(service) if self.caller.claim.is_edge() && !service.is_open_to_edge_nodes() => {
                 self.not_taken(call, "only a hub may ask this");
             }

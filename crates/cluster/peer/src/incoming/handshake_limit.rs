@@ -29,12 +29,12 @@ pub(super) struct HandshakeSlot {
     evicted: oneshot::Receiver<()>,
 }
 
-type Waiting = VecDeque<(u64, oneshot::Sender<()>)>;
+type HandshakeQueue = VecDeque<(u64, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
 struct PendingHandshakes {
     /// Pending handshakes, oldest first. Dropping a sender evicts its connection.
-    by_source: SortedMap<Source, Waiting>,
+    by_source: SortedMap<Source, HandshakeQueue>,
     count: usize,
     arrivals: u64,
     eviction_log: LogRateLimiter,
@@ -105,7 +105,7 @@ impl PendingHandshakes {
 
     /// Returns the source to evict from: unknown before known, then the most connections, then the oldest connection.
     fn busiest(&self, known: &KnownSources) -> Option<Source> {
-        let rank = |(source, queue): &(&Source, &Waiting)| {
+        let rank = |(source, queue): &(&Source, &HandshakeQueue)| {
             let oldest = queue.front().map(|(number, _)| Reverse(*number));
             (!known.has(**source), queue.len(), oldest)
         };

@@ -38,7 +38,7 @@ const PROTOCOL: u8 = 1;
 const SUPERSEDED: u8 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Received {
+pub(super) enum DecodedMessage {
     /// A SWIM message with its piggybacked claims.
     Protocol(Header<MemberId>, Vec<Member<MemberId>>),
     /// Notice that the process `by` has replaced the receiver.
@@ -53,23 +53,23 @@ pub(super) enum CodecError {
     TooLong,
 }
 
-pub(super) fn read(bytes: &[u8]) -> Result<Received, CodecError> {
+pub(super) fn read(bytes: &[u8]) -> Result<DecodedMessage, CodecError> {
     if let [SUPERSEDED, members @ ..] = bytes {
         let (you, by) = Reader::new(members).last()?;
-        return Ok(Received::Superseded { you, by });
+        return Ok(DecodedMessage::Superseded { you, by });
     }
     let mut from = Reader::new(bytes).version(PROTOCOL)?;
     let header: Header<MemberId> = from.get()?;
     if header.message == Message::Announce || from.remaining().is_empty() {
         // Padding must be zeros, so that no data can hide in it.
         let is_padding = from.remaining().iter().all(|byte| *byte == 0);
-        let received = Received::Protocol(header, Vec::new());
+        let received = DecodedMessage::Protocol(header, Vec::new());
         return is_padding.then_some(received).ok_or(CodecError::TooLong);
     }
     let count: u16 = from.get()?;
     let claims = from.items(count.into())?;
     from.finish()?;
-    Ok(Received::Protocol(header, claims))
+    Ok(DecodedMessage::Protocol(header, claims))
 }
 
 /// Encodes a SWIM message without checking that it fits in a datagram.

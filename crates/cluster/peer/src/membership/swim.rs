@@ -155,11 +155,14 @@ impl Swim {
         // Drop the IPv6 scope id and flow label: they are not encoded, so identities would compare unequal.
         let address = SocketAddr::new(me.address.ip(), me.address.port());
         let me = MemberId { address, ..me };
+
         let mut random = Rng::new(seed);
         let engine = Foca::new(me, profile.config(1), EngineRng(random.fork()), WireCodec);
+
         let mut timers = Timers::default();
         timers.add(now, TimerKind::Seek);
         timers.add(now.after(profile.seek_period), TimerKind::Exchange);
+
         Self {
             me,
             my_counter: 0,

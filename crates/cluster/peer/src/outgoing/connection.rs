@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, sleep, sleep_until, timeout, timeout_at};
 
-use self::pending::{CallFailure, Pending, PendingCall};
+use self::pending::{CallFailure, PendingCall, PendingCalls};
 use self::round_trip::RoundTrip;
 use crate::activity::Activity;
 use crate::error::{CallError, DeliveryState, SentFlag};
@@ -24,7 +24,7 @@ use crate::link_meter::Direction;
 use crate::outbox::{Outbox, Ticket, Writer};
 use crate::peers::PeerContext;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, Role};
-use crate::reader::{self, ReadError, Received};
+use crate::reader::{self, ReadError, ReceivedFrame};
 use crate::transport::Transport;
 use crate::{Lane, PeerTimings, Service};
 
@@ -48,7 +48,7 @@ pub(crate) struct Connection {
     running: watch::Receiver<()>,
     activity: Arc<Activity>,
     outbox: Outbox,
-    pending: Arc<Pending>,
+    pending: Arc<PendingCalls>,
     next_call: AtomicU64,
     call_slots: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
@@ -63,7 +63,8 @@ impl Connection {
         let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
         let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
-        let pending = Arc::new(Pending::default());
+
+        let pending = Arc::new(PendingCalls::default());
         let round_trip = Arc::new(RoundTrip::default());
         let keep_alive = session.keep_alive(&timings);
         let (is_running, running) = watch::channel(());
@@ -81,6 +82,7 @@ impl Connection {
             calls_seen: 0,
         };
         let frames = reader::frames(read, None, Arc::clone(&activity), outbox.clone());
+
         Arc::new(Self {
             session,
             since: Instant::now(),
@@ -151,6 +153,7 @@ impl Connection {
             .unwrap_or(Err(CallError::TimedOut {
                 delivery: DeliveryState::NotSent,
             }))?;
+
         let mut waiting = self.send(service, body, &ticket)?;
         dispatch.set(DeliveryState::Unknown);
         let answer = tokio::select! {
@@ -158,11 +161,13 @@ impl Connection {
             answer = waiting.answer() => Some(answer),
             () = self.until_overdue(service, started, deadline) => None,
         };
+
         if matches!(answer, Some(Ok(_))) && !self.activity.had_send_backlog(started) {
             self.activity
                 .link
                 .on_prompt_transfer(Direction::Send, bytes);
         }
+
         let answer = match answer {
             Some(Ok(body)) => Ok(body),
             Some(Err(CallFailure::NotTaken(reason))) => Err(CallError::NotTaken(reason)),
@@ -199,8 +204,10 @@ impl Connection {
         Ok(waiting)
     }
 
-    /// Waits until a call has timed out. If a backlog may have delayed it, the handler gets the whole timeout from the
-    /// moment at which the request has certainly arrived. So a hung handler times out even if the link stays full.
+    /// Waits until a call has timed out.
+    ///
+    /// If a backlog on the link may have delayed the call, the timeout restarts once the request has certainly arrived. The
+    /// handler then gets the whole timeout, and a hung handler still times out even if the link stays saturated.
     async fn until_overdue(&self, service: Service, started: Instant, deadline: Instant) {
         sleep_until(deadline).await;
         if service == Service::Ping {
@@ -260,7 +267,7 @@ struct Driver {
     _is_running: watch::Sender<()>,
     activity: Arc<Activity>,
     outbox: Outbox,
-    pending: Arc<Pending>,
+    pending: Arc<PendingCalls>,
     round_trip: Arc<RoundTrip>,
     ping_sent: Option<Instant>,
     last_use: Instant,
@@ -268,7 +275,7 @@ struct Driver {
 }
 
 enum Event {
-    Received(Option<Result<Received, ReadError>>),
+    Received(Option<Result<ReceivedFrame, ReadError>>),
     Tick,
     WriterEnded(String),
 }
@@ -279,7 +286,7 @@ type LoopResult = Result<(), String>;
 impl Driver {
     async fn run(
         mut self,
-        frames: impl Stream<Item = Result<Received, ReadError>>,
+        frames: impl Stream<Item = Result<ReceivedFrame, ReadError>>,
         mut writer: Writer,
     ) {
         let mut frames = std::pin::pin!(frames);
@@ -334,6 +341,7 @@ impl Driver {
                 return Err(FrameError::Unexpected.to_string());
             }
         }
+
         self.stop_if_drained()
     }
 
@@ -369,7 +377,8 @@ impl Driver {
         Ok(())
     }
 
-    /// A quiet connection pings to measure the round trip, to stay open, and to learn whether a slow call has arrived.
+    /// Returns whether to send a ping. A connection with a keep-alive interval pings only to measure its first round trip,
+    /// to stay open, or to learn whether a slow call has arrived. Other connections always ping.
     fn is_ping_due(&self) -> bool {
         self.keep_alive.is_none_or(|keep_alive| {
             self.round_trip.smoothed().is_none()

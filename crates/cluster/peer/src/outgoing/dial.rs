@@ -18,6 +18,7 @@ pub(crate) async fn dial(
 ) -> Result<(Session, Transport), CallError> {
     let timings = &shared.timings;
     let address = &to.address;
+
     let started = Instant::now();
     let known_round_trip = shared.link_meter(to.expect).round_trip();
     let for_loss = retransmission_time(known_round_trip.unwrap_or_default());
@@ -29,8 +30,9 @@ pub(crate) async fn dial(
     if let Ok(own) = stream.local_addr() {
         shared.record_local_ip(own.ip());
     }
-    let limit = timings.handshake + retransmission_time(round_trip);
-    let limit = limit.min(limits::PEER_HANDSHAKE_TIMEOUT_MAX);
+
+    let limit = (timings.handshake + retransmission_time(round_trip))
+        .min(limits::PEER_HANDSHAKE_TIMEOUT_MAX);
     match timeout(limit, authenticate(shared, stream, to, lane)).await {
         Ok(Ok((session, transport))) => {
             shared.record_handshake(&session, transport.address.ip());

@@ -103,14 +103,18 @@ impl Link {
         if let Some(connection) = self.usable(expected) {
             return Ok(connection);
         }
+
+        // Share the error of an attempt that failed while this caller was waiting.
         if let Some(last) = &attempts.last
             && last.at >= wanted
             && last.expected == expected
         {
             return Err(last.error.clone());
         }
+
         self.count_short_life(&mut attempts.backoff);
         sleep_until(attempts.backoff.next()).await;
+
         match self.dial(expected).await {
             Ok(connection) => {
                 attempts.backoff.succeeded();

@@ -41,7 +41,8 @@ pub enum Frame {
         call: u64,
         body: Bytes,
     },
-    /// A request, if it has a service, or an answer. Only sent to nodes of version 16 and later.
+    /// A compressed request if `service` is set, and otherwise a compressed answer. Only sent to nodes of version 16 and
+    /// later.
     Compressed {
         call: u64,
         service: Option<u8>,
@@ -84,6 +85,7 @@ impl Frame {
         let FrameHeader { call, detail, .. } = header;
         let rate = NonZeroU8::new(detail).filter(|_| call == 0);
         let report = |role| rate.map(|it| Self::Receiving(role, Rate(it)));
+
         match header.kind {
             FrameKind::Request => Ok(Self::Request {
                 call,

@@ -26,10 +26,11 @@
 //! | 95.. | earlier boots | 16 bytes each |
 //! | then, from version 2 on | release | see [`Release`] |
 //!
-//! Version 2 differs from version 1 in nothing else, and a sender of it speaks both.
-//! A sender of a newer version may append fields and set more flags. A proof is empty without a cluster key, else 40 bytes:
-//! a random nonce of 24, a tag of 16. A welcome is the version that both will speak, 1 byte. A refusal is
-//! the code, 1 byte, and the reason in UTF-8.
+//! Version 2 differs from version 1 only in the release field, and a sender of version 2 speaks both. A sender of a newer
+//! version may append fields and set more flags.
+//!
+//! A proof is empty without a cluster key. Otherwise it has 40 bytes: a random nonce of 24 bytes and a tag of 16. A welcome
+//! has 1 byte, the version that both sides will speak. A refusal is the code (1 byte), followed by the reason in UTF-8.
 
 use bytes::Bytes;
 use catalog::PeerIdentity;

@@ -8,9 +8,10 @@ use crate::link_meter::Direction;
 use crate::outbox::Outbox;
 use crate::protocol::{Frame, Rate, Role};
 
-/// The wait for the rest of a frame after which progress is reported, and again after each such wait.
+/// The interval between progress reports while the reader waits for the rest of a frame.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// Beyond this, earlier measurements count half, so that the rate follows a link that changes.
+/// Once a burst has been measured for this long, its earlier measurements count half, so that the rate follows changes of
+/// the link.
 const MEASURED_TIME_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub(crate) struct TransitMeter {
 #[derive(Debug, Default)]
 struct Burst {
     bytes: usize,
-    /// The time spent waiting for them, without the wait for the first.
+    /// The time spent waiting for these bytes, not counting the wait for the first read.
     waited: Duration,
     /// The part of `waited` that no report covers yet.
     unreported: Duration,

@@ -21,20 +21,25 @@ impl Routes {
         let path = self.path(to);
         let silence_max = || SILENCE_MAX + direct.round_trip(to) * 2;
         let mut pause = silence_max();
+
         loop {
             let is_requested = timeout(pause, path.probe_requested()).await.is_ok();
             if !is_requested && !path.keep_monitoring() {
                 return;
             }
+
+            // A direct link that was heard from recently needs no probe, unless one was requested.
             let before = path.route();
-            let time_left = direct.silence(to);
-            let time_left = time_left.and_then(|silence| silence_max().checked_sub(silence));
+            let time_left = direct
+                .silence(to)
+                .and_then(|silence| silence_max().checked_sub(silence));
             if let Some(time_left) = time_left.filter(|_| !is_requested && before.relay().is_none())
             {
                 path.mark_reachable();
                 pause = time_left.max(PROBE_INTERVAL_MIN);
                 continue;
             }
+
             path.start_probe();
             let found = self.probe(&direct, to, before).await;
             if before.relay().is_none() && found.relay().is_some() {
@@ -43,6 +48,7 @@ impl Routes {
             }
             path.finish_probe(found);
             log_change(to, before, found);
+
             sleep(PROBE_INTERVAL_MIN).await;
             pause = match found {
                 Route::Unreachable => UNREACHABLE_INTERVAL,

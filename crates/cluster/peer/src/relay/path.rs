@@ -26,11 +26,11 @@ pub(super) struct Path {
     route: watch::Sender<Route>,
     probes_finished: watch::Sender<u64>,
     probe_requested: Notify,
-    usage: Mutex<Usage>,
+    usage: Mutex<PathUsage>,
 }
 
 #[derive(Debug, Default)]
-struct Usage {
+struct PathUsage {
     in_flight: usize,
     /// True if a call has ended without a direct response since the monitor last checked.
     has_unanswered: bool,

@@ -8,12 +8,12 @@ use model::limits;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream whose reads fail after [`limits::PEER_HANDSHAKE_BYTES_MAX`] bytes, unless the cap is lifted first.
-pub(crate) struct Capped<S> {
+pub(crate) struct CappedStream<S> {
     stream: S,
     bytes_left: Option<usize>,
 }
 
-impl<S> Capped<S> {
+impl<S> CappedStream<S> {
     pub(super) const fn new(stream: S) -> Self {
         Self {
             stream,
@@ -30,7 +30,7 @@ impl<S> Capped<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Capped<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CappedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -52,7 +52,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Capped<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Capped<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CappedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -79,7 +79,7 @@ mod tests {
     #[tokio::test]
     async fn reads_are_limited_until_the_cap_is_lifted() {
         let sent = vec![7; limits::PEER_HANDSHAKE_BYTES_MAX + 1];
-        let mut capped = Capped::new(sent.as_slice());
+        let mut capped = CappedStream::new(sent.as_slice());
         let mut read = Vec::new();
         assert!(capped.read_to_end(&mut read).await.is_err());
         assert_eq!(read.len(), limits::PEER_HANDSHAKE_BYTES_MAX);

@@ -17,6 +17,7 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
     let Some(inner) = inner else {
         return error.into();
     };
+
     let (code, by, reason) = match inner {
         Error::InvalidCertificate(why) => (
             RejectionCode::Certificate,
@@ -44,6 +45,7 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
         ),
         _ => return error.into(),
     };
+
     Rejection {
         code,
         reason,

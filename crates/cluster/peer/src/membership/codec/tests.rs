@@ -73,13 +73,13 @@ proptest! {
     #[test]
     fn messages_round_trip(header in header(), claims in prop::collection::vec(claim(), 0..20)) {
         let bytes = write(&header, &claims);
-        prop_assert_eq!(read(&bytes), Ok(Received::Protocol(header, claims)));
+        prop_assert_eq!(read(&bytes), Ok(DecodedMessage::Protocol(header, claims)));
     }
 
     #[test]
     fn a_superseded_message_round_trips(you in member_id(), by in member_id()) {
         let bytes = write_superseded(&you, &by);
-        prop_assert_eq!(read(&bytes), Ok(Received::Superseded { you, by }));
+        prop_assert_eq!(read(&bytes), Ok(DecodedMessage::Superseded { you, by }));
     }
 
     #[test]
@@ -98,11 +98,11 @@ proptest! {
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
         match read(&bytes) {
-            Ok(Received::Protocol(header, claims)) => {
+            Ok(DecodedMessage::Protocol(header, claims)) => {
                 let again = write(&header, &claims);
                 prop_assert!(again == bytes || header.message == Message::Announce);
             }
-            Ok(Received::Superseded { you, by }) => prop_assert_eq!(write_superseded(&you, &by), bytes),
+            Ok(DecodedMessage::Superseded { you, by }) => prop_assert_eq!(write_superseded(&you, &by), bytes),
             Err(_) => {}
         }
     }
@@ -137,7 +137,10 @@ fn an_announce_is_padded_with_zeros_only() {
     let mut bytes = write(&header, &[]);
     assert_eq!(bytes.len(), 78);
     bytes.resize(1000, 0);
-    assert_eq!(read(&bytes), Ok(Received::Protocol(header, Vec::new())));
+    assert_eq!(
+        read(&bytes),
+        Ok(DecodedMessage::Protocol(header, Vec::new()))
+    );
     bytes[900] = 1;
     assert_eq!(read(&bytes), Err(CodecError::TooLong));
 }
@@ -148,8 +151,8 @@ fn released_bytes_keep_their_meaning() {
         let it = read(&bytes).unwrap();
         (
             match &it {
-                Received::Protocol(header, claims) => write(header, claims),
-                Received::Superseded { you, by } => write_superseded(you, by),
+                DecodedMessage::Protocol(header, claims) => write(header, claims),
+                DecodedMessage::Superseded { you, by } => write_superseded(you, by),
             },
             format!("{it:?}"),
         )

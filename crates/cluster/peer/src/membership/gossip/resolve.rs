@@ -37,6 +37,7 @@ pub(super) async fn run<F>(
         if !member_list.is_empty() && !forward(&member_list, &found, &to).await {
             return;
         }
+
         let names = names(&member_list);
         let next = if names.is_empty() {
             member_lists.changed().await

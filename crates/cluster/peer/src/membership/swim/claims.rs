@@ -157,7 +157,8 @@ impl Swim {
         }
     }
 
-    /// Declares a suspected member down at once. One that is not suspected may only be refusing this node.
+    /// Handles a report that nothing listens on a member's port. A suspected member is declared down at once. Any other
+    /// member is left alone, because it may be refusing only this node's connections.
     pub(super) fn on_exit(&mut self, now: Instant, node: NodeId) {
         if let Some(row) = self
             .rows

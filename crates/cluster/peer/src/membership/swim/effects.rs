@@ -9,7 +9,7 @@ use super::claims::Suspicion;
 use super::timers::TimerKind;
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
-use crate::membership::codec::{self, Received};
+use crate::membership::codec::{self, DecodedMessage};
 
 #[derive(Debug, Default)]
 pub(super) struct Effects {
@@ -40,6 +40,7 @@ impl Swim {
             self.hurry_exchanges(now);
             self.changed = true;
         }
+
         let timers = std::mem::take(&mut self.effects.timers);
         let probed = timers.iter().find_map(|(_, timer)| match timer {
             Timer::SendIndirectProbe { probed_id, .. } => Some(probed_id.node),
@@ -61,13 +62,14 @@ impl Swim {
             };
             self.timers.add(now.after(after), due);
         }
+
         for (to, message) in std::mem::take(&mut self.effects.messages) {
             self.send(now, to, message);
         }
     }
 
     fn send(&mut self, now: Instant, to: MemberId, mut message: Vec<u8>) {
-        let Ok(Received::Protocol(header, _)) = codec::read(&message) else {
+        let Ok(DecodedMessage::Protocol(header, _)) = codec::read(&message) else {
             return;
         };
         if !self.member_list.contains_key(&to.node) {

@@ -118,6 +118,7 @@ impl Swim {
                 None
             }
         };
+
         let body = answer.as_ref().map(write);
         self.outputs.push_back(Output::Answer { ticket, body });
     }

@@ -7,14 +7,14 @@ use super::timers::TimerKind;
 use super::{ListedNode, ResolvedMember, Swim};
 use crate::datagram::MESSAGE_BYTES_MAX;
 use crate::membership::MemberId;
-use crate::membership::codec::{self, Received};
+use crate::membership::codec::{self, DecodedMessage};
 
 impl Swim {
     pub(super) fn on_message(&mut self, now: Instant, bytes: &[u8]) {
         match codec::read(bytes) {
             Err(_) => self.counters.malformed += 1,
-            Ok(Received::Superseded { you, by }) => self.on_superseded(now, &you, by),
-            Ok(Received::Protocol(header, claims)) => {
+            Ok(DecodedMessage::Superseded { you, by }) => self.on_superseded(now, &you, by),
+            Ok(DecodedMessage::Protocol(header, claims)) => {
                 self.on_protocol(now, bytes.len(), header, claims);
             }
         }
@@ -43,6 +43,7 @@ impl Swim {
             self.transmit(&from, codec::write_superseded(&from, &by));
             return;
         }
+
         self.hear(now, &header);
         if self.health.must_rejoin() {
             self.rejoin(now, from);
@@ -52,11 +53,13 @@ impl Swim {
         if !self.readdress(&mut header) {
             return;
         }
+
         let is_known = self.is_active(&from);
         self.answer_limit = (!is_known).then_some((from.node, length));
         let claims = self.filter_claims(now, Some(&from), claims);
         let mut touched: Vec<_> = claims.iter().map(|claim| claim.id().node).collect();
         touched.push(from.node);
+
         let mut message = codec::write(&header, &claims);
         if message.len() > MESSAGE_BYTES_MAX {
             // Earlier releases may send longer messages than foca accepts, so apply the claims separately.
@@ -67,6 +70,7 @@ impl Swim {
         }
         self.drive(now, |engine, effects| engine.handle_data(&message, effects));
         self.answer_limit = None;
+
         self.refresh(now, &touched);
         self.remind(now, &from);
     }
@@ -126,26 +130,28 @@ impl Swim {
             .iter()
             .filter(|listed| listed.id != self.me.node)
         {
-            let known = before.get(&listed.id);
-            self.changed |= known.is_none();
-            let is_awaited = known.is_some_and(|known| known.is_awaited);
-            let has_come = known.is_some_and(|known| known.process != listed.process);
+            let previous = before.get(&listed.id);
+            self.changed |= previous.is_none();
+            let is_awaited = previous.is_some_and(|it| it.is_awaited);
+            let has_come = previous.is_some_and(|it| it.process != listed.process);
             if let Some(address) = listed.address.filter(|_| is_awaited && has_come) {
                 awaited.push(MemberId::unknown(listed.id, address));
             }
+
             self.member_list.insert(
                 listed.id,
                 ListedNode {
                     address: listed.address,
                     process: listed.process,
                     is_awaited: is_awaited && !has_come,
-                    listed_at: known.map_or(now, |known| known.listed_at),
-                    link_suspected: known.is_some_and(|known| known.link_suspected),
-                    transport: known.map(|known| known.transport).unwrap_or_default(),
-                    latency: known.map(|known| known.latency).unwrap_or_default(),
+                    listed_at: previous.map_or(now, |it| it.listed_at),
+                    link_suspected: previous.is_some_and(|it| it.link_suspected),
+                    transport: previous.map(|it| it.transport).unwrap_or_default(),
+                    latency: previous.map(|it| it.latency).unwrap_or_default(),
                 },
             );
         }
+
         for gone in before.keys() {
             if !self.member_list.contains_key(gone) {
                 self.forget(now, *gone);
@@ -153,10 +159,12 @@ impl Swim {
         }
         let config = self.profile.config(self.member_list.len() + 1);
         self.drive(now, |engine, _| engine.set_config(config));
+
         // Contact the processes whose messages were ignored before the catalog registered them.
         for member in awaited {
             self.announce(now, member);
         }
+
         if self.engine.num_members() == 0 {
             self.timers.remove(&TimerKind::Seek);
             self.timers.add(now, TimerKind::Seek);

@@ -1,8 +1,8 @@
 //! Lengthens the timeouts for distant members.
 //!
-//! The profile suits a data centre. On a longer link every ack would be late, and the indirect probes and refutations
-//! that follow would fill a slow link. So each member's timeouts grow with its round-trip time, which late acks reveal
-//! too. Other members keep their timeouts.
+//! The default timings suit a data centre. On a high-latency link every ack would be late, and the resulting indirect
+//! probes and refutations would saturate a slow link. So the timeouts for each member grow with that member's round-trip
+//! time, which is measured from late acks too. The timeouts for other members do not change.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use super::timers::TimerKind;
 use super::{ListedNode, Swim};
 use crate::membership::MemberId;
 
-/// The probes whose acks still count as samples.
+/// The number of recent probes whose acks still count as round-trip samples.
 const PROBES_REMEMBERED: usize = 32;
-/// Acks that arrive this close together have waited for the same pause, and count as one sample.
+/// Acks that arrive within this interval were delayed by the same stall, and count as one sample.
 const BURST: Duration = Duration::from_millis(100);
 /// A longer round trip indicates a fault, not distance.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(4);
@@ -71,7 +71,8 @@ impl SentProbes {
 }
 
 impl Swim {
-    /// Takes a sample from a direct ack, however late it is. A surprising one is checked at once.
+    /// Takes a round-trip sample from a direct ack, however late it is. If the sample is unexpectedly long, sends another
+    /// ping at once to confirm it.
     pub(super) fn measure_latency(&mut self, now: Instant, from: MemberId, number: u8) {
         let sent = self.sent_probes.take(from.node, number);
         let Some(sent) = sent else {
@@ -88,14 +89,14 @@ impl Swim {
         }
     }
 
-    /// Sends a ping that is no probe: a missing ack raises no suspicion.
+    /// Sends a ping that is not a probe, so a missing ack raises no suspicion.
     pub(super) fn ping(&mut self, now: Instant, to: MemberId, number: u8) {
         self.sent_probes.add(now, to.node, number);
         self.send_message(to, Message::Ping(number), &[]);
     }
 
-    /// Returns whether to send a message that only carries updates. A distant member gets one in each round trip,
-    /// because more would repeat what is still on its way.
+    /// Returns whether to send a message that carries only updates. A distant member gets at most one per round trip,
+    /// because further messages would repeat updates that are still in flight.
     pub(super) fn may_gossip(&mut self, now: Instant, to: NodeId) -> bool {
         let Some(ListedNode { latency, .. }) = self.member_list.get_mut(&to) else {
             return false;
@@ -124,7 +125,8 @@ impl Swim {
         usual.max(self.round_trip_to(target) * round_trips)
     }
 
-    /// Gives an answered probe its usual timers back, so that a distant member hardly delays the next probe.
+    /// Resets the timers of an acked probe to their usual lengths, so that probing a distant member hardly delays the next
+    /// probe.
     pub(super) fn shorten_probe(&mut self, now: Instant, took: Duration) {
         let due = |usual: Duration| Some(now.after(usual.saturating_sub(took)));
         let ack = due(self.profile.probe_rtt);

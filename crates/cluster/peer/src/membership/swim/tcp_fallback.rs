@@ -10,7 +10,7 @@ use model::{Instant, NodeId};
 use super::exchange::{Body, write};
 use super::{Output, Swim};
 use crate::membership::MemberId;
-use crate::membership::codec::{self, Received};
+use crate::membership::codec::{self, DecodedMessage};
 
 /// Consecutive probes acked only over TCP, after which every message is also sent over TCP.
 const PROBES_UNTIL_ALL: u8 = 2;
@@ -105,7 +105,7 @@ impl Swim {
     /// Handles a message from an incoming call, and returns the replies to its sender.
     pub(super) fn on_called(&mut self, now: Instant, message: &[u8]) -> Vec<Bytes> {
         let sender = match codec::read(message) {
-            Ok(Received::Protocol(header, _)) => Some(header.src.node),
+            Ok(DecodedMessage::Protocol(header, _)) => Some(header.src.node),
             _ => None,
         };
         self.reply = sender.map(|to| Reply {

@@ -8,7 +8,7 @@ use model::{BootId, Incarnation};
 
 use super::*;
 use crate::datagram::MESSAGE_BYTES_MAX;
-use crate::membership::codec::{self, Received};
+use crate::membership::codec::{self, DecodedMessage};
 use crate::membership::view::Liveness;
 
 fn id(node: u16, incarnation: u64) -> MemberId {
@@ -141,7 +141,7 @@ fn an_announce_is_as_long_as_the_longest_answer() {
     let answers = sent_to(&mut swim, at(3), 1, announce);
     let feed = codec::read(&answers[0]);
     assert!(
-        matches!(feed, Ok(Received::Protocol(header, claims)) if header.message == Message::Feed && claims.len() == 3)
+        matches!(feed, Ok(DecodedMessage::Protocol(header, claims)) if header.message == Message::Feed && claims.len() == 3)
     );
 }
 
@@ -350,7 +350,7 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     let notified_of_suspicion = |outputs: Vec<Output>| {
         let notified = |output: &Output| match output {
             Output::Send { to, message, .. } => match codec::read(message) {
-                Ok(Received::Protocol(_, claims)) => claims
+                Ok(DecodedMessage::Protocol(_, claims)) => claims
                     .iter()
                     .any(|claim| claim.state() == State::Suspect)
                     .then_some(*to),

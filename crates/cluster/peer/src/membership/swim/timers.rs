@@ -51,7 +51,8 @@ impl Timers {
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Moves each timer for which `earlier` returns a time before its own. Equal times keep the order of insertion.
+    /// Moves each timer forward to the time that `earlier` returns for it, if that is before its deadline. Timers with
+    /// equal deadlines keep their order of insertion.
     pub(super) fn advance(&mut self, earlier: impl Fn(&TimerKind) -> Option<Instant>) {
         let due = std::mem::take(&mut self.due).into_iter();
         self.due = due

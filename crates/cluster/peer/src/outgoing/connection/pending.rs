@@ -24,7 +24,7 @@ pub(super) enum CallFailure {
 type Answer = Result<Bytes, CallFailure>;
 
 #[derive(Debug, Default)]
-pub(super) struct Pending(Mutex<State>);
+pub(super) struct PendingCalls(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -34,7 +34,7 @@ struct State {
     closed: Option<String>,
 }
 
-impl Pending {
+impl PendingCalls {
     pub(super) fn is_open(&self) -> bool {
         self.0.lock().closed.is_none()
     }
@@ -111,7 +111,7 @@ impl Pending {
 
 /// A pending call. Dropping it cancels the call, on the peer too.
 pub(super) struct PendingCall<'a> {
-    pending: &'a Pending,
+    pending: &'a PendingCalls,
     outbox: &'a Outbox,
     ticket: Arc<Ticket>,
     call: u64,
