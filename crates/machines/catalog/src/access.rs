@@ -16,10 +16,10 @@ pub const ANONYMOUS: &str = "anonymous";
 /// and the password hashes, placeholders and operations that Mosquitto's files need.
 pub const VERSION_OF_IMPORTS: u8 = 21;
 
-/// The limit on users before [`VERSION_OF_MQTT`]. Nodes of earlier releases refuse more, and all nodes must apply a command
-/// alike.
+/// The limit on users before [`VERSION_OF_MQTT`]. Earlier releases refuse more users, and all nodes must get the same
+/// result from a command.
 pub const EARLIER_USERS_MAX: usize = 10_000;
-/// The limit on users from then on, and before [`VERSION_OF_IMPORTS`].
+/// The limit on users from [`VERSION_OF_MQTT`] on, and before [`VERSION_OF_IMPORTS`].
 pub const USERS_BEFORE_IMPORTS_MAX: usize = 100_000;
 
 /// Returns the version from which a catalog can have this many users and rules.

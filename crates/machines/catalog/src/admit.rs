@@ -62,7 +62,7 @@ impl Catalog {
         let Some(node) = self.node(id) else {
             return Ok(());
         };
-        // The certificate proves only the id. All else in a claim may be forged.
+        // The certificate proves only the node id. The rest of a claim may be forged.
         if node.is_edge() && !claim.is_edge() {
             return Err(crate::edge::not_a_hub(id));
         }

@@ -39,6 +39,7 @@ impl Catalog {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {
             return Err(Refusal::Founding);
         }
+
         match command {
             Command::Found { cluster } => self.found(*cluster),
             Command::Register(registration) => self.register(registration),

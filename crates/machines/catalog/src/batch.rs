@@ -6,10 +6,10 @@ use model::limits::{COMMAND_BYTES_MAX, USER_NAME_BYTES_MAX};
 
 use crate::{Catalog, Command, CommandOutcome, Refusal};
 
-/// Leaves room for a guard, which has a user's name and a digest.
+/// The size limit of a batch. It leaves room for a guard, which holds a user's name and a digest.
 const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - USER_NAME_BYTES_MAX - 64;
 
-/// Commands that add or change users and rules. They take effect together or not at all, and each counts a revision.
+/// Commands that add or change users and rules. They take effect atomically, and each increments the revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandBatch(pub(crate) Vec<Command>);
 
@@ -17,7 +17,7 @@ impl CommandBatch {
     /// Packs commands into batches that fit the Raft log, in their order.
     ///
     /// # Panics
-    /// Unless each is a [`Command::SwapUser`] or [`Command::PutAcl`].
+    /// Panics if a command is neither a [`Command::SwapUser`] nor a [`Command::PutAcl`].
     pub fn pack(commands: Vec<Command>) -> Vec<Self> {
         let mut batches = Vec::<Self>::new();
         let mut bytes = 0;
@@ -45,8 +45,8 @@ impl CommandBatch {
 }
 
 impl Catalog {
-    /// Refuses a batch of which only a part changes anything. A confined edge node could not tell which part that is, and
-    /// would count other revisions than the hubs.
+    /// Applies a batch atomically. Refuses it if only some of its commands change anything: a confined edge node could not
+    /// tell which ones, so its revision would diverge from that of the hubs.
     pub(crate) fn apply_batch(&mut self, batch: &CommandBatch) -> Result<CommandOutcome, Refusal> {
         let mut next = self.clone();
         for command in &batch.0 {

@@ -54,15 +54,15 @@ const FORMAT_QUOTAS: u8 = 12;
 const FORMAT_DELETIONS: u8 = 13;
 
 #[derive(Debug)]
-pub(crate) struct Compact;
+pub(crate) struct CatalogFormat;
 
-impl Format for Compact {
+impl Format for CatalogFormat {
     const NAME: &str = "the catalog's format";
     const VARINTS: bool = true;
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Compact>;
-pub(crate) type Writer = wire::codec::Writer<Compact>;
+type Reader<'a> = wire::codec::Reader<'a, CatalogFormat>;
+pub(crate) type Writer = wire::codec::Writer<CatalogFormat>;
 
 impl Command {
     pub fn encode(&self) -> Vec<u8> {
@@ -117,11 +117,11 @@ impl Catalog {
     }
 }
 
-fn encode(value: &impl Coded<Compact>) -> Vec<u8> {
+fn encode(value: &impl Coded<CatalogFormat>) -> Vec<u8> {
     Writer::default().u8(VERSION).put(value).finish()
 }
 
-fn decode<T: Coded<Compact>>(bytes: &[u8], bytes_max: usize) -> Result<T, DecodeError> {
+fn decode<T: Coded<CatalogFormat>>(bytes: &[u8], bytes_max: usize) -> Result<T, DecodeError> {
     open(bytes, VERSION, bytes_max)?.last()
 }
 

@@ -168,8 +168,8 @@ pub enum Command {
         /// Allows removing the last user, which opens the cluster to every client.
         may_be_last: bool,
     },
-    /// Stands for a change of a user in the log of an edge node that may not have its credential. Never proposed, and not
-    /// idempotent: it counts a revision, as the change did.
+    /// Replaces a change of a user in the log of an edge node that may not receive that user's credential. It is never
+    /// proposed. It is not idempotent either: it increments the revision, as the original change did.
     WithholdUser {
         name: String,
     },
@@ -208,8 +208,8 @@ pub enum Command {
         topic: TopicId,
         ends: Vec<FinalOffset>,
     },
-    /// Lets partitions of a successor start before its predecessors have closed them, with a jump of the offset. Skips
-    /// those whose start is known.
+    /// Lets partitions of a successor start before the predecessors have closed them, by jumping to a higher offset. Skips
+    /// the partitions whose start offset is already known.
     JumpOffsets {
         topic: TopicId,
         partitions: Vec<PartitionIndex>,

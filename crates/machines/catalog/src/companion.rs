@@ -1,7 +1,8 @@
 //! Changes a topic and its companion in one command. The companion is the compacted topic with its retained MQTT messages.
 //!
-//! A companion's id derives from its topic's, and the catalog never reuses an id. A deletion uses up the next one, so the catalog
-//! refuses the companion of a node that has not learned of the deletion yet.
+//! A companion's id is derived from its topic's id, and the catalog never reuses an id. Deleting a topic also marks the
+//! next companion id as used. So the catalog refuses a companion that a node proposes before it has learned of the
+//! deletion.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -25,8 +26,8 @@ const UNLIMITED: u64 = (1 << 53) - 1;
 
 /// The settings of a new companion. Stored commands imply them, so they must never change.
 ///
-/// A retained message never ages out, and is as large as its topic allows. Segments are small, because compaction leaves the newest
-/// one alone.
+/// A retained message never expires, and may be as large as its topic allows. Segments are small, because compaction skips
+/// the newest segment.
 pub const COMPANION_SETTINGS: TopicSettings = TopicSettings {
     retention: Some(Duration::from_millis(UNLIMITED)),
     retention_bytes: Some(UNLIMITED),
@@ -42,7 +43,7 @@ impl Command {
     /// Returns the command that also applies to the topic's companion.
     ///
     /// # Panics
-    /// Unless the command creates, switches or deletes a topic.
+    /// Panics if the command does not create, switch or delete a topic.
     #[must_use]
     pub fn with_companion(self) -> Self {
         assert!(matches!(
@@ -93,7 +94,8 @@ impl Catalog {
         Ok(outcome)
     }
 
-    /// Also deletes the successor of a topic that has changed since the proposer saw it.
+    /// Deletes a topic and its companion. If the topic was superseded after the proposer saw it, deletes its latest
+    /// successor.
     fn delete_with_companion(&mut self, id: TopicId) -> Result<CommandOutcome, Refusal> {
         let id = self.newest(id);
         let Some(topic) = self.topic_by_id(id).cloned() else {
@@ -148,7 +150,8 @@ impl Catalog {
     }
 
     fn id_after(&self, id: TopicId) -> TopicId {
-        // An edge node may still have a companion that the cluster has lost in a rollback.
+        // Salt the id with the time of the last rollback, because an edge node may still have a companion that the cluster
+        // lost in it.
         let salt = self.rolled_back_at().unwrap_or_default().as_millis();
         let bits = u128::from_be_bytes(*id.as_bytes());
         let high = mix((bits >> u64::BITS) as u64 ^ salt.unsigned_abs());
@@ -157,7 +160,8 @@ impl Catalog {
     }
 }
 
-/// Returns the places of a companion, which in leader mode has one partition beside its topic's first.
+/// Returns the replica sets of a companion. In leader mode it has one partition, on the same nodes as its topic's first
+/// partition.
 fn first_place(topic: &Topic) -> Vec<Vec<NodeId>> {
     match topic.mode {
         Mode::Leader => Vec::from_iter(topic.partitions.first().map(|it| it.replicas.clone())),
@@ -165,8 +169,8 @@ fn first_place(topic: &Topic) -> Vec<Vec<NodeId>> {
     }
 }
 
-/// Returns the creation time of a successor, from `earliest` on. Its offsets after a jump derive from that second, and must exceed
-/// those after a jump of its predecessor.
+/// Returns the creation time for a successor, which is at least `earliest`. The offsets after a jump are derived from the
+/// second of that time, and must exceed those after a jump of the predecessor.
 pub fn successor_time(predecessor: Timestamp, earliest: Timestamp) -> Timestamp {
     earliest.max(predecessor.after(Duration::from_secs(2)))
 }

@@ -9,14 +9,15 @@ use sorted::SortedMap;
 
 use crate::{Catalog, Properties, Refusal};
 
-/// The property that has the value [`CONSUMED`] in a topic which deletes what all its groups and queues have finished.
+/// The property that selects the retention policy. With the value [`CONSUMED`], a topic deletes the records that all its
+/// groups and queues have finished.
 pub const RETENTION_POLICY: &str = "retention.policy";
 pub const CONSUMED: &str = "consumed";
 /// The offsets before which every node deletes its replicas of a topic's origin logs: `PARTITION:OFFSET`, joined by commas.
 /// An update only raises them, so that concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
-/// The time at which a client last deleted records of the topic, in milliseconds. It tells backups to keep their copy of them,
-/// and nodes with copies of predecessors to ask the leaders for their new starts.
+/// The time at which a client last deleted records of the topic, in milliseconds. It signals backups to keep their copy of
+/// those records. It also signals nodes with replicas of predecessors to ask the leaders for the new start offsets.
 pub const DELETED_AT_PROPERTY: &str = "hark.deleted_at";
 
 impl Catalog {

@@ -10,21 +10,22 @@ use model::TopicName;
 
 use crate::Catalog;
 
-/// Begins the name of a property whose rest is the name of a source, or [`UNLISTED`].
+/// The prefix of a property name that records a source. The rest of the name is the source topic's name, or [`UNLISTED`].
 pub const FAILED_SOURCE_PREFIX: &str = "hark.from.";
 
 /// Stands for the sources that did not fit.
 const UNLISTED: &str = "*";
-/// Leaves most of a topic's properties to its settings.
+/// The size limit of these properties, which leaves most of a topic's property space for its settings.
 const SOURCES_BYTES_MAX: usize = 768;
 
 impl Catalog {
-    /// Returns the sources of a topic. `None` stands for those that are not listed.
+    /// Returns the sources of a topic. An item of `None` stands for the sources that did not fit in the list.
     pub fn failed_sources(&self, topic: &TopicName) -> impl Iterator<Item = Option<TopicName>> {
         self.source_names(topic).map(|name| name.parse().ok())
     }
 
-    /// Returns the properties that `failed` lacks to hold copies from `source`, which may be a failed topic itself.
+    /// Returns the properties to add to `failed` before it can hold messages copied from `source`. If `source` is itself a
+    /// failed topic, its own sources are included.
     pub fn missing_failed_sources(&self, failed: &TopicName, source: &TopicName) -> Vec<String> {
         let mut known = Vec::from_iter(self.source_names(failed));
         let count = known.len();

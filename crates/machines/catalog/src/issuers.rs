@@ -12,7 +12,7 @@ use crate::{AclEntry, Catalog, CommandOutcome, ExceededLimit, Refusal};
 
 /// Adds issuers, rules for their users and roles, and `{user}` in the names of topics, groups and transactional ids.
 pub const VERSION_OF_ISSUERS: u8 = 21;
-/// Begins the principal of a role, which is `role:ISSUER:ROLE`.
+/// The prefix of a role's principal, which has the form `role:ISSUER:ROLE`.
 pub const ROLE_PREFIX: &str = "role:";
 
 const ISSUERS_MAX: usize = 100;
@@ -21,7 +21,8 @@ const ISSUER_BYTES_MAX: usize = 48 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issuer {
-    /// Begins the names of its users, which are `NAME:SUBJECT`. No stored user's name begins like that.
+    /// The prefix of the names of the issuer's users, which have the form `NAME:SUBJECT`. No stored user's name has this
+    /// prefix.
     pub name: String,
     pub settings: IssuerSettings,
     /// The last usable keys. They do not expire, so logins work while the issuer is down.

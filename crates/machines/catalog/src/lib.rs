@@ -118,7 +118,7 @@ pub struct Catalog {
     loads: Arc<Loads>,
     /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
-    /// The number of those, for the creators who have most. Counted from version 21 on.
+    /// The number of deleted topic ids per creator, kept only for the creators with the most. Counted from version 21 on.
     deleted_by_creator: Map<String, u32>,
     next_slot: u32,
     next_producer_id: u64,
@@ -146,7 +146,7 @@ pub struct Catalog {
     initial_partitions: Map<TopicId, u32>,
     rolled_back: Option<Rollback>,
     confinements: Map<NodeId, Confinement>,
-    /// Has no empty entry.
+    /// The quotas by user name. No entry is empty.
     quotas: Map<String, quota::Quotas>,
     touched: RecentChanges,
 }

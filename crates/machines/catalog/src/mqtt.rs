@@ -84,9 +84,13 @@ impl Catalog {
         let name = name.as_str();
         let filter = parse_mqtt_filter(filter)?;
         let name_bytes_max = TOPIC_NAME_BYTES_MAX - RETAINED_SUFFIX.len();
+
         let claims = &self.properties.mqtt_claims;
-        let overlapping = claims.iter().find(|(_, other)| other.overlaps(&filter));
-        let overlapping = overlapping.and_then(|(id, it)| Some((self.topic_by_id(*id)?, it)));
+        let overlapping = claims
+            .iter()
+            .find(|(_, other)| other.overlaps(&filter))
+            .and_then(|(id, other)| Some((self.topic_by_id(*id)?, other)));
+
         Err(Refusal::Invalid(if name == DEFAULT_TOPIC {
             format!(
                 "topic '{DEFAULT_TOPIC}' has all MQTT names that no other topic claims, so it takes no MQTT filter"

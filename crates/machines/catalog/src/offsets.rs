@@ -58,7 +58,7 @@ impl Catalog {
         last.unwrap_or(LogSpan::Absent)
     }
 
-    /// Returns the spans of a partition in consecutive links of a chain, which begin with its oldest one.
+    /// Returns the spans of a partition in consecutive links of a chain. `links` must begin with the chain's oldest link.
     pub fn spans_in(
         &self,
         links: impl Iterator<Item = TopicId>,
@@ -68,7 +68,8 @@ impl Catalog {
             .map(move |(topic, first)| self.span_from(PartitionId { topic, index }, first))
     }
 
-    /// Returns the form of a log's end in a command. Readers of release 0.4.0 pass an empty origin log only if that is 0.
+    /// Returns the value that a command must carry for a log's end. That is 0 for an empty origin log, because readers of
+    /// release 0.4.0 move past an empty origin log only if its end is 0.
     pub fn end_to_store(&self, log: PartitionId, end: Offset) -> Offset {
         let topic = self.topic_by_id(log.topic);
         let is_origin_log = topic.is_some_and(|it| it.mode == Mode::Gossip);
@@ -86,7 +87,8 @@ impl Catalog {
         last.is_none_or(|(_, first)| first.is_none())
     }
 
-    /// Returns each link with the offset at which its predecessors have left a partition, unless one of them is still open.
+    /// Returns each link with the offset at which the partition starts in it. The offset is `None` while it depends on a
+    /// predecessor that is still open.
     fn starts_in(
         &self,
         links: impl Iterator<Item = TopicId>,
@@ -135,7 +137,8 @@ impl Catalog {
             return LogSpan::Absent;
         }
 
-        // A clock that is years behind gives a jump that the log has passed. A leader has no late records, so it needs no limit.
+        // If the clock was years behind, the log may already be past the jump offset. A log with a leader never has late
+        // records, so it then gets no limit.
         let jump = jump_offset_at(succession.since);
         let has_leader = topic.is_some_and(|it| it.mode == Mode::Leader);
         let is_passed = has_leader && jump <= first.unwrap_or_default();
@@ -144,7 +147,7 @@ impl Catalog {
             (None, _) => open,
             (Some(end), Some(_)) => open.closed_at(end),
             (Some(UNWRITTEN_END), None) => LogSpan::Absent,
-            // An origin log that is written before its start is known has jumped.
+            // The origin log was written before its start offset was known, so it began at the jump offset.
             (Some(end), None) => LogSpan::Closed {
                 first: topic.map_or(end, |it| it.jump_offset().min(end)),
                 end,

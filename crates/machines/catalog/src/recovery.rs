@@ -17,6 +17,7 @@ impl Catalog {
     #[must_use]
     pub fn recovered(mut self, survivor: NodeId, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);
+
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         let nodes = Arc::make_mut(&mut self.nodes);
         for id in others.into_iter().filter(|id| *id != survivor) {
@@ -24,6 +25,7 @@ impl Catalog {
                 Arc::make_mut(node).fenced = true;
             }
         }
+
         let is_shared =
             |state: &PartitionState| state.isr.contains(&survivor) && state.replicas.len() > 1;
         let topics: Vec<Arc<Topic>> = self.topics().cloned().collect();
@@ -42,6 +44,7 @@ impl Catalog {
                 }
             });
         }
+
         self.skip_producer_ids();
         self.revision = self.revision.saturating_add(1);
         self

@@ -24,7 +24,8 @@ const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rollback {
     pub at: Timestamp,
-    /// The node that noticed it, and its incarnation in its copy. The lost history begins with its next one.
+    /// The node that noticed the rollback. `incarnation` is its incarnation in the restored copy, and the lost history
+    /// begins with its next incarnation.
     pub node: NodeId,
     pub incarnation: Incarnation,
 }
@@ -57,7 +58,8 @@ impl Catalog {
         self.rolled_back
     }
 
-    /// Returns true if a node that the last rollback has forgotten may have had this node's slot, in a topic created at `since`.
+    /// Returns true if this node's slot may have belonged to another node that the last rollback has forgotten. That is
+    /// possible if the topic, created at `since`, is older than the rollback, and this node joined after the rollback.
     pub fn may_reuse_slot(&self, node: NodeId, since: Timestamp) -> bool {
         let joined = self.node(node).map(|it| it.joined);
         self.rolled_back_at()

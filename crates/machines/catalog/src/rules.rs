@@ -81,14 +81,14 @@ impl Catalog {
 }
 
 impl RuleSet {
-    /// The rule must be new.
+    /// Adds a rule, which must be new.
     pub(crate) fn insert(&mut self, rule: AclEntry) {
         self.mqtt += usize::from(is_mqtt(&rule));
         self.bytes += size(&rule);
         self.entries.insert_mut(rule);
     }
 
-    /// The rules must be present.
+    /// Removes rules, which must be present.
     pub(crate) fn remove(&mut self, rules: Vec<AclEntry>) {
         for rule in rules {
             self.mqtt -= usize::from(is_mqtt(&rule));

@@ -35,8 +35,8 @@ impl LogSpan {
         }
     }
 
-    /// Returns an offset that no record of the log reaches, which is 0 if it is empty. Records that an origin log holds from there on
-    /// are late, and move to the successor.
+    /// Returns an exclusive upper bound on the log's offsets, or 0 if the log is empty. Records that an origin log holds at
+    /// or after this offset are late, and move to the successor.
     pub fn limit(self) -> Offset {
         match self {
             Self::Pending { limit } | Self::Open { limit, .. } => limit,

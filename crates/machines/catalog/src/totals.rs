@@ -1,4 +1,5 @@
-//! The amounts that topics take of the limits of a cluster: in all, by creator, and for a command.
+//! Measures how much of the cluster's limits topics use: in total, per creator, and for the topics that a command would
+//! add.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -51,7 +52,7 @@ impl TopicTotals {
         }
     }
 
-    /// Sets the partitions, and the replicas to those of the node that gets most.
+    /// Sets `partitions` to the number of places, and `replicas` to the largest number that any one node would get.
     fn placed(self, places: &[Vec<NodeId>]) -> Self {
         let mut by_node = SortedMap::<NodeId, usize>::new();
         for node in places.iter().flatten() {
@@ -94,6 +95,7 @@ impl Catalog {
             let totals = all.entry(creator.as_str()).or_default();
             totals.topics += 1;
             totals.property_bytes += size(properties);
+
             let ids = self.ids_of(*id);
             for link in ids.iter().filter_map(|id| self.topic_by_id(*id)) {
                 let copies = link.partitions.first().map_or(0, |it| it.replicas.len());
@@ -104,9 +106,11 @@ impl Catalog {
                 };
             }
         }
+
         for (creator, count) in &self.deleted_by_creator {
             all.entry(creator.as_str()).or_default().deleted_links = *count as usize;
         }
+
         let hubs = self.hubs().count().max(1);
         for totals in all.values_mut() {
             totals.replicas = totals.replicas.div_ceil(hubs);
@@ -123,6 +127,7 @@ impl Catalog {
             topics: 1,
             ..TopicTotals::of_link(mode)
         };
+
         match command {
             Command::CreateTopic {
                 id,
@@ -170,8 +175,9 @@ impl Catalog {
         }
     }
 
-    /// Counts the ids of a topic that is about to be deleted towards its creator. Only the largest counts are kept: a new
-    /// creator takes over the smallest (Space-Saving, by Metwally and others, 2005).
+    /// Adds the ids of a topic that is about to be deleted to its creator's count. Only the largest counts are kept: when
+    /// the table is full, a new creator replaces the smallest entry and inherits its count (Space-Saving, by Metwally and
+    /// others, 2005).
     pub(crate) fn count_deletion(&mut self, topic: TopicId) {
         let creator = self.creator_of(topic).map(String::from);
         let Some(creator) = creator.filter(|_| self.version >= VERSION_OF_QUOTAS) else {

@@ -1,8 +1,9 @@
 //! The protocol version that each node supports.
 //!
-//! A node announces its version in its boot id: 7 random bytes, its memory for topics, a byte of flags, [`MARKER`], and the
-//! version. So the catalog records it with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely
-//! random and announce nothing. See `docs/decisions/2026-12-26-versions.md`.
+//! A node announces its version in its boot id, which consists of 7 random bytes, its memory for topics, a byte of flags,
+//! [`MARKER`], and the version. The catalog therefore records the version with every registration, in bytes that earlier
+//! releases store unchanged. The boot ids of those releases are entirely random and announce nothing. See
+//! `docs/decisions/2026-12-26-versions.md`.
 
 use model::BootId;
 

@@ -35,6 +35,7 @@ impl Catalog {
             let message = format!("a credential has at most {CREDENTIAL_BYTES_MAX} bytes");
             return Err(Refusal::Invalid(message));
         }
+
         let (count_max, bytes_max) = match self.version {
             VERSION_OF_IMPORTS.. => (USERS_MAX, USER_BYTES_MAX),
             VERSION_OF_MQTT => (USERS_BEFORE_IMPORTS_MAX, USER_BYTES_MAX),
@@ -46,12 +47,14 @@ impl Catalog {
             None => check_count("users", self.user_count(), count_max).map(|()| 0)?,
         };
         let bytes = self.user_bytes - replaced + user.size();
-        // A token can be revoked even in a cluster that exceeded the limit before it applied.
+        // A cluster may have exceeded the limit before it was introduced. Accept changes that do not add bytes, so that
+        // tokens can still be revoked there.
         if bytes > bytes_max.max(self.user_bytes) {
             return Err(limit(format!(
                 "the users of a cluster have at most {bytes_max} bytes of names, keys and tokens; delete users or revoke tokens that are no longer needed"
             )));
         }
+
         self.user_bytes = bytes;
         let name = user.name.as_str().into();
         self.users.insert_mut(name, Arc::new(user.clone()));

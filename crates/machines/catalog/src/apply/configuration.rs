@@ -26,11 +26,13 @@ impl Catalog {
         self.check_compaction(new.id, new.is_compacted)?;
         check_retention_policy(&new.properties, new.is_compacted)?;
         self.properties.check(new.id, &new.properties)?;
+
         // If the id or the name is in use, `create` gives the response.
         let is_new = !self.is_id_used(new.id) && self.topic(&new.name).is_none();
         if let Some(filter) = new.properties.get(MQTT_CLAIM_PROPERTY).filter(|_| is_new) {
             self.check_mqtt_claim(&new.name, filter)?;
         }
+
         let created = self.create(&NewTopic {
             id: new.id,
             name: &new.name,
@@ -42,6 +44,7 @@ impl Catalog {
             places: Placement::Explicit(&new.places),
             fixed: new.replication.copies,
         })?;
+
         if !is_retry {
             self.put_replication(new.id, new.replication);
             set_membership(&mut self.compacted, new.id, new.is_compacted);
@@ -67,6 +70,7 @@ impl Catalog {
                 None => properties.remove(name),
             };
         }
+
         if properties.get(MQTT_CLAIM_PROPERTY) != self.properties_of(id).get(MQTT_CLAIM_PROPERTY) {
             let message = "a topic's MQTT filter is fixed at creation";
             return Err(Refusal::Invalid(message.to_string()));
@@ -76,13 +80,15 @@ impl Catalog {
         self.check_compaction(id, is_compacted)?;
         check_retention_policy(&properties, is_compacted)?;
         self.properties.check(id, &properties)?;
-        if settings == topic.settings
+
+        let is_unchanged = settings == topic.settings
             && replication == self.replication_of(id)
             && is_compacted == self.is_compacted(id)
-            && properties == *self.properties_of(id)
-        {
+            && properties == *self.properties_of(id);
+        if is_unchanged {
             return Ok(CommandOutcome::Topic(topic));
         }
+
         self.put_replication(id, replication);
         self.properties.put(id, properties);
         for id in self.ids_of(id) {
@@ -100,6 +106,7 @@ impl Catalog {
         let topic = self.current_topic(id)?;
         let added = u32::try_from(places.len()).unwrap_or(u32::MAX);
         let count = first.saturating_add(added);
+
         if topic.mode != Mode::Leader || topic.name.is_internal() {
             let message = "only a user topic in leader mode can gain partitions";
             return Err(Refusal::Invalid(message.to_string()));
@@ -107,16 +114,20 @@ impl Catalog {
         if count > PARTITIONS_PER_TOPIC_MAX {
             return Err(Refusal::Partitions(count));
         }
+
+        // A retry finds the partitions already added.
         if topic.partitions.len() == count as usize {
             return Ok(CommandOutcome::Topic(topic));
         }
         if topic.partitions.len() != first as usize {
             return Err(Refusal::Stale);
         }
+
         self.check_partition_room(added)?;
         places
             .iter()
             .try_for_each(|it| self.check_replica_set(it))?;
+
         if !self.initial_partitions.contains_key(&id) {
             self.initial_partitions.insert_mut(id, first);
         }

@@ -70,7 +70,7 @@ impl Catalog {
         if node.awaits_disk {
             return Ok(CommandOutcome::Done);
         }
-        // An edge node is not fenced when it is away, so the proposer checks that it does not run.
+        // An edge node is not fenced while it is away, so for an edge node the proposer checks that it is not running.
         if !node.fenced && !node.is_edge() {
             return Err(Refusal::Running(id));
         }

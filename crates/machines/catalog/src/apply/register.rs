@@ -92,6 +92,7 @@ impl Catalog {
                 id.argument()
             )));
         }
+
         let slot = Slot(self.next_slot);
         let blank = Node {
             id,
@@ -107,6 +108,7 @@ impl Catalog {
             fenced: false,
             joined: registration.at,
         };
+
         let outcome = self.record_boot(&blank, registration)?;
         self.next_slot = self.next_slot.saturating_add(1);
         Ok(outcome)

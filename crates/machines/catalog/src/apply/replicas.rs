@@ -44,6 +44,7 @@ impl Catalog {
             let topic = by_topic.entry(change.partition.topic).or_default();
             topic.push(change);
         }
+
         let mut any_changed = false;
         for (id, changes) in by_topic {
             let Some(topic) = self.topic_by_id(id).cloned() else {
@@ -51,6 +52,7 @@ impl Catalog {
             };
             let mut topic = Topic::clone(&topic);
             let mut has_changed = false;
+
             for change in changes {
                 let index = usize::try_from(change.partition.index.0).ok();
                 let state = index.and_then(|index| topic.partitions.get_mut(index));
@@ -61,12 +63,14 @@ impl Catalog {
                     has_changed = true;
                 }
             }
+
             if has_changed {
                 topic.changed = self.revision.saturating_add(1);
                 self.put_topic(topic);
                 any_changed = true;
             }
         }
+
         if any_changed {
             self.changed();
         }
@@ -82,6 +86,7 @@ impl Catalog {
         let is_known = |id: &NodeId| state.replicas.contains(id);
         let is_placed = change.replicas.iter().all(is_known) && are_distinct(&change.replicas);
         let is_down = |id: &NodeId| self.node(*id).is_some_and(|node| node.fenced);
+
         let mut next = PartitionState {
             replicas: change.replicas.clone(),
             isr: change.isr.clone(),
@@ -89,16 +94,18 @@ impl Catalog {
             leader_epoch: state.leader_epoch,
             epoch: state.epoch,
         };
-        if state.epoch != change.expected_epoch
-            || next == *state
-            || !(is_placed || self.check_replica_set(&change.replicas).is_ok())
-            || !next.is_valid_isr(change.leader, &change.isr)
-            || !change.isr.iter().any(|id| state.isr.contains(id))
-            // A node that was fenced after it caught up must not join the ISR.
-            || change.isr.iter().any(|id| is_down(id) && !state.isr.contains(id))
-        {
+
+        let is_skipped = state.epoch != change.expected_epoch
+        || next == *state
+        || !(is_placed || self.check_replica_set(&change.replicas).is_ok())
+        || !next.is_valid_isr(change.leader, &change.isr)
+        || !change.isr.iter().any(|id| state.isr.contains(id))
+        // A node that was fenced after it caught up must not join the ISR.
+        || change.isr.iter().any(|id| is_down(id) && !state.isr.contains(id));
+        if is_skipped {
             return None;
         }
+
         if next.leader != state.leader {
             next.leader_epoch = loss::next(state.leader_epoch);
         }

@@ -32,26 +32,32 @@ impl Catalog {
         id: TopicId,
         next: Successor<'_>,
     ) -> Result<CommandOutcome, Refusal> {
+        // The topic is already superseded. Only a retry of that command succeeds.
         if let Some(after) = self.succession(id) {
             let successor = self.topic_by_id(after.next).filter(|it| it.id == next.id);
             return successor.map_or(Err(Refusal::Stale), |it| {
                 Ok(CommandOutcome::Topic(Arc::clone(it)))
             });
         }
+
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         if topic.name.is_internal() {
             return Err(Refusal::UnknownTopic);
         }
+
         let is_repartitioned = self.version >= VERSION_OF_REPARTITIONING
             && next.mode == Mode::Leader
             && next.places.len() != topic.partitions.len();
-        // A restore stores the origin logs of a gossip topic as partitions, so two of its links may look alike.
+        // A restore stores the origin logs of a gossip topic as partitions. So while a topic is being restored, a successor
+        // may have the same mode and partition count as its predecessor.
         if topic.mode == next.mode && !is_repartitioned && self.restoring(id).is_none() {
             return Ok(CommandOutcome::Topic(topic));
         }
         if self.version < VERSION_OF_SWITCHING {
             return Err(Refusal::Mode);
         }
+
+        // Work on a copy, so that a refusal leaves the catalog unchanged.
         let mut after = self.clone();
         after.retire(&topic, next.id, next.at)?;
         let copies = self.replication_of(id);
@@ -66,6 +72,7 @@ impl Catalog {
             places: Placement::Explicit(next.places),
             fixed: copies.copies,
         })?;
+
         if self.is_compacted(id) {
             after.compacted.insert_mut(next.id);
         }
@@ -74,6 +81,7 @@ impl Catalog {
         }
         let properties = after.properties.take(id);
         after.properties.put(next.id, properties);
+
         *self = after;
         Ok(made)
     }
@@ -87,6 +95,7 @@ impl Catalog {
             Mode::Leader => topic.partitions.len() as u32,
             Mode::Gossip => self.next_slot,
         };
+
         self.topics.remove_mut(topic.name.as_str());
         let succession = SuccessorLink {
             next,
@@ -99,6 +108,7 @@ impl Catalog {
         if self.version >= VERSION_OF_DENSE_OFFSETS {
             self.jumps.insert_mut(topic.id, Arc::default());
         }
+
         self.put_topic(Topic {
             name,
             // The revision that the caller is about to reach by creating the successor.
@@ -136,20 +146,22 @@ impl Catalog {
         if ends.iter().any(|it| it.partition.0 >= after.partitions) {
             return Err(Refusal::UnknownTopic);
         }
+
         let closed = after.ends.len();
         let mut unproven = Vec::new();
         for end in ends {
             let state = topic.partition(end.partition);
-            let known = after
+            let position = after
                 .ends
                 .binary_search_by_key(&end.partition, |(index, _)| *index);
-            if let Err(at) = known
+            if let Err(at) = position
                 && state.is_none_or(|state| state.leader_epoch == end.leader_epoch)
             {
                 after.ends.insert(at, (end.partition, end.end));
                 unproven.extend((!end.is_proven).then_some(end.partition));
             }
         }
+
         if after.ends.len() > closed {
             self.successions.insert_mut(id, Arc::new(after));
             self.add_jumps(id, unproven);

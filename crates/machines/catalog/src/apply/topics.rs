@@ -83,8 +83,10 @@ impl Catalog {
         if self.topic(new.name).is_some() {
             return Err(Refusal::TopicExists(new.name.to_string()));
         }
+
         new.check(self.version)?;
         self.check_room(new.partitions)?;
+
         let places = match new.places {
             Placement::AllOn(preferred_leader) if self.node(preferred_leader).is_none() => {
                 return Err(Refusal::UnknownNode(preferred_leader));
@@ -100,6 +102,7 @@ impl Catalog {
                 places.to_vec()
             }
         };
+
         if new.fixed.is_some() {
             let settings = ReplicationSettings {
                 copies: new.fixed,
@@ -107,6 +110,7 @@ impl Catalog {
             };
             self.copies.insert_mut(new.id, settings);
         }
+
         let partitions = places.into_iter().map(initial_state).map(Arc::new);
         let topic = Topic {
             id: new.id,

@@ -11,7 +11,7 @@ use sorted::SortedSet;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DELETIONS, FORMAT_DENSE_OFFSETS,
+    CatalogFormat, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DELETIONS, FORMAT_DENSE_OFFSETS,
     FORMAT_ISSUERS, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_QUOTAS, FORMAT_REPLICATION,
     FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
@@ -23,7 +23,7 @@ use crate::{
     SuccessorLink, Topic, User,
 };
 
-impl Coded<Compact> for Catalog {
+impl Coded<CatalogFormat> for Catalog {
     fn write(&self, to: &mut Writer) {
         self.cluster.write(to);
         self.revision.write(to);
@@ -47,8 +47,10 @@ impl Coded<Compact> for Catalog {
         let nodes = ascending(from, |node: &Arc<Node>| &node.id)?;
         let removed = read_map(from)?;
         let topics = ascending(from, |topic: &Arc<Topic>| &topic.name)?;
+
         let mut loads = Loads::default();
         topics.as_slice().iter().for_each(|topic| loads.add(topic));
+
         let mut catalog = Self {
             cluster,
             revision,
@@ -83,6 +85,7 @@ impl Coded<Compact> for Catalog {
             confinements: Map::default(),
             touched: RecentChanges::after(revision),
         };
+
         catalog.user_bytes = catalog.users().map(|it| it.size()).sum();
         from.check(catalog.is_valid(), "catalog")?;
         Ok(catalog)
@@ -90,7 +93,7 @@ impl Coded<Compact> for Catalog {
 }
 
 /// Encoded as a list of (name, value), by name.
-impl Coded<Compact> for Properties {
+impl Coded<CatalogFormat> for Properties {
     fn write(&self, to: &mut Writer) {
         self.len().write(to);
         for (name, value) in self {
@@ -148,6 +151,7 @@ impl Catalog {
                 settings.write(to);
             }
         }
+
         if format >= FORMAT_SUCCESSIONS {
             write_map(&self.successions, to);
         }
@@ -200,6 +204,7 @@ impl Catalog {
         } else {
             read_map(from)?.collect()
         };
+
         if format >= FORMAT_SUCCESSIONS {
             for (topic, after) in read_map::<TopicId, Arc<SuccessorLink>>(from)? {
                 self.preceded.insert_mut(after.next, topic);
@@ -236,6 +241,7 @@ impl Catalog {
         if format >= FORMAT_DELETIONS {
             self.deleted_by_creator = read_map(from)?.collect();
         }
+
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()
         };
@@ -244,7 +250,7 @@ impl Catalog {
             && self
                 .successions
                 .iter()
-                .all(|it| self.is_valid_succession(it))
+                .all(|(id, after)| self.is_valid_succession(*id, after))
             && self
                 .compacted
                 .iter()
@@ -282,12 +288,12 @@ impl Catalog {
     }
 
     /// Returns true if a superseded topic and its successor both exist, and the end offsets are sorted by partition.
-    fn is_valid_succession(&self, (id, after): (&TopicId, &Arc<SuccessorLink>)) -> bool {
+    fn is_valid_succession(&self, id: TopicId, after: &SuccessorLink) -> bool {
         let numbers = || after.ends.iter().map(|(index, _)| index);
         let is_former = |topic: &Arc<Topic>| topic.name.is_predecessor();
-        self.topic_by_id(*id).is_some_and(is_former)
+        self.topic_by_id(id).is_some_and(is_former)
             && self.topic_by_id(after.next).is_some()
-            && *id != after.next
+            && id != after.next
             && numbers().all(|index| index.0 < after.partitions)
             && numbers().is_sorted_by(|a, b| a < b)
     }
@@ -322,7 +328,7 @@ fn are_distinct<'a, T: Ord + 'a>(mut things: impl Iterator<Item = &'a T>) -> boo
     things.all(|thing| seen.insert(thing))
 }
 
-fn ascending<T: Coded<Compact>, K: Ord>(
+fn ascending<T: Coded<CatalogFormat>, K: Ord>(
     from: &mut Reader<'_>,
     key: fn(&T) -> &K,
 ) -> Result<IntoIter<T>, DecodeError> {
@@ -331,19 +337,24 @@ fn ascending<T: Coded<Compact>, K: Ord>(
     Ok(items.into_iter())
 }
 
-fn write_map<K: Coded<Compact> + Ord, V: Coded<Compact>>(map: &Map<K, V>, to: &mut Writer) {
+fn write_map<K: Coded<CatalogFormat> + Ord, V: Coded<CatalogFormat>>(
+    map: &Map<K, V>,
+    to: &mut Writer,
+) {
     map.size().write(to);
     for (key, value) in map {
         to.put(key).put(value);
     }
 }
 
-fn read_map<K: Coded<Compact> + Ord, V: Coded<Compact>>(
+fn read_map<K: Coded<CatalogFormat> + Ord, V: Coded<CatalogFormat>>(
     from: &mut Reader<'_>,
 ) -> Result<IntoIter<(K, V)>, DecodeError> {
     ascending(from, |(key, _)| key)
 }
 
-fn read_set<T: Coded<Compact> + Ord>(from: &mut Reader<'_>) -> Result<IntoIter<T>, DecodeError> {
+fn read_set<T: Coded<CatalogFormat> + Ord>(
+    from: &mut Reader<'_>,
+) -> Result<IntoIter<T>, DecodeError> {
     ascending(from, |item| item)
 }

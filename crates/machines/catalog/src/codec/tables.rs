@@ -9,7 +9,7 @@ use model::{Mode, Site};
 use wire::codec::{Coded, DecodeError};
 use wire::coded;
 
-use super::{Compact, Reader, Writer};
+use super::{CatalogFormat, Reader, Writer};
 use crate::{
     AclEntry, Addresses, AuthorizationBasis, Command, CommandBatch, CommandOutcome, Confinement,
     ConfinementChanges, Effect, ExceededLimit, FinalOffset, GuardedCommand, Issuer, IssuerKey,
@@ -19,7 +19,7 @@ use crate::{
     TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
-coded! { Compact:
+coded! { CatalogFormat:
     enum Command {
         1 => Found { cluster },
         2 => Register(registration),
@@ -140,7 +140,7 @@ coded! { Compact:
 const GUARDED: u8 = 27;
 
 /// Encoded as basis, digest and command. Guards do not nest, which bounds the recursion.
-impl Coded<Compact> for GuardedCommand {
+impl Coded<CatalogFormat> for GuardedCommand {
     fn write(&self, to: &mut Writer) {
         to.put(&self.basis).put(&self.digest).put(&self.command);
     }
@@ -162,7 +162,7 @@ impl Coded<Compact> for GuardedCommand {
 const BATCHED: [u8; 4] = [12, 14, 25, 41];
 
 /// Encoded as a list of commands.
-impl Coded<Compact> for CommandBatch {
+impl Coded<CatalogFormat> for CommandBatch {
     fn write(&self, to: &mut Writer) {
         to.put(&self.0);
     }
@@ -183,7 +183,7 @@ impl Coded<Compact> for CommandBatch {
 const WITH_COMPANION: [u8; 5] = [7, 8, 16, 20, 29];
 
 /// Encoded as the command.
-impl Coded<Compact> for TopicCommand {
+impl Coded<CatalogFormat> for TopicCommand {
     fn write(&self, to: &mut Writer) {
         to.put(&self.0);
     }
@@ -198,7 +198,7 @@ impl Coded<Compact> for TopicCommand {
 
 /// Encoded as the message alone, as in all releases. Decoding recognizes a topic limit by the words before the `;`, so
 /// those must not change.
-impl Coded<Compact> for ExceededLimit {
+impl Coded<CatalogFormat> for ExceededLimit {
     fn write(&self, to: &mut Writer) {
         let (Self::Topics(message) | Self::Other(message)) = self;
         to.put(message);
@@ -215,7 +215,7 @@ impl Coded<Compact> for ExceededLimit {
     }
 }
 
-impl Coded<Compact> for Site {
+impl Coded<CatalogFormat> for Site {
     fn write(&self, to: &mut Writer) {
         to.put(&self.to_string());
     }
@@ -227,7 +227,7 @@ impl Coded<Compact> for Site {
     }
 }
 
-impl Coded<Compact> for Duration {
+impl Coded<CatalogFormat> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&self.as_secs()).put(&self.subsec_nanos());
     }

@@ -1,4 +1,4 @@
-//! The commands that an edge node may propose. It creates its topics, and administers nothing.
+//! The commands that an edge node may propose. It may create its own topics, but has no administrative rights.
 
 use alloc::vec::Vec;
 
@@ -21,7 +21,8 @@ impl EdgeRights<'_> {
     pub fn check_command(self, command: &Command) -> Result<(), EdgeRefusal> {
         match command {
             Command::Guarded(guarded) => {
-                // The outcome would confirm a guess of the user's credential.
+                // Allow guards only for users that the node serves. Otherwise the outcome would confirm a guess of another
+                // user's credential.
                 if let AuthorizationBasis::Account(user)
                 | AuthorizationBasis::AccountAndRules(user) = &guarded.basis
                 {
@@ -40,7 +41,7 @@ impl EdgeRights<'_> {
                 require(changes.iter().all(|it| self.holds(it.partition)))
             }
             Command::TakeProducerIds { .. } => Ok(()),
-            // A node stops at a version that it does not know.
+            // Allow only a version that all nodes support, because a node stops when it sees an unknown version.
             Command::RaiseVersion { version } => {
                 let mut older = self.catalog.nodes_older_than(*version);
                 require(*version <= NEWEST_VERSION && older.next().is_none())
@@ -70,7 +71,7 @@ impl EdgeRights<'_> {
                 self.check_creation(*id, name, *mode, settings)
             }
             Command::DefineTopic(new) => {
-                // These properties claim MQTT names, or mark a restore.
+                // Refuse Hark's own properties, which could claim MQTT names or mark a restore.
                 let mut names = new
                     .properties
                     .keys()
@@ -79,7 +80,7 @@ impl EdgeRights<'_> {
                 self.check_places(&new.places)?;
                 self.check_new_topic(new.id, &new.name)
             }
-            // Neither has an effect on a topic that exists.
+            // Neither command has an effect on an existing topic.
             Command::Sign { id, .. } | Command::DiscardTopic { id } => require(!is_reserved(*id)),
             Command::Compact { id, is_on } => require(*id == PROGRESS_ID && *is_on),
             Command::ClosePartition { partition, end, .. } => self.check_close(*partition, *end),
@@ -140,7 +141,8 @@ impl EdgeRights<'_> {
         require(INTERNAL_TOPICS.contains(&(id, name.as_str(), mode)) && keeps_state)
     }
 
-    /// A node that could assign itself a replica would count as a former hub.
+    /// Checks that all replicas are on hubs. An edge node that could assign itself a replica would gain the rights of a
+    /// former hub.
     fn check_places(self, places: &[Vec<NodeId>]) -> Result<(), EdgeRefusal> {
         self.check_hubs(places.iter().flatten())
     }
@@ -152,7 +154,8 @@ impl EdgeRights<'_> {
         require(nodes.all(|id| *id != self.node && !self.catalog.is_edge(*id)))
     }
 
-    /// Readers wait for the records before `end`, so a log that hubs do not accept may only be closed as empty.
+    /// Checks that the node may close a log at `end`. Readers wait for the records before `end`, so a log whose records the
+    /// hubs do not accept may only be closed as empty.
     fn check_close(self, partition: PartitionId, end: Offset) -> Result<(), EdgeRefusal> {
         if self.holds(partition) {
             return Ok(());

@@ -17,7 +17,7 @@ pub const VERSION_OF_CONFINEMENT: u8 = 21;
 
 const EVERYTHING: &str = "*";
 const PATTERNS_PER_LIST_MAX: usize = 128;
-/// Keeps a snapshot below its own limit.
+/// The limit on the patterns of all confinements together, which keeps a snapshot below its own limit.
 const PATTERNS_MAX: usize = 65_536;
 
 /// The limits of one edge node. A pattern is a name, or a prefix with a final `*`.
@@ -57,7 +57,8 @@ impl Confinement {
         self.users.iter().any(|it| matches(it, name))
     }
 
-    /// A topic's name also covers the topic of its retained MQTT messages.
+    /// Returns true if the node may use a topic. A pattern that matches a topic also covers the topic of its retained MQTT
+    /// messages.
     pub(super) fn has_topic(&self, topic: &TopicName) -> bool {
         let name = topic.as_str();
         let source = name.strip_suffix(RETAINED_SUFFIX);
@@ -97,7 +98,7 @@ impl Catalog {
         self.confinement(node).is_none_or(|it| it.has_user(user))
     }
 
-    /// Returns true if a new node may be given this id without asking for it.
+    /// Returns true if this id may be assigned to a new node that has not requested it.
     pub fn is_free(&self, id: NodeId) -> bool {
         self.node(id).is_none() && !self.is_removed(id) && self.confinement(id).is_none()
     }
@@ -115,7 +116,8 @@ impl Catalog {
             .find(|id| slot_of(id) == Some(slot))
     }
 
-    /// The node need not have joined, so that it can be confined before it receives anything.
+    /// Changes a node's confinement. The node need not have joined yet, so that it can be confined before it receives
+    /// anything.
     pub(crate) fn confine(
         &mut self,
         id: NodeId,
@@ -147,13 +149,16 @@ impl Catalog {
         if self.is_removed(id) {
             return Err(Refusal::Removed(id));
         }
+
         let Confinement { topics, users, .. } = confinement;
         for user in users {
             check_name("the user of a confinement", user, USER_NAME_BYTES_MAX + 1)?;
         }
+
         let size = |it: &Confinement| it.topics.len() + it.users.len();
         let others = self.confinements.iter().filter(|(node, _)| **node != id);
         let total = others.map(|(_, it)| size(it)).sum::<usize>() + size(confinement);
+
         let why = if self.node(id).is_some_and(|it| !it.is_edge()) {
             format!("node {id} is a hub; only an edge node can be confined")
         } else if topics.len().max(users.len()) > PATTERNS_PER_LIST_MAX || total > PATTERNS_MAX {

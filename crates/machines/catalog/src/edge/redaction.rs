@@ -35,10 +35,10 @@ impl Confinement {
         redacted
     }
 
-    /// Returns the command that changes a redacted catalog as `command` has changed the whole one.
+    /// Returns the command that has the same effect on a redacted catalog as `command` had on the complete one.
     ///
-    /// `command` must have taken effect, because its conditions are dropped. A guard hashes a credential, so it would let
-    /// a thief test passwords.
+    /// `command` must have taken effect, because its conditions are dropped. That includes its guard, whose hash of a
+    /// credential would let an attacker with access to the node test passwords.
     #[must_use]
     pub fn redact_command(&self, command: &Command) -> Command {
         let command = command.unguarded();

@@ -1,7 +1,8 @@
-//! The rights of an edge node to topics: it reads, writes and creates its own. [`commands`](super::commands) has the rest.
+//! The rights of an edge node to read, write and create its own topics. [`commands`](super::commands) defines its other
+//! rights.
 //!
-//! A hub checks them before it proposes or serves a request. [`Catalog::apply`] does not, because all releases must apply
-//! a log alike. See `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
+//! A hub checks these rights before it proposes or serves a request. [`Catalog::apply`] does not check them, because all
+//! releases must get the same result from a log. See `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -26,7 +27,7 @@ pub enum EdgeRefusal {
     HubOnly,
     #[error("the edge node is confined to other topics than '{0}'; send the request to a hub")]
     Topic(Box<TopicName>),
-    /// The request does not show its topic, or the hub does not know that yet.
+    /// The request does not name its topic, or the hub does not know the topic yet.
     #[error("the edge node is confined to other topics; send the request to a hub")]
     UnknownTopic,
 }
@@ -45,8 +46,10 @@ impl Catalog {
         }
     }
 
-    /// Returns the limits on a node's calls to brokers, or `None` for a hub. A former hub has none while it has replicas,
-    /// because it still leads and coordinates. An unknown node may be an edge node.
+    /// Returns the limits on a node's calls to brokers, or `None` for a hub.
+    ///
+    /// A former hub has no limits while it still has replicas, because it still leads partitions and coordinates groups. An
+    /// unknown node is limited, because it may be an edge node.
     pub fn limits_of(&self, node: NodeId) -> Option<EdgeRights<'_>> {
         let known = self.node(node);
         let is_limited = known.is_none_or(|it| it.is_edge() && self.load(node).holds == 0);
