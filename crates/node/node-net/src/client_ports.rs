@@ -53,21 +53,25 @@ impl ClientPorts {
                 kafka,
                 mqtt,
             } = self;
+
             let http = HttpService::new(handler, ConnectionReuse::KeepAlive);
             let service = SharedPort::new(http, kafka.service(Port::Main), mqtt);
             let mqtt =
                 service.for_mqtt(HttpService::new(mqtt_upgrades, ConnectionReuse::KeepAlive));
+
             let listener = door.listener().clone();
             let shared = Arc::clone(&service);
             let until = async move {
-                let main = main.iter();
-                let main = main.map(|it| listener.accept(it, Arc::clone(&shared)).boxed());
+                let main = main
+                    .iter()
+                    .map(|it| listener.accept(it, Arc::clone(&shared)).boxed());
                 let extra = extra.iter().map(|socket| match socket {
                     ExtraSocket::Kafka(it, port) => {
                         listener.accept(it, kafka.service(*port)).boxed()
                     }
                     ExtraSocket::Mqtt(it) => listener.accept(it, Arc::clone(&mqtt)).boxed(),
                 });
+
                 let others = Vec::from_iter(main.chain(extra));
                 let has_others = !others.is_empty();
                 tokio::select! {
@@ -75,6 +79,7 @@ impl ClientPorts {
                     () = shutdown => {}
                 }
             };
+
             door.serve(last, service, until).await;
         })
     }

@@ -34,7 +34,7 @@ const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for the TCP connection that tests whether a node's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time for which progress of a slow transfer replaces a ping.
+/// The time for which the progress of a slow transfer proves that a node is alive, so that no ping is needed.
 const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -158,7 +158,8 @@ impl Cluster for NodeCluster {
     }
 
     fn answers(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, bool> {
-        // On a full link a ping is easily delayed or lost, but the transfer that fills it proves that the node runs.
+        // On a saturated link a ping is easily delayed or lost, but the transfer that saturates it proves that the node is
+        // running.
         if self.is_transferring(node) {
             return Box::pin(async { true });
         }
@@ -175,7 +176,8 @@ impl Cluster for NodeCluster {
 
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            // A sole voter would have to store the move of its vote.
+            // Skip the transfer on a sole voter. Moving its vote is a membership change, which it would first have to write
+            // to disk.
             if self.control.status().voters.len() > 1 {
                 self.control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
             }
@@ -229,6 +231,7 @@ impl Cluster for NodeCluster {
         let catalog = self.control.view();
         let status = self.control.status();
         let majority = self.majority(&status);
+
         let release = |node| {
             if node == self.me {
                 Some(Release::own().version)
@@ -238,9 +241,13 @@ impl Cluster for NodeCluster {
         };
         let me = self.me;
         let view = &self.seen();
+
         // Raft keeps reporting the last controller until a new one is elected, even without a majority.
-        let controller = status.controller.filter(|_| majority.answers);
-        let controller = controller.map(catalog::RaftId::node);
+        let controller = status
+            .controller
+            .filter(|_| majority.answers)
+            .map(catalog::RaftId::node);
+
         let cube: Cube = catalog.hubs().map(|node| node.id).collect();
         let node = |node: &Arc<Node>| {
             let (liveness, since, round_trip) = self.observed(node, view);
@@ -260,6 +267,7 @@ impl Cluster for NodeCluster {
                 is_controller: controller == Some(node.id),
             }
         };
+
         ClusterOverview {
             cluster: catalog.cluster(),
             me,

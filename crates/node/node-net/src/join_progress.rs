@@ -121,7 +121,8 @@ impl JoinProgress {
         Some(format!("a majority of the voters: {}", silent.join(", ")))
     }
 
-    /// Describes the wait of a node that reaches its cluster. The likely cause is that the cluster does not reach the node.
+    /// Describes what a node waits for if it can already reach its cluster. The likely cause is that the cluster cannot
+    /// reach the node.
     pub fn waits_for_peers(&self) -> String {
         match &self.0.address {
             Some(address) => format!(

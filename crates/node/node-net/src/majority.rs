@@ -26,7 +26,7 @@ impl Majority {
     }
 }
 
-/// Describes an edge node that reaches too few hubs, which is no fault.
+/// The message for an edge node that reaches too few hubs. This is a normal condition, not a fault.
 pub const AWAY: &str = "this edge node is away from its cluster. It serves gossip topics, and sends their messages when it is connected again";
 
 /// Describes a lost majority: the silent voters, the operations that still work, and how to recover.

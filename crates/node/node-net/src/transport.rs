@@ -46,11 +46,11 @@ struct Inner {
     gossip: Gossip,
     routes: Routes,
     clock: SystemClock,
-    /// The members that have called this process's data directory outdated or removed.
+    /// The members that have rejected this process's data directory as outdated or removed.
     final_rejections: Mutex<SortedMap<NodeId, Rejection>>,
-    /// The cluster that has answered at the address of a hub, since this edge node last connected to one.
+    /// The other cluster that has answered at a hub's address, if any has since this edge node last connected to a hub.
     other_cluster: Mutex<Option<ClusterId>>,
-    /// Set once this edge node knows changes that its cluster has lost. It then connects to no hub.
+    /// Set once this edge node finds that it has changes which its cluster has lost. It then connects to no hub.
     lost_history: std::sync::OnceLock<ClusterId>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
@@ -144,7 +144,7 @@ impl Links {
         self.0.final_rejections.lock().clone()
     }
 
-    /// Returns the peers that keep running although this node takes their data directories for old copies.
+    /// Returns the peers that keep running although this node considers their data directories stale copies.
     pub fn outdated_peers(&self) -> SortedSet<NodeId> {
         self.0.outdated.persistent()
     }
@@ -190,22 +190,26 @@ impl Links {
         let addresses = self.addresses(to);
         let mut response = Err(unknown_address(to));
         let mut untried = addresses.len();
+
         for address in addresses {
             let target = Target::node(to, address);
             // Split the remaining time, so that a dead address does not starve the next one.
             let left = until.saturating_duration_since(Instant::now());
             let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
             untried -= 1;
+
             response = self
                 .0
                 .peers
                 .call_on(&target, on, body.clone(), share, dispatch)
                 .await;
+            // Try the next address only if the request was certainly not sent.
             match &response {
                 Err(error) if error.delivery() == DeliveryState::NotSent => {}
                 _ => break,
             }
         }
+
         self.report(to, &response);
         self.0.outdated.note(to, response.as_ref().err());
         if let Err(error) = &response {

@@ -30,8 +30,8 @@ impl AccessPlan {
         if let Some(tls) = &self.tls {
             tasks.spawn(watch_certificates(tls.server.clone(), clock));
         }
-        if let Some(user) = self.first_user.take() {
-            tasks.spawn(add_first_user(Client::clone(broker), user));
+        if let Some((name, password)) = self.first_user.take() {
+            tasks.spawn(add_first_user(Client::clone(broker), name, password));
         }
     }
 
@@ -80,18 +80,20 @@ async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
 }
 
 /// Adds the administrator once the cluster accepts changes, unless a user exists. Several nodes may race to do this.
-async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
-    let mut has_warned = false;
+async fn add_first_user(owner: Client, name: String, password: Secret) {
     // Until this boot is registered, the local catalog may be stale and miss existing users.
     while owner.readiness().waits_for.is_some() {
         sleep(POLL_INTERVAL / 10).await;
     }
+
+    let mut has_warned = false;
     while owner.users().is_empty() {
         if owner.readiness().is_edge {
             return tracing::warn!(
                 "--first-user-file adds no user on an edge node; add the first user on a hub"
             );
         }
+
         let settings = UserChanges {
             password: Some(password.clone()),
             is_admin: Some(true),
@@ -107,5 +109,6 @@ async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
         }
         sleep(POLL_INTERVAL).await;
     }
+
     tracing::info!("--first-user-file is ignored, because the cluster has users");
 }

@@ -30,7 +30,8 @@ impl Doors {
     pub(crate) fn new(
         plan: &NodePlan,
         own: &NodeAddresses,
-        (main, extra): (Vec<TcpListener>, ExtraPorts),
+        main: Vec<TcpListener>,
+        extra: ExtraPorts,
         broker: &Broker,
         security: &Security,
         on_map: impl Fn(BrokerMap) + Send + Sync + 'static,

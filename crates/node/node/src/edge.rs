@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::join::Join;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval at which the configured peers are asked who they are, while a hub is not connected.
+/// The interval between probes of the configured peers while any hub is not connected.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -40,7 +40,8 @@ async fn follow_hub_list(join: &Join) {
     }
 }
 
-/// The address at which a hub has registered may be a private one, or may have changed while this node was away.
+/// Probes the peers periodically while any hub is not connected. A hub's registered address may be private, or may have
+/// changed while this node was away.
 async fn look_for_hubs(join: &Join) {
     loop {
         sleep(PROBE_INTERVAL).await;
@@ -53,7 +54,8 @@ async fn look_for_hubs(join: &Join) {
     }
 }
 
-/// Returns the hubs in the catalog, and those that have answered a probe: the catalog arrives through one of them.
+/// Returns the hubs in the catalog, and the hubs that have answered a probe. The latter are needed to receive the catalog
+/// at all.
 fn known_hubs(join: &Join) -> SortedSet<NodeId> {
     if join.control.identity().member.is_none() {
         return SortedSet::new();
@@ -73,10 +75,12 @@ async fn keep_connected(links: Links, hub: NodeId) {
     // The address that worked last comes first, and stays known when the address book drops its hint.
     let mut last_address = None::<String>;
     let mut is_reported = false;
+
     while !links.has_left_hubs() {
         let mut addresses = links.known_addresses(hub);
         addresses.retain(|address| last_address.as_ref() != Some(address));
         addresses.splice(..0, last_address.clone());
+
         let mut failure = "its address is not known".to_owned();
         for address in addresses {
             let began = Instant::now();
@@ -95,6 +99,7 @@ async fn keep_connected(links: Links, hub: NodeId) {
                 Err(error) => failure = error.to_string(),
             }
         }
+
         if !std::mem::replace(&mut is_reported, true) {
             tracing::info!(reason = failure, "not connected to node {hub}; retrying");
         }

@@ -1,4 +1,4 @@
-//! Keeps the records of a cluster that encrypts off nodes that do not. Members refuse such a node when it joins.
+//! Keeps the records of an encrypted cluster away from nodes that do not encrypt. Members refuse such a node when it joins.
 
 use catalog::{Encryption, EncryptionRequired};
 use control::Control;

@@ -25,6 +25,7 @@ pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
         if let Err(refusal) = control.view().admit(&control.claim()) {
             break refusal.into();
         }
+
         let cluster = control.identity().member.map(|it| it.cluster);
         if let Some(cluster) = cluster.filter(|_| control.has_lost_history(&links.outdated_peers()))
         {
@@ -34,6 +35,7 @@ pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
                 break StartError::LostHistory(cluster);
             }
         }
+
         let mut rejections = links.final_rejections();
         let refusing = rejections.keys().copied().collect();
         if let Some((_, rejection)) = rejections
@@ -42,6 +44,7 @@ pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
         {
             break StartError::Rejected(rejection);
         }
+
         let is_restored = control.view().rolled_back_at().is_some();
         for (node, cluster) in rejections
             .into_keys()
@@ -55,11 +58,13 @@ pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
                 );
             }
         }
+
         tokio::select! {
             _ = catalogs.changed() => {}
             () = sleep(CHECK_INTERVAL) => {}
         }
     };
+
     tracing::error!(target: TARGET, %failure, "this node must stop");
     failure
 }

@@ -1,8 +1,8 @@
 //! The former data of an edge node that rejoins a cluster which was restored from a backup.
 //!
-//! That cluster has other ids for nodes and topics, so the node sets its data aside, and joins as a new one. It then uploads
-//! what the backup lacks, and deletes the rest. If the cluster has kept its ids, the node keeps its data in place, and only
-//! uploads what the hubs have lost.
+//! The restored cluster has new ids for its nodes and topics. So the edge node sets its data aside, and joins as a new
+//! node. It then uploads the records that the backup lacks, and deletes the former data. If the cluster has kept its ids,
+//! the node keeps its data in place, and only uploads the records that the hubs have lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,15 +23,16 @@ use crate::plan::NodePlan;
 use crate::storage;
 
 const PREFIX: &str = "former-";
-/// The suffix of such a directory while files are moved into it.
+/// The suffix of a directory of former data while files are being moved into it.
 const FILLING: &str = "filling";
-/// The suffix of one that is being deleted.
+/// The suffix of a directory of former data that has been uploaded and is being deleted.
 const UPLOADED: &str = "uploaded";
 /// An empty file that exists until the node has uploaded what its hubs have lost.
 const REJOINED: &str = "REJOINED";
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The beginnings of the names that hold a node's identity and records. Other files may be the operator's, and stay.
+/// The name prefixes of the files that hold a node's identity and records. Other files may belong to the operator, and are
+/// not moved.
 const STATE_FILES: [&str; 12] = [
     "control.db",
     "hark.db",
@@ -62,8 +63,8 @@ pub(crate) fn has_rejoined(data: &Path) -> bool {
     data.join(REJOINED).exists()
 }
 
-/// Fails if the node has rejoined with its data, but the hubs have never known it. Its slot may be another node's by now, so
-/// the next start sets the data aside. Never returns otherwise.
+/// Returns an error if the node has rejoined with its data, but the restored hubs do not know it. Its slot may belong to
+/// another node by now, so the next start sets the data aside. In all other cases this never returns.
 pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
     let member = join.control.identity().member;
     match member.filter(|_| has_rejoined(data)) {
@@ -131,9 +132,11 @@ async fn upload_one(former: &Path, sealer: Option<Arc<Sealer>>, broker: &Broker)
     };
     let opened = spawn_blocking(open).await;
     let (control, store) = opened.map_err(StartError::during("open the former data"))??;
-    let stopped = StoppedNode::read(Arc::new(control)).await;
-    let stopped = stopped.map_err(io::Error::other);
-    let stopped = stopped.map_err(StartError::during("read the former catalog"))?;
+
+    let stopped = StoppedNode::read(Arc::new(control))
+        .await
+        .map_err(io::Error::other)
+        .map_err(StartError::during("read the former catalog"))?;
     let node = FormerNode {
         id: stopped.member().raft_id.node(),
         catalog: Arc::clone(stopped.catalog()),
@@ -142,6 +145,7 @@ async fn upload_one(former: &Path, sealer: Option<Arc<Sealer>>, broker: &Broker)
     };
     drop(stopped);
     let uploaded = broker.upload_former(node).await;
+
     let former = former.to_owned();
     let finish = move || {
         store.close();
@@ -150,8 +154,9 @@ async fn upload_one(former: &Path, sealer: Option<Arc<Sealer>>, broker: &Broker)
         fs::rename(&former, &done)?;
         fs::remove_dir_all(done)
     };
-    let finished = spawn_blocking(finish).await.map_err(io::Error::other);
-    finished
+    spawn_blocking(finish)
+        .await
+        .map_err(io::Error::other)
         .flatten()
         .map_err(StartError::during("upload the former data"))
 }

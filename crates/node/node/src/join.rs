@@ -40,7 +40,7 @@ use crate::{PeerAddress, discovery, encryption};
 
 /// Interval at which a restarted member announces its address to peers until it is registered.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which a running node asks its peers again, as long as it has a question.
+/// The interval between a running node's repeated probes of its peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Time after which a registered node reports that it still lacks the catalog.
 const CATALOG_REPORT_DELAY: Duration = Duration::from_secs(5);
@@ -102,6 +102,7 @@ impl Join {
             joins_only: plan.is_edge || plan.is_invited_to_cluster,
             may_stand_alone: sources.may_stand_alone(),
         };
+
         let mut join = Self {
             control: control.clone(),
             links: links.clone(),
@@ -124,6 +125,7 @@ impl Join {
             majority_since: OnceLock::new(),
             on_wait,
         };
+
         if control.identity().member.is_none() {
             let formation = SharedFormation::new(join.request(), rules, Arc::new(clock));
             join.formation = Some(Arc::new(formation));
@@ -156,8 +158,8 @@ impl Join {
         Ok(entry)
     }
 
-    /// Gives the controller a moment to make three nodes of a new cluster voters. Otherwise all could be ready while the
-    /// cluster still depends on its founder.
+    /// Waits briefly until the controller has promoted three nodes of a new cluster to voters. Otherwise all nodes could
+    /// report that they are ready while the cluster still depends on its founder alone.
     pub(crate) async fn wait_for_voters(&self) {
         let is_due = || {
             let catalog = self.control.view();
@@ -306,6 +308,7 @@ impl Join {
             let node = mine.and_then(|id| catalog.node(id));
             node.is_some_and(|node| node.boot == boot)
         });
+
         let probing = async {
             // An edge node gets the catalog only after it has found the hubs, and connected to them.
             if !self.control.is_edge() {
@@ -318,6 +321,7 @@ impl Join {
             (self.on_wait)(&self.progress.waits_for_peers());
             std::future::pending().await
         };
+
         tokio::select! {
             never = reporting => never,
             // Ignore errors: the wait fails only if Raft has shut down, which the next call to Raft reports.

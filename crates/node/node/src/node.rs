@@ -132,8 +132,8 @@ impl Node {
 
         join.wait_for_voters().await;
         let on_map = map_listener(&control, &links);
-        let sockets = http.listen(plan).await?;
-        let doors = Doors::new(plan, &own, sockets, &broker, &security, on_map.clone());
+        let (main, extra) = http.listen(plan).await?;
+        let doors = Doors::new(plan, &own, main, extra, &broker, &security, on_map.clone());
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map));
@@ -227,7 +227,8 @@ async fn start_control(
     control.map_err(StartError::control)
 }
 
-/// Keeps the way open by which other nodes call this one: its connections on an edge node, otherwise its name.
+/// Keeps this node reachable for other nodes. An edge node maintains its connections to the hubs, and a hub checks that its
+/// advertised name resolves.
 async fn stay_reachable(join: Arc<Join>, own: PeerAddress) {
     if join.control.is_edge() {
         crate::edge::connect_to_hubs(join).await;

@@ -143,7 +143,7 @@ pub struct ClusterPlan {
     pub peers: Vec<PeerAddress>,
     pub discovery: Option<discovery::DiscoveryClient>,
     pub bootstrap: bool,
-    /// True for an edge node, which only connects to its peers. `bind` then yields no more than a name for it.
+    /// True for an edge node, which only makes outgoing connections. `bind` then serves only to name the node.
     pub is_edge: bool,
     /// True if the node's cluster exists already, so that it must not found one.
     pub is_invited_to_cluster: bool,

@@ -69,7 +69,8 @@ impl<'a> PortPlan<'a> {
         bound.map_err(|error| peer_port_error(cluster, error))
     }
 
-    /// Moves the peer port away from the client port. If a list of peers names that port, the other nodes look the new one up there.
+    /// Moves the peer port if it collides with the client port. Nodes whose peer list names the client port look up the new
+    /// peer port through it.
     fn yield_to_clients(&mut self) -> Result {
         let http = &self.node.http;
         let is_loopback = |it: &SocketAddr| it.ip().to_canonical().is_loopback();

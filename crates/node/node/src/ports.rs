@@ -86,12 +86,15 @@ impl HttpPort {
         {
             return done.map(|()| self);
         }
+
         let (main, extra) = self.listen(plan).await?;
         let origins = plan.origins.clone();
         let waits_for = join.waits_for();
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
-        // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
+
+        // An HTTP or MQTT connection is closed after one request. Only Kafka connections could outlive the wait, so they
+        // are closed when the real doors take over.
         let waiting = Arc::new(NotReadyService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
             let transport = plan.transport_options(own.peer_bind);
@@ -99,6 +102,7 @@ impl HttpPort {
             let mqtt = Arc::new(door_mqtt::NotReadyService);
             door_http::serve_short_requests(port, transport, handler, Arc::clone(&waiting), mqtt)
         };
+
         let sockets = main.iter().chain(extra.sockets());
         let done = tokio::select! {
             done = &mut ready => done,

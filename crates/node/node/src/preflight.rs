@@ -47,7 +47,7 @@ pub fn check<'a>(
 
 async fn check_ports(plan: &NodePlan, is_released: impl Fn(u16) -> bool) -> Result<Vec<String>> {
     let ports = PortPlan::resolve(plan).await?;
-    // Keep both open, so that an extra port meets them as it would at a start.
+    // Keep both ports open, so that an extra port conflicts with them as it would at a real start.
     let _http = unless_released(ports.bind_http().and_then(BoundPort::listen), &is_released)?;
     let _peer = unless_released(ports.bind_peer().await, &is_released)?;
     let own = [plan.http.port(), ports.peer.port()];

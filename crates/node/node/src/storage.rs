@@ -64,7 +64,8 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     }
 }
 
-/// The files that a node must not outlive. It would otherwise acknowledge messages that no restart can find.
+/// The files without which a node must stop. If it kept running after their deletion, it would acknowledge messages that
+/// are lost at the next restart.
 #[derive(Debug)]
 pub(crate) struct VitalFiles(Vec<(PathBuf, u64)>);
 
@@ -149,12 +150,14 @@ pub(crate) enum PendingStore {
 }
 
 impl PendingStore {
-    /// Must precede the registration request, which announces the node's encryption.
+    /// Starts opening the store, or defers that until the node has joined. Must precede the registration request, which
+    /// announces the node's encryption.
     pub(crate) async fn begin(plan: &NodePlan, disk: Arc<RealDisk>) -> Result<Self> {
         let has_store = plan.data.join(ENGINE_MARKER).exists();
         let is_encrypted = plan.data.join(KEY_CHECK_FILE).exists();
         if has_store && is_encrypted != plan.sealer.is_some() {
-            // This start will almost certainly fail, and must do so before the cluster records a wrong announcement.
+            // The key setting does not match the store, so opening will almost certainly fail. It must fail before the
+            // cluster records the wrong encryption for this node.
             return Self::Deferred(disk).finish(plan).await.map(Self::Open);
         }
         // The cluster may refuse a new node that has no key. Opening the store would make it unencrypted for good.
@@ -165,7 +168,8 @@ impl PendingStore {
         })
     }
 
-    /// Refuses to create an unencrypted store in a cluster that encrypts. A member of an earlier release admits any node.
+    /// Refuses to create an unencrypted store in a cluster that encrypts. The check is needed here too, because a member of
+    /// an earlier release admits any node.
     pub(crate) fn check_encryption(&self, catalog: &Catalog) -> Result {
         match self {
             Self::Deferred(_) if catalog.encrypts() => Err(EncryptionRequired::NoKey.into()),

@@ -13,7 +13,7 @@ use tasks::join_all;
 use super::Links;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// Added to that timeout, because a ping may need a new connection.
+/// The round trips added to [`PING_TIMEOUT`], because a ping may need a new connection.
 const PING_ROUND_TRIPS: u32 = 8;
 
 /// The state of the connection between this node and an edge node or, on an edge node, a hub.

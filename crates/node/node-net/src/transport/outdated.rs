@@ -1,4 +1,4 @@
-//! The peers whose data directories this node takes for old copies.
+//! Tracks the peers whose data directories this node considers stale copies.
 
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use peer::{CallError, RejectionCode, Side};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
-/// A single old copy exits as soon as a voter refuses it. One that still runs after this time has the cluster's consent.
+/// The time after which a rejected peer counts as persistent. A lone stale copy exits as soon as a voter refuses it, so a
+/// peer that still runs after this time must be accepted by the cluster.
 const PERSISTENCE: Duration = Duration::from_secs(5);
 
-/// For each peer, the first and the last time in a row that this node has rejected it.
+/// For each peer, the times of the first and the last rejection in an unbroken series of rejections by this node.
 #[derive(Debug, Default)]
 pub(super) struct OutdatedPeers(Mutex<SortedMap<NodeId, (Instant, Instant)>>);
 
@@ -26,7 +27,7 @@ impl OutdatedPeers {
                 let now = Instant::now();
                 peers.entry(peer).or_insert((now, now)).1 = now;
             }
-            // A call during the reconnect backoff times out, and shows nothing.
+            // A call during the reconnect backoff times out, which says nothing about the peer.
             Some(CallError::TimedOut { .. }) => {}
             _ => drop(peers.remove(&peer)),
         }

@@ -69,15 +69,20 @@ pub(super) fn check_accepted<'a>(
             Err(unanswered) => unanswered.rejection.as_ref(),
         };
         match rejection {
-            Some(it) if is_final(it) => return Err(StartError::Rejected(it.clone())),
+            Some(rejection) if is_final(rejection) => {
+                return Err(StartError::Rejected(rejection.clone()));
+            }
             Some(rejection) if is_configured => {
                 other_cluster |= rejection.code == RejectionCode::OtherCluster;
             }
             _ => {}
         }
     }
+
+    if own || is_edge {
+        return Ok(());
+    }
     match missed {
-        _ if own || is_edge => Ok(()),
         Some(rejection) => Err(StartError::Rejected(rejection.clone())),
         None if other_cluster => Err(StartError::PeersOfOtherCluster(mine)),
         None => Ok(()),

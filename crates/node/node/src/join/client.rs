@@ -142,7 +142,8 @@ impl JoinClient {
         }
     }
 
-    /// Takes a free id only if no member knows this node: one that has just joined may not have the names of the others yet.
+    /// Asks the members for this node's id. Takes a free id only if no member knows this node, because a member that has
+    /// just joined may not have the names of the other nodes yet.
     async fn find_id(
         &self,
         peer: &PeerAddress,

@@ -1,6 +1,6 @@
 //! Compares a hub's defaults for topics with those of another hub.
 //!
-//! Each node applies its own, so with different defaults a topic depends on the node that creates or leads it.
+//! Each node applies its own defaults. If they differ, a topic's behaviour depends on the node that creates or leads it.
 
 use broker::BrokerOptions;
 use broker::settings::effective;
@@ -64,7 +64,8 @@ impl TopicDefaults {
 }
 
 impl Join {
-    /// Warns if the first other hub that reports its defaults has different ones. One is enough, because each hub asks at its start.
+    /// Warns if the first other hub that reports its defaults has different ones. Comparing with one hub is enough, because
+    /// every hub does so at its start.
     pub(crate) async fn warn_of_other_defaults(&self) {
         loop {
             let catalog = self.control.view();

@@ -209,6 +209,7 @@ impl Formation {
         let Some(list) = &self.list else {
             return "the list of peers".to_owned();
         };
+
         let unresolved = list.iter().filter_map(|entry| {
             let why = entry.addresses.as_ref().err()?;
             Some(format!("{} ({why})", entry.written))
@@ -228,6 +229,7 @@ impl Formation {
             };
             Some(format!("{address} ({why})"))
         });
+
         match Vec::from_iter(unresolved.chain(blocking)) {
             reasons if reasons.is_empty() => "another node in its list of peers".to_owned(),
             reasons => reasons.join(", "),

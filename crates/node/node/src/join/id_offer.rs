@@ -1,7 +1,8 @@
 //! Finds the id of a node that has an empty data directory and a name from the peers file.
 //!
-//! The position of the name is its id only until the file is edited. So the node asks the members before it registers. An
-//! offer reserves nothing: the catalog decides the registration, and the node asks again if it loses a race.
+//! The position of the name in the peers file gives the node's id only until the file is edited. So the node asks the
+//! members before it registers. An offer reserves nothing: the catalog decides the registration, and the node asks again if
+//! it loses a race.
 
 use bytes::Bytes;
 use catalog::{Catalog, Registration};

@@ -28,6 +28,7 @@ impl PeerPorts {
         let Some(asked) = address.literal() else {
             return Ok(address);
         };
+
         // A client port is asked again each time, because its node may have restarted with another peer port.
         if self.kind_of(asked) != Some(PortKind::Peer) {
             let _ = timeout(wait, tokio::spawn(self.clone().ask(asked))).await;
@@ -39,14 +40,16 @@ impl PeerPorts {
         else {
             return Ok(address);
         };
-        let ip = match asked.ip() {
-            ip if !is_loopback => ip,
-            _ if is_local(asked) => IpAddr::V4(Ipv4Addr::LOCALHOST),
-            _ => {
-                let why = "it accepts only nodes on its own machine; give both nodes a certificate from `hark init`, and --advertise";
-                return Err(why.to_owned());
-            }
+
+        let ip = if !is_loopback {
+            asked.ip()
+        } else if is_local(asked) {
+            IpAddr::V4(Ipv4Addr::LOCALHOST)
+        } else {
+            let why = "it accepts only nodes on its own machine; give both nodes a certificate from `hark init`, and --advertise";
+            return Err(why.to_owned());
         };
+
         let mut translated = asked;
         translated.set_ip(ip);
         translated.set_port(peer_port);

@@ -121,8 +121,8 @@ impl Join {
         }
     }
 
-    /// Warns if this node is alone, and a configured peer belongs to another cluster. A start fails for that reason, but
-    /// cannot tell if the peer starts at the same moment.
+    /// Warns if this node is alone in its cluster, and a configured peer belongs to another cluster. Startup normally fails
+    /// in that case, but cannot detect it if the peer starts at the same moment.
     pub(crate) async fn warn_of_other_cluster(&self) {
         while !self.sources.list.is_empty() && self.control.view().nodes().count() == 1 {
             let peers = self.configured_peers().await;
@@ -161,8 +161,11 @@ impl Join {
     ) -> Result<Option<SortedSet<NodeId>>> {
         let identity = self.control.identity();
         let catalog = self.control.view();
-        let known = identity.node().and_then(|id| catalog.node(id));
-        let known = known.filter(|known| known.storage == identity.storage);
+        let registered = identity
+            .node()
+            .and_then(|id| catalog.node(id))
+            .filter(|node| node.storage == identity.storage);
+
         let missed = responses
             .iter()
             .find_map(|(response, _)| missed_recovery(response));
@@ -170,6 +173,7 @@ impl Join {
             missed_recovery: missed.map(|rejection| rejection.reason.clone()),
             ..ProbeRound::default()
         };
+
         for (response, address) in responses {
             let Some(ProbeResponse { who, .. }) = member_of(mine, response) else {
                 continue;
@@ -178,7 +182,10 @@ impl Join {
             if who.storage != identity.storage {
                 continue;
             }
-            match self.duplicate_at(address, known.map(Arc::as_ref)).await {
+            match self
+                .duplicate_at(address, registered.map(Arc::as_ref))
+                .await
+            {
                 Duplicate::Myself => {}
                 Duplicate::Waiting => round.duplicate = Some(address.clone()),
                 Duplicate::Registered(id) => {
@@ -187,8 +194,9 @@ impl Join {
                 }
             }
         }
+
         let may_be_read =
-            identity.confirmed.is_some() && known.is_some() && round.duplicate.is_none();
+            identity.confirmed.is_some() && registered.is_some() && round.duplicate.is_none();
         let members = may_be_read.then(|| round.members.clone());
         self.progress.set_round(round);
         Ok(members)

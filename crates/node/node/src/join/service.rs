@@ -63,6 +63,7 @@ impl JoinResponder {
                 return Bytes::new();
             }
         };
+
         // An edge node cannot be reached at its address, and takes no part in founding.
         let is_edge = from.claim.is_edge();
         if let Some(id) = from.node().filter(|_| !is_edge) {
@@ -71,6 +72,7 @@ impl JoinResponder {
                 .book()
                 .add_hint(id, address, &self.control.view());
         }
+
         let identity = self.control.identity();
         let response = match identity.member {
             Some(member) => Some(self.of_member(member.cluster)),
@@ -87,6 +89,7 @@ impl JoinResponder {
         let Some(mut response) = response else {
             return Bytes::new();
         };
+
         // Loopback addresses would lead a caller on another machine back to itself.
         if !request.address.is_loopback() && !is_edge {
             response.known.retain(|address| !address.is_loopback());
@@ -96,7 +99,8 @@ impl JoinResponder {
 
     async fn offer_id(&self, request: &IdRequest, broker: PendingBroker) -> Bytes {
         let Ok((_, monitor)) = broker.await else {
-            // Startup has failed. A caller of release 0.3.0 would take an empty response for "no offer".
+            // Startup has failed. Never respond, because a caller of release 0.3.0 would read an empty response as "no
+            // offer".
             return std::future::pending().await;
         };
         let names = monitor.node_names().unambiguous();
