@@ -39,14 +39,14 @@ pub enum Request {
     /// Pauses the commits of all transactions for a few seconds at most. Returns [`Response::Paused`], or [`Response::Done`]
     /// if the cluster has had no transaction, or has nodes that cannot pause.
     PauseCommits,
-    /// Notes which transactions are committed, and ends the pause. Returns [`Response::Cut`].
+    /// Records which transactions are committed, and ends the pause. Returns [`Response::Cut`].
     Cut(CommitPause),
-    /// Like `DescribeTopic`, with ends beyond open transactions.
+    /// Like `DescribeTopic`, but the end offsets include the records of open transactions.
     DescribePastOpen(TopicName),
     /// Like `Read` in leader mode, with the batches of open transactions. Returns [`Response::BatchesPastOpen`].
     ReadPastOpen(ReadLogRequest),
-    /// Like `DescribeTopic`, or `DescribePastOpen` with `is_past_open`. Returns [`Response::TopicState`]. With `skips_unavailable`,
-    /// it succeeds although leaders do not answer.
+    /// Like `DescribeTopic`, or like `DescribePastOpen` if `is_past_open` is set. Returns [`Response::TopicState`]. With
+    /// `skips_unavailable`, the call succeeds even if some leaders do not answer.
     DescribeState {
         topic: TopicName,
         is_past_open: bool,
@@ -89,13 +89,14 @@ pub enum Response {
     },
     /// False if the memory for sessions is used up.
     SessionsStored(bool),
-    /// `is_incomplete` is true if a node that may hold further ones did not answer.
+    /// A page of delayed messages. `is_incomplete` is true if a node that may hold more of them did not answer.
     Delayed {
         messages: Vec<DelayedMessage>,
         next: Option<String>,
         is_incomplete: bool,
     },
-    /// `unreachable` has the nodes that may hold further messages of a gossip topic.
+    /// A topic's description. `unreachable` lists the nodes that did not answer and may hold more messages of a gossip
+    /// topic.
     Topic {
         topic: Box<SavedTopic>,
         at: Timestamp,
@@ -103,11 +104,12 @@ pub enum Response {
     },
     TopicState(Box<TopicState>),
     Batches(BatchPage),
-    /// `None` if a coordinator or an earlier commit was too slow.
+    /// The pause of commits, or `None` if a coordinator or an earlier commit was too slow.
     Paused(Option<CommitPause>),
-    /// `None` if the pause has not lasted.
+    /// The committed transactions of each log, or `None` if the pause had already ended or a coordinator has changed.
     Cut(Option<Vec<LogCut>>),
-    /// In a log that has had a transaction, compaction has removed records only in favour of those before `superseding_end`.
+    /// Batches, including those of open transactions. In a log that has had a transaction, compaction has removed a record
+    /// only if a record before `superseding_end` supersedes it.
     BatchesPastOpen {
         page: BatchPage,
         superseding_end: Option<Offset>,
@@ -143,7 +145,8 @@ pub struct TopicState {
     pub at: Timestamp,
     /// The nodes that may hold further messages of a gossip topic.
     pub unreachable: Vec<NodeId>,
-    /// The partitions whose leader did not answer. Each has the committed extent of another replica, which is its holder, or none.
+    /// The partitions whose leader did not answer. Each is described by the committed extent of another replica, which is
+    /// then its holder, or has no extent.
     pub unavailable: Vec<PartitionId>,
     /// The last time at which records may have been deleted other than by retention.
     pub deleted_at: Option<Timestamp>,
@@ -174,8 +177,8 @@ pub struct ReadLogRequest {
     pub from: Offset,
     /// The [holders](crate::contents::SavedLog::holders) of a log that is not read from a leader.
     pub holders: Vec<NodeId>,
-    /// The ends up to which the backup reads the origin logs of the link. Of a batch that two of them have before those
-    /// ends, only the copy that groups read is returned.
+    /// The end offsets up to which the backup reads the link's origin logs. If two of these logs hold the same batch before
+    /// their ends, only the copy that consumer groups read is returned.
     pub ends: Vec<Offset>,
 }
 

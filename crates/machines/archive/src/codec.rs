@@ -1,6 +1,7 @@
-//! The encoding of calls and of a backup's files: the version 1, and a value in [`wire::codec`] with varints. A manifest with
-//! MQTT sessions has the version 2, and ends with the list of their files. One with issuers, quotas or confinements has the
-//! version 3, and ends with that list even if it is empty.
+//! The encoding of calls and of a backup's files: a format version, followed by a value in [`wire::codec`] with varints.
+//!
+//! The version is normally 1. A manifest with MQTT sessions has version 2, and ends with the list of their files. A
+//! manifest with issuers, quotas or confinements has version 3, and ends with that list even if it is empty.
 //!
 //! Backups outlive releases, so existing entries must never change.
 
@@ -70,7 +71,8 @@ impl<T: Coded<ArchiveFormat>> Versioned for T {
 }
 
 impl Manifest {
-    /// Returns the oldest version that can represent it, so that earlier releases can read it as long as possible.
+    /// Returns the oldest version that can represent this manifest, so that earlier releases can read backups as long as
+    /// possible.
     const fn version(&self) -> u8 {
         if self.access.is_extended() {
             VERSION_OF_EXTENDED_ACCESS
@@ -230,7 +232,8 @@ wire::coded! { ArchiveFormat:
     struct AppendLogRequest { log, from, batches, until, start }
 }
 
-/// Precedes a [`SavedAccess`] with more than users and rules. Earlier releases read it as too long a list, and refuse it.
+/// The marker before a [`SavedAccess`] that has more than users and rules. Earlier releases read it as an excessive list
+/// length, and refuse the file.
 const EXTENDED_ACCESS: [u8; 4] = [0x80, 0x80, 0x80, 0x02];
 
 impl SavedAccess {

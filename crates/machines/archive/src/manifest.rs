@@ -43,7 +43,8 @@ pub struct CopiedLog {
     pub id: PartitionId,
     /// The time at which the first chunk was read.
     pub since: Timestamp,
-    /// The offset at which copying continues. Chunks beyond it lack a transaction that was open, and the next run replaces them.
+    /// The offset at which copying continues. The chunks beyond it lack the records of a transaction that was still open,
+    /// so the next run replaces them.
     pub next: Offset,
     /// The base offset and the CRC-32C of the last batch before `next`, which show whether the cluster still has the same history.
     pub last: Option<(Offset, u32)>,

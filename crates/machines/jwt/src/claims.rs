@@ -33,13 +33,14 @@ impl Claims {
         let settings = &issuer.settings;
         let user = find(&self.0, &settings.user_claim).and_then(name);
         let user = user.ok_or(JwtError::NoUser)?;
-        // Some issuers let their users enter any address. Cognito writes the flag as a string.
+        // Some issuers let their users enter any email address, so refuse an unverified one. Cognito writes the flag as a
+        // string.
         let is_false = |flag: &Value| *flag == false || *flag == "false";
         if settings.user_claim == "email" && self.0.get("email_verified").is_some_and(is_false) {
             return Err(JwtError::UnverifiedEmail);
         }
         let roles = self.roles(&settings.roles_claim);
-        // Dropping some would drop their denials too.
+        // Refuse the token instead of truncating its roles. Dropping a role would also drop the rules that deny it access.
         if roles.len() > ROLES_PER_LOGIN_MAX {
             return Err(JwtError::TooManyRoles);
         }
@@ -71,7 +72,8 @@ fn find<'a>(claims: &'a Object, path: &str) -> Option<&'a Value> {
 fn name(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
-        // A larger number or a fraction may have been rounded to another user's.
+        // Accept only 64-bit integers. A larger number or a fraction may have been rounded, and could then equal another
+        // user's id.
         Value::Number(number) if !number.is_f64() => Some(number.to_string()),
         _ => None,
     }

@@ -77,11 +77,12 @@ fn of_json(json: &Value) -> Result<Vec<IssuerKey>, &'static str> {
 
 fn of_jwk(jwk: &Object) -> Option<IssuerKey> {
     let operations = jwk.get("key_ops").and_then(Value::as_array);
-    if text_of(jwk, "use").is_some_and(|it| it != "sig")
-        || operations.is_some_and(|all| !all.iter().any(|it| *it == "verify"))
-    {
+    let has_other_use = text_of(jwk, "use").is_some_and(|it| it != "sig");
+    let forbids_verifying = operations.is_some_and(|all| !all.iter().any(|it| *it == "verify"));
+    if has_other_use || forbids_verifying {
         return None;
     }
+
     let bytes = |name: &str| URL_SAFE_NO_PAD_INDIFFERENT.decode(text_of(jwk, name)?).ok();
     // Some libraries omit the leading zeros of a coordinate.
     let point = |size: usize| {
@@ -93,6 +94,7 @@ fn of_jwk(jwk: &Object) -> Option<IssuerKey> {
         }
         Some(point)
     };
+
     let material = match (text_of(jwk, "kty")?, text_of(jwk, "crv")) {
         ("RSA", _) => rsa(&bytes("n")?, &bytes("e")?),
         ("EC", Some("P-256")) => KeyMaterial::P256(point(32)?),

@@ -85,7 +85,8 @@ impl<'a> Jwt<'a> {
         keys: &[Arc<IssuerKey>],
         now: Timestamp,
     ) -> Result<VerifiedJwt, JwtError> {
-        // Times come first: an old token often names a retired key, which is no reason to ask the issuer.
+        // Check the times first. An expired token often names a retired key, and that must not cause a fetch of the
+        // issuer's keys.
         let expires = self.claims.check_times(now)?;
         let is_named = |key: &&Arc<IssuerKey>| match (&key.id, &self.key_id) {
             (Some(id), Some(named)) => id == named,

@@ -10,7 +10,8 @@
 //!
 //! In a credential, 0 iterations stand for one digest of the password and the salt.
 //!
-//! Release 0.3.0 accepts no further field, so an expired token without a name holds the time at which the account was created.
+//! The account's creation time is stored as an expired token without a name, because release 0.3.0 accepts no additional
+//! field.
 
 use catalog::VERSION_OF_IMPORTS;
 use model::Timestamp;

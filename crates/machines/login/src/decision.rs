@@ -1,7 +1,7 @@
 //! The one function that decides whether a user may do something, through any door.
 //!
-//! An allowance holds only for the resource that it names. A denial also holds for all that Hark derives from that resource.
-//! See `docs/decisions/2027-01-02-derived-rights.md`.
+//! An `allow` rule applies only to the resource that it names. A `deny` rule also applies to everything that Hark derives
+//! from that resource. See `docs/decisions/2027-01-02-derived-rights.md`.
 
 mod sources;
 
@@ -17,7 +17,7 @@ use self::sources::{MqttSource, source_groups};
 use crate::Operation::{DropWrites, FilterReads, Read, Write};
 use crate::{Effect, Operation, Resource, Rules, Subject};
 
-/// The first level of the names that tools take for the broker's own.
+/// The first level of the MQTT names that tools assume to come from the broker itself.
 const SYSTEM_LEVEL: &str = "$SYS";
 /// The claim of the topic in which the nodes publish the events of MQTT clients.
 pub const MQTT_EVENTS_FILTER: &str = "$SYS/events/#";
@@ -129,19 +129,19 @@ impl UserRights {
         self.check_denials(operation, target)
     }
 
-    /// Returns true if a rule asks to leave out what the client may not read or write of these MQTT names, instead of refusing
-    /// it. Here, `#` includes the names that begin with `$`.
+    /// Returns true if a rule says to silently skip the messages with these MQTT names that the client may not read or
+    /// write, instead of refusing the request. In such a rule, `#` includes the names that begin with `$`.
     pub fn tolerates(&self, operation: Operation, names: Names<'_>) -> bool {
         let mut filters = self.filters(operation).tolerated.iter();
         filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
     }
 
-    /// Returns true if a rule for MQTT names allows the operation on some.
+    /// Returns true if an MQTT rule allows the operation on at least some names.
     pub const fn has_names_to(&self, operation: Operation) -> bool {
         !self.filters(operation).allowed.is_empty()
     }
 
-    /// Does the part of [`Self::decide`] that holds whatever is allowed.
+    /// Checks only the denials. This is the part of [`Self::decide`] that does not depend on any `allow` rule.
     pub fn check_denials(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
         let permits = |resource| !self.rules.deny(self.subject(), operation, resource);
         let (catalog, topic, names) = match target {
@@ -169,6 +169,7 @@ impl UserRights {
             }
             Target::Resource(_, resource) => return require(permits(resource), Denial::Direct),
         };
+
         self.check_topic(catalog, operation, topic, names)?;
         match names {
             Some(names) if operation == Read => self.check_failed_sources(catalog, topic, names),
@@ -190,6 +191,7 @@ impl UserRights {
                 .deny(self.subject(), operation, Resource::Topic(it))
         };
         require(permits(topic), Denial::Direct)?;
+
         let Some(source) = MqttSource::of(catalog, topic) else {
             return Ok(());
         };
@@ -198,6 +200,7 @@ impl UserRights {
         if has_events && operation == Write {
             self.check_system(Names::All)?;
         }
+
         let names = match (names, source.claim) {
             (None, _) => return Ok(()),
             // No subscriber gets a record outside its topic's claim.
@@ -205,6 +208,7 @@ impl UserRights {
             (Some(Names::All), Some(claim)) => Names::Each(claim),
             (Some(names), _) => names,
         };
+
         self.check_names(operation, names)?;
         if operation == Write && source.claim.is_none() {
             self.check_default_write(catalog, names)
@@ -213,7 +217,8 @@ impl UserRights {
         }
     }
 
-    /// Subscribers get a claimed name from the default topic too, because it may be older than the claim.
+    /// Checks a write to the default topic against the denials of the topics that claim these names. Subscribers also
+    /// receive a claimed name from the default topic, because a message there may be older than the claim.
     fn check_default_write(&self, catalog: &Catalog, names: Names<'_>) -> Result<(), Denial> {
         for (owner, claim) in catalog.mqtt_claims_touching(|it| names.are_touched_by(it)) {
             let claimed = match names {
@@ -244,7 +249,10 @@ impl UserRights {
         require(is_allowed, Denial::System)
     }
 
-    /// Any writer can make a topic a failed topic, so an operator must be able to keep it readable: by naming it in a rule.
+    /// Checks the read denials of the topics from which a failed topic holds messages.
+    ///
+    /// A rule that allows reading the topic by its exact name overrides these denials. Any writer can turn a topic into a
+    /// failed topic, so an operator needs a way to keep it readable.
     fn check_failed_sources(
         &self,
         catalog: &Catalog,

@@ -8,7 +8,8 @@ use crate::{Effect, Subject, ValidationError};
 
 pub(crate) const USER: &str = "{user}";
 pub(crate) const CLIENT: &str = "{client}";
-/// A connection holds a copy of its client id for each rule with the placeholder.
+/// The longest client id that replaces a placeholder. A connection holds a copy of its client id for each rule with the
+/// placeholder.
 const CLIENT_BYTES_MAX: usize = 256;
 
 /// Refuses an invalid filter, and placeholders that would silently match only themselves.
@@ -54,7 +55,8 @@ pub(crate) fn filter_for(pattern: &Filter, subject: Subject<'_>, effect: Effect)
     levels.collect::<Option<Vec<_>>>()?.join("/").parse().ok()
 }
 
-/// Replaces in one pass, because a name may look like a placeholder.
+/// Replaces the placeholders in one level. It makes a single pass, because a user name or client id may itself look like a
+/// placeholder.
 fn replace(level: &str, user: Option<&str>, client: Option<&str>) -> Option<String> {
     let mut text = String::new();
     for (index, part) in level.split(USER).enumerate() {

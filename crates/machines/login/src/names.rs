@@ -124,6 +124,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
         check_no_credential(name)?;
     }
     check_principal(&rule.principal)?;
+
     if !applies_to(rule.operation, &rule.resource) {
         let (article, kind) = match &rule.resource {
             Pattern::Mqtt(_) => ("an", "MQTT filter"),
@@ -139,6 +140,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
         let why = "'filter-reads' and 'drop-writes' give no access, so they cannot be denied; remove the rule that allows them";
         return Err(ValidationError(why.to_owned()));
     }
+
     let has_user = rule.principal != ANONYMOUS;
     match &rule.resource {
         Pattern::Cluster => Ok(()),

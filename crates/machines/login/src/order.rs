@@ -5,8 +5,9 @@ use crate::{AclEntry, Effect};
 
 /// Returns a key by which to sort rules that are added, or removed, together.
 ///
-/// Changes that take rights away come first, so that no step allows more than the states before and after. Among them, `write`
-/// comes first: a subscriber that loses `read` is disconnected, which publishes its will if it may still write.
+/// Changes that take rights away come first, so that no intermediate state allows more than the states before and after.
+/// Among these, `write` comes first: a subscriber that loses `read` is disconnected, and its MQTT will message would be
+/// published if it could still write.
 pub fn change_order(rule: &AclEntry, is_added: bool) -> (bool, bool) {
     let grants = (rule.effect == Effect::Allow) == is_added;
     (grants, !grants && !matches!(rule.operation, Write | All))

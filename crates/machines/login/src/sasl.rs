@@ -92,6 +92,7 @@ impl LoginProof {
 impl ScramStart {
     pub fn parse(message: &[u8]) -> Result<Self, &'static str> {
         const SYNTAX: &str = "the first SCRAM message must have the form n,,n=USER,r=NONCE";
+
         let message = text(message)?;
         let (binding, rest) = message.split_once(',').ok_or(SYNTAX)?;
         let (identity, bare) = rest.split_once(',').ok_or(SYNTAX)?;
@@ -100,6 +101,7 @@ impl ScramStart {
             _ if binding.starts_with("p=") => return Err("SCRAM channel binding is not supported"),
             _ => return Err(SYNTAX),
         }
+
         let mut attributes = bare.split(',');
         let user = unescape(attribute(attributes.next(), "n=").ok_or(SYNTAX)?)?;
         let nonce = attribute(attributes.next(), "r=").ok_or(SYNTAX)?;
@@ -107,10 +109,12 @@ impl ScramStart {
             return Err("a SCRAM nonce consists of printable ASCII characters");
         }
         attributes.try_for_each(check_extension)?;
+
         if !identity.is_empty() && unescape(attribute(Some(identity), "a=").ok_or(SYNTAX)?)? != user
         {
             return Err(OTHER_IDENTITY);
         }
+
         Ok(Self {
             user,
             header: format!("{binding},{identity},"),

@@ -17,7 +17,7 @@ const ITERATIONS: u32 = 8192;
 const ITERATIONS_ALLOWED: RangeInclusive<u32> = 4096..=16384;
 /// The iteration count of a credential whose salted password is one digest of the password and the salt, as in Mosquitto 1.
 pub(crate) const SINGLE_DIGEST: u32 = 0;
-/// These take about as long as starting a thread. Mosquitto 2.0 uses 101.
+/// The most iterations that count as cheap: they take about as long as starting a thread. Mosquitto 2.0 uses 101.
 const CHEAP_ITERATIONS_MAX: u32 = 128;
 pub(crate) const SALT_BYTES: usize = 16;
 pub(crate) const SALT_BYTES_MAX: usize = 256;
@@ -192,8 +192,8 @@ impl PasswordKeys {
         }
     }
 
-    /// Adds a credential that a client derived. It replaces a weak one, or a password from [`new`](Self::new), for all mechanisms:
-    /// otherwise the old password would still work.
+    /// Adds a credential that a client derived. Weak credentials, and those of a password from [`new`](Self::new), are
+    /// removed for all mechanisms. Otherwise the old password would still work.
     pub fn with_imported(keys: Option<Self>, credential: ScramCredential) -> Self {
         let imported = keys.filter(|keys| keys.is_imported);
         let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
@@ -222,13 +222,14 @@ impl PasswordKeys {
         self.is_imported
     }
 
-    /// Returns the credential for a SCRAM login. The challenge for a weak one would reveal that its user exists.
+    /// Returns the credential for a SCRAM login. Skips a weak credential, because its challenge would reveal that the user
+    /// exists.
     pub fn credential(&self, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         let mut credentials = self.credentials.iter();
         credentials.find(|it| it.mechanism == mechanism && !it.is_weak())
     }
 
-    /// Does the part of [`Self::accept`] that takes little time.
+    /// Like [`Self::accept`], but checks only the credentials that have few enough iterations to be cheap.
     pub fn accept_cheaply(&self, password: &str) -> Option<&ScramCredential> {
         let mut credentials = self.credentials.iter();
         credentials.find(|it| it.iterations <= CHEAP_ITERATIONS_MAX && it.accepts(password))

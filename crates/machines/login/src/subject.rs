@@ -1,7 +1,8 @@
 //! The names under which rules find a client: its user, and for a JWT also its issuer and its roles.
 //!
-//! The user of a JWT is `ISSUER:USER`. The catalog refuses a stored user whose name begins with that of an issuer and a
-//! colon, and such an issuer, so a token never logs in as a stored user.
+//! The user of a JWT is `ISSUER:USER`. The catalog refuses a stored user whose name begins with an issuer's name and a
+//! colon. It also refuses an issuer whose name would collide with a stored user like that. So a token never logs in as a
+//! stored user.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -107,14 +108,16 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Returns what `{user}` stands for in the name of a topic, group or transactional id. It is valid in a topic's name, has
-/// no dot, and differs for each user: only an escaped name contains `__`, and escaping can be reversed.
+/// Returns the text that replaces `{user}` in the name of a topic, group or transactional id.
+///
+/// The text is valid in a topic's name and has no dot. It is unique to the user, because only escaped names contain `__`,
+/// and escaping is reversible.
 pub fn user_in_names(user: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if user.bytes().all(|it| is_plain(it) || it == b'_') && !user.contains("__") {
         return user.into();
     }
-    // A name without a colon counts as one of an issuer without a name. No name begins with a colon.
+    // Escape a name without a colon as if it began with one. That cannot collide, because no real name begins with a colon.
     let mut escaped = String::from(if user.contains(':') { "" } else { "__" });
     for byte in user.bytes() {
         match byte {

@@ -82,6 +82,7 @@ impl<'a> Translation<'a> {
                 "left out: it is for clients without a login; add --allow-anonymous if Mosquitto admits them",
             ))
         };
+
         for (line, text) in lines(File::Acl, text) {
             match (text.split_once(' '), section) {
                 (Some(("user", name)), _) => {
@@ -137,6 +138,7 @@ impl<'a> Translation<'a> {
                 return None;
             }
         };
+
         if filter.starts_with(SHARE_PREFIX) {
             self.remark(
                 line,
@@ -145,6 +147,7 @@ impl<'a> Translation<'a> {
             );
             return None;
         }
+
         match translate(filter, principal == EVERYBODY) {
             Ok(filter) => Some(Entry {
                 line,
@@ -170,6 +173,7 @@ impl<'a> Translation<'a> {
                 .filter_map(|it| it.widest(None)),
         );
         let has_spanning_user = self.users.keys().any(|it| spans_levels(it));
+
         patterns.retain(|denial| {
             let Some(widest) = denial.widest(None).filter(|_| denial.effect == Deny) else {
                 return true;
@@ -178,6 +182,7 @@ impl<'a> Translation<'a> {
                 self.remark(denial.line, Note, "left out: it restricts no other pattern, and so has no effect in Mosquitto");
                 return false;
             }
+
             for topic in topics.iter().filter(is_allowance) {
                 let user = Subject::parse(topic.principal).user();
                 let applies = user.is_some() || !denial.filter.as_str().contains(USER);

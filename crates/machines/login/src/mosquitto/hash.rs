@@ -14,10 +14,10 @@ use crate::ScramMechanism::Sha512;
 use crate::scram::{SALT_BYTES_MAX, SINGLE_DIGEST};
 use crate::{PasswordKeys, ScramCredential, ValidationError};
 
-/// Any client can make a node compute them, while other logins wait.
+/// The limit on iterations. Any client can make a node compute a hash, and other logins wait meanwhile.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
-struct Parts {
+struct HashParts {
     iterations: u32,
     salt: Vec<u8>,
     digest: Vec<u8>,
@@ -34,7 +34,7 @@ pub(super) fn check(text: &str) -> Result<(), ValidationError> {
     split(text).map(drop)
 }
 
-fn split(text: &str) -> Result<Parts, ValidationError> {
+fn split(text: &str) -> Result<HashParts, ValidationError> {
     let invalid = |why: &str| Err(ValidationError(why.to_owned()));
     let (iterations, salt, digest) = match *Vec::from_iter(text.splitn(6, '$')) {
         ["", "6", salt, digest] => (SINGLE_DIGEST, salt, digest),
@@ -56,11 +56,12 @@ fn split(text: &str) -> Result<Parts, ValidationError> {
             );
         }
     };
+
     match [salt, digest].map(|it| STANDARD_PAD_INDIFFERENT.decode(it)) {
         [Ok(salt), Ok(digest)]
             if (1..=SALT_BYTES_MAX).contains(&salt.len()) && digest.len() == Sha512.key_bytes() =>
         {
-            Ok(Parts {
+            Ok(HashParts {
                 iterations,
                 salt,
                 digest,

@@ -15,7 +15,7 @@ pub(super) struct ResourceRules {
     personal: Vec<(String, NameIndex)>,
 }
 
-/// Returns the version that all nodes need to read a rule correctly, or 0 if any with users can.
+/// Returns the version that all nodes need to interpret a rule correctly, or 0 if every release that supports users can.
 pub fn version_for_rule(rule: &AclEntry) -> u8 {
     match &rule.resource {
         _ if rule.principal.contains(':') => VERSION_OF_ISSUERS,
