@@ -35,8 +35,8 @@ pub enum ClassicRequest {
         partitions: PartitionSet,
     },
     Describe(GroupName),
-    /// Like `FetchOffsets`, with the partitions that have staged offsets. This and the following are supported from version
-    /// 18 on.
+    /// Like `FetchOffsets`, but also returns the partitions that have staged offsets. This variant and `Stage` are supported
+    /// from version 18 on.
     FetchStableOffsets {
         group: GroupName,
         partitions: Option<PartitionSet>,
@@ -48,11 +48,11 @@ pub enum ClassicRequest {
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
-    /// This and the following are supported from version 19 on.
+    /// This variant and all that follow are supported from version 19 on.
     Reconcile(Box<ReconcileRequest>),
     Rematch(PatternUpdate),
     DescribeTargets(GroupName),
-    /// Changes these settings, and returns all that the group then has.
+    /// Changes these settings, and returns all the settings that the group has afterwards.
     Timings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
 }
 

@@ -62,7 +62,7 @@ pub enum GroupRequest {
     PollAfter(GroupPollRequest, Cursor),
     /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
     PollWith(GroupPollRequest, MemberOptions),
-    /// Supported from version 14 on, like the next.
+    /// This variant and the next are supported from version 14 on.
     PollTopics(Box<TopicsPollRequest>),
     CommitTopics(TopicsCommit),
     /// Supported from version 13 on.
@@ -74,7 +74,7 @@ pub enum GroupRequest {
     ResetWith(Box<GroupReset>),
     /// Supported from version 19 on.
     Share(Box<ShareRequest>),
-    /// A subscription to these patterns too. Supported from version 21 on, like the next.
+    /// Like `Subscribe`, but also subscribes to these patterns. This variant and the next are supported from version 21 on.
     SubscribeToPatterns(GroupJoinRequest, Box<Patterns>),
     PollPatterns(Box<TopicsPollRequest>, Box<Patterns>),
 }
@@ -92,7 +92,7 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// Replaces the short forms that release 0.3.0 sends.
+    /// Converts the shorter variants that release 0.3.0 sends to their current equivalents.
     pub fn in_full(self) -> Self {
         match self {
             Self::Poll(poll) => Self::PollWith(poll, MemberOptions::default()),
@@ -130,7 +130,8 @@ impl GroupRequest {
     pub fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
-            // Only a coordinator gives these requests their precise errors.
+            // These requests need a coordinator even if the group does not exist, because only it returns their precise
+            // errors.
             Self::Classic(_) | Self::Transaction(_) => true,
             // A fallback coordinator may have issued the leases of an answer.
             Self::Queue(request) => matches!(
@@ -153,7 +154,8 @@ impl GroupRequest {
 
     /// Returns false for a request whose sender must learn that a response may have been lost.
     pub fn may_be_retried(&self) -> bool {
-        // A reconciling member then reports all its partitions. Otherwise it would never give up one that it has not heard of.
+        // A reconciling member reports all its partitions after a failed heartbeat. With a hidden retry, it would never give
+        // up a partition whose assignment it did not receive.
         !matches!(self, Self::Classic(request) if matches!(**request, ClassicRequest::Reconcile(_)))
     }
 

@@ -26,7 +26,7 @@ pub struct TopicsPollRequest {
     pub done: Vec<Cursor>,
     pub after: Vec<Cursor>,
     pub start: ReadStart,
-    /// The options for every topic. Their `after` is unused.
+    /// The options that apply to every topic. Their `after` field is unused.
     pub options: MemberOptions,
     pub max_records: usize,
     pub wait: Duration,
@@ -36,7 +36,7 @@ pub struct TopicsPollRequest {
 /// The patterns that a group subscribes to durably.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Patterns {
-    /// Has no names.
+    /// The patterns, as a set without plain topic names.
     pub set: TopicSet,
     /// The user whose rights limit the patterns. `None` for a client with all rights.
     pub reader: Option<String>,
@@ -51,8 +51,8 @@ pub struct TopicsCommit {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum TopicsPollResponse {
-    /// The member must join, and its node must first match the topics again at this catalog revision. So all members
-    /// join with a new topic in the same rebalance.
+    /// The member must join, but its node must first match the patterns again at this catalog revision. This lets all
+    /// members pick up a new topic in the same rebalance.
     Outdated(u64),
     Read(TopicsPage),
 }

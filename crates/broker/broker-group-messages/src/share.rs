@@ -23,9 +23,9 @@ pub enum ShareRequest {
         group: String,
         member: String,
     },
-    /// The gateway is the sender, unless it has not registered yet.
+    /// The gateway is the sending node, or `None` if that has not registered yet.
     Fetch(ShareFetch, TakeId, Option<ShareGateway>),
-    /// Also has `max_with_batch`, which the encoding of a fetch lacks.
+    /// Like `Fetch`, plus `max_with_batch`, which the encoding of a fetch does not include.
     FetchBatches(ShareFetch, TakeId, Option<ShareGateway>, usize),
     Describe {
         group: String,
@@ -33,13 +33,13 @@ pub enum ShareRequest {
     Progress {
         group: String,
     },
-    /// Moves a group without members in some partitions of a topic.
+    /// Moves a group to new offsets in some partitions of a topic. The group must have no members.
     Seek {
         group: String,
         topic: TopicName,
         offsets: Vec<(PartitionIndex, Offset)>,
     },
-    /// Deletes the progress of a group without members in a topic.
+    /// Deletes a group's progress in a topic. The group must have no members.
     Forget {
         group: String,
         topic: TopicName,
@@ -58,7 +58,7 @@ pub enum ShareResponse {
     Done,
     Assigned(Result<ShareAssignment, ShareMemberError>),
     Fetched(ShareFetchOutcome),
-    /// Also has the batches of each topic with a queue, which the encoding of an outcome lacks.
+    /// Like `Fetched`, plus the batches of each topic that has a queue. The encoding of an outcome does not include them.
     FetchedBatches(ShareFetchOutcome, Vec<Vec<LeasedBatch>>),
     Described(ShareGroupDescription),
     Progress(Vec<ShareProgress>),

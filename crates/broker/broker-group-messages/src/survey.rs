@@ -24,9 +24,9 @@ pub enum SurveyRequest {
     Timestamps {
         positions: Vec<(PartitionId, Offset)>,
     },
-    /// Returns the stalled partitions of those of these groups that the receiver coordinates.
+    /// Returns the stalled partitions of these groups. Skips groups that the receiver does not coordinate.
     Stalls { groups: Vec<String> },
-    /// Returns how far the receiver's groups and queues have come in these topics. Supported from version 17 on.
+    /// Returns the progress of the receiver's groups and queues in these topics. Supported from version 17 on.
     Consumption { topics: Vec<TopicId> },
 }
 
@@ -59,7 +59,8 @@ pub enum SurveyResponse {
 /// The progress of all groups and queues in a topic and its predecessors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumptionProgress {
-    /// The offset before which all have finished a partition, where there is one. `None` if none reads the topic.
+    /// For each partition, the offset before which all readers have finished, if there is one. `None` if no group or queue
+    /// reads the topic.
     pub finished: Option<Vec<(PartitionIndex, Offset)>>,
     /// True if a queue copies its failed messages to the topic.
     pub is_failed_topic: bool,
@@ -81,7 +82,7 @@ pub struct StalledPartition {
 }
 
 impl ConsumptionProgress {
-    /// Adds a reader. It has finished nothing in the partitions that lack a position.
+    /// Adds a reader's positions. In a partition without a position, the reader counts as having finished nothing.
     pub fn add_reader(&mut self, positions: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
         let mut positions = SortedMap::from_iter(positions);
         if let Some(before) = &self.finished {

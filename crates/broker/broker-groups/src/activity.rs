@@ -21,7 +21,7 @@ use super::Groups;
 use crate::message::{ActivityReport, GroupRequest};
 use crate::rpc;
 
-/// The memory of a consumer with the longest names, which is alone in its group.
+/// The worst-case memory of one consumer: it has the longest names, and is the only one in its group.
 const CONSUMER_BYTES_MAX: usize = 1536;
 const CLIENT_ID_BYTES_MAX: usize = 128;
 
@@ -41,10 +41,11 @@ struct ConsumerState {
 #[derive(Debug)]
 pub struct ConsumerActivity {
     groups: Mutex<SortedMap<String, SortedMap<String, Box<ConsumerState>>>>,
-    /// Changed under the lock.
+    /// The number of consumers in `groups`. Changed only while `groups` is locked.
     count: AtomicUsize,
     count_max: usize,
-    /// Cloned for each topic that a consumer has subscribed to early. There are at most `count_max` of those too.
+    /// A reference counter, cloned for each topic that a consumer has subscribed to before it existed. The number of such
+    /// subscriptions is also limited to `count_max`.
     early_topics: Arc<()>,
 }
 
@@ -130,62 +131,72 @@ impl Groups {
         {
             poll.start = ReadStart::Earliest;
         }
+
+        // A consumer that subscribes before the topic exists must get every record of the topic.
         let topic = poll.topic.clone();
         let is_early = self.topics.by_name(&topic).is_none()
             && matches!(Box::pin(self.topics.find_expected(&topic)).await, Ok(None));
         if is_early {
             poll.start = ReadStart::Earliest;
         }
+
         let group = poll.group.clone();
         let consumer = poll.consumer.clone();
         let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
         let auto_commit = poll.auto_commit;
         let begun = self.node.time();
+
         // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
         // invalid.
         let mut before = None;
-        self.visits.update(&group, &consumer, false, |known| {
-            if known.subscribed_early.contains_key(&topic) {
+        self.visits.update(&group, &consumer, false, |activity| {
+            if activity.subscribed_early.contains_key(&topic) {
                 poll.start = ReadStart::Earliest;
             }
-            known.visit.heard = begun;
-            known.is_leaving = false;
-            if is_done && std::mem::take(&mut known.has_records) {
-                before = Some(known.visit.committed.replace(begun));
+            activity.visit.heard = begun;
+            activity.is_leaving = false;
+            if is_done && std::mem::take(&mut activity.has_records) {
+                before = Some(activity.visit.committed.replace(begun));
             }
         });
+
         let request = GroupRequest::PollWith(poll, options);
         let polled = self.call_group(request).await.and_then(|it| it.polled());
         let polled = polled.inspect_err(|_| {
-            self.visits.update(&group, &consumer, false, |known| {
-                // Leaving makes a waiting poll fail, but after its commit. A later commit must be kept too.
-                let may_have_failed = !known.is_leaving && known.visit.committed == Some(begun);
+            self.visits.update(&group, &consumer, false, |activity| {
+                // Undo the recorded commit, with two exceptions. If the consumer is leaving, its waiting poll failed only
+                // after the commit. If a later commit has been recorded since, that one must stay.
+                let may_have_failed =
+                    !activity.is_leaving && activity.visit.committed == Some(begun);
                 if let Some(before) = before.filter(|_| may_have_failed) {
-                    known.visit.committed = before;
-                    known.has_records = true;
+                    activity.visit.committed = before;
+                    activity.has_records = true;
                 }
             });
         })?;
+
         let now = self.node.time();
         let has_records = !polled.polled.records.is_empty();
-        self.visits.update(&group, &consumer, true, |known| {
-            let visit = &mut known.visit;
+        self.visits.update(&group, &consumer, true, |activity| {
+            let visit = &mut activity.visit;
             visit.heard = now;
             visit.client = client.map(broker_partitions::address::describe);
             if auto_commit && has_records {
                 visit.committed = Some(now);
             }
-            known.has_records = has_records;
+            activity.has_records = has_records;
+
             let early_topics = &self.visits.early_topics;
-            if is_early
-                && known.subscribed_early.len() < GROUP_TOPICS_PER_MEMBER_MAX
-                && Arc::strong_count(early_topics) <= self.visits.count_max
-            {
-                known
+            let remembers_topic = is_early
+                && activity.subscribed_early.len() < GROUP_TOPICS_PER_MEMBER_MAX
+                && Arc::strong_count(early_topics) <= self.visits.count_max;
+            if remembers_topic {
+                activity
                     .subscribed_early
                     .insert(topic, Arc::clone(early_topics));
             }
         });
+
         Ok(self.read.with_unavailable(polled))
     }
 
@@ -298,7 +309,7 @@ impl Groups {
     /// Adds each member's address and last request time.
     async fn add_visits(&self, group: &mut GroupDescription) {
         let reports = self.activity_everywhere(&group.name).await;
-        let mut newest = HashMap::<String, ActivityReport>::new();
+
         let mut shared = HashSet::new();
         for visits in &reports {
             // A node lists a consumer twice to report that two clients use its name.
@@ -306,6 +317,8 @@ impl Groups {
             let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
             shared.extend(again.map(|visit| visit.consumer.clone()));
         }
+
+        let mut newest = HashMap::<String, ActivityReport>::new();
         for visit in reports.into_iter().flatten() {
             group.committed = group.committed.max(visit.committed);
             match newest.get(&visit.consumer) {
@@ -313,11 +326,14 @@ impl Groups {
                 _ => drop(newest.insert(visit.consumer.clone(), visit)),
             }
         }
+
         for member in &mut group.members {
             let name = member.consumer.as_ref();
             member.is_shared = name.is_some_and(|name| shared.contains(name));
-            let visit = newest.remove(&member.member_id);
-            let visit = visit.or_else(|| newest.remove(name?));
+
+            let visit = newest
+                .remove(&member.member_id)
+                .or_else(|| newest.remove(name?));
             if let Some(visit) = visit {
                 member.client = visit.client;
                 member.heard = Some(visit.heard);

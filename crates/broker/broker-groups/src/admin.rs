@@ -99,11 +99,13 @@ impl Groups {
         if let Some(queue) = coordinator.queues.get(&group) {
             return Ok(queue.describe());
         }
+
         let description = match coordinator.call_now(Request::Describe(group.clone())) {
             Some(Ok(GroupReply::Description(description))) => description,
             Some(Err(error)) => return Err(refused(&error, group.as_str(), "")),
             Some(Ok(_)) | None => return Err(stopping()),
         };
+
         let commits = self.positions_of(coordinator.commits(&group, None));
         let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
         let members = description.members.into_iter();
@@ -161,6 +163,7 @@ impl Groups {
             held.extend(assigned.map(|(topic, indexes)| (topic, Vec::from_iter(indexes))));
             held.retain(|(_, indexes)| !indexes.is_empty());
         }
+
         // While the group still reads closed logs, list the topic's name without partitions.
         let topics = partitions.into_iter().flat_map(|it| it.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
@@ -169,6 +172,7 @@ impl Groups {
                 held.push((topic.name.clone(), Vec::new()));
             }
         }
+
         GroupMember {
             member_id: member.member.as_str().to_owned(),
             consumer: member.instance.map(|name| name.as_str().to_owned()),

@@ -43,6 +43,7 @@ impl Groups {
                 by_node.entry(node).or_default().push(position);
             }
         }
+
         let asked = by_node.into_iter().map(async |(node, positions)| {
             let request = SurveyRequest::Timestamps {
                 positions: positions.clone(),
@@ -52,6 +53,7 @@ impl Groups {
                 _ => Vec::new(),
             }
         });
+
         let found = join_all(asked).await.into_iter().flatten();
         found.filter_map(|(at, time)| Some((at, time?))).collect()
     }

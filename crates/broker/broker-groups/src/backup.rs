@@ -12,7 +12,7 @@ use super::error::{refused, stopping};
 use super::member::name;
 use super::{GROUPS, Groups};
 
-/// A page ends after the group with which it has this many commits and open messages.
+/// The target size of a page, in commits and open messages. A page ends with the group that reaches this number.
 const PAGE_ENTRIES: usize = 20_000;
 
 impl Groups {
@@ -28,10 +28,12 @@ impl Groups {
     ) -> Result<(Vec<SavedGroup>, bool), GroupError> {
         let coordinator = self.local_coordinator(index).await?;
         let catalog = self.node.catalog();
-        // Only the gossiped progress knows a group that began at a fallback coordinator.
+
+        // A group that began at a fallback coordinator appears only in the gossiped progress.
         let mut names = SortedSet::from_iter(self.progress.names());
         names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
         names.extend(coordinator.names());
+
         let mut page = Vec::new();
         let mut entries = 0;
         let mut names = names
@@ -52,12 +54,12 @@ impl Groups {
                 state,
             });
         }
-        // A coordinator that has stopped looks empty.
-        if broker_coordinator::Coordinator::is_current(&*coordinator) {
-            Ok((page, names.peek().is_some()))
-        } else {
-            Err(stopping())
+
+        // A coordinator that has stopped appears to have no groups, so the page may be incomplete.
+        if !broker_coordinator::Coordinator::is_current(&*coordinator) {
+            return Err(stopping());
         }
+        Ok((page, names.peek().is_some()))
     }
 
     /// Stores the commits of a group, even if it has members, or replaces the state of a queue.
@@ -69,6 +71,7 @@ impl Groups {
         self.node.registration.check()?;
         let coordinator = self.local_coordinator(index).await?;
         let group = name::<GroupName>(&saved.name)?;
+
         let commits = match saved.state {
             GroupState::Queue(queue) => {
                 return self.queues.restore(&coordinator, group, queue).await;
@@ -78,6 +81,7 @@ impl Groups {
         if coordinator.queues.get(&group).is_some() {
             return Err(broker_api::error::QueueError::IsQueue.into());
         }
+
         let offsets = commits.into_iter().map(|it| {
             let commit = Commit {
                 offset: it.offset,
@@ -87,12 +91,14 @@ impl Groups {
             (it.partition, commit)
         });
         let offsets = Vec::from_iter(offsets);
+
         let commit = coordinator.call_commit(Request::Commit, &group, None, offsets.clone());
         let mut reply = commit.await;
         if matches!(reply, Some(Err(Error::GroupNotEmpty))) {
             let late = coordinator.call_commit(Request::LateCommit, &group, None, offsets);
             reply = late.await;
         }
+
         let stored = match reply.ok_or_else(stopping)? {
             Ok(GroupReply::Committed(results)) => results.into_iter().try_for_each(|(_, it)| it),
             other => other.map(drop),

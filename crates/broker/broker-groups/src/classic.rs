@@ -38,11 +38,11 @@ const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The assignor that a description names if the group has no classic member.
 const SERVER_ASSIGNOR: &str = "sticky";
 
-type Served = Result<ClassicResponse, ClassicError>;
+type ClassicResult = Result<ClassicResponse, ClassicError>;
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node.
-    pub async fn call_classic(&self, request: ClassicRequest) -> Served {
+    pub async fn call_classic(&self, request: ClassicRequest) -> ClassicResult {
         let request = GroupRequest::Classic(Box::new(request));
         match self.call_group(request).await? {
             GroupResponse::Classic(response) => match *response {
@@ -96,7 +96,8 @@ impl Groups {
                 offsets.map(ClassicResponse::Offsets)
             }
             ClassicRequest::FetchStableOffsets { group, partitions } => {
-                // In this order, so that a transaction which ends in between is not missed.
+                // Look up the unstable partitions before the offsets, so that a transaction which ends in between is not
+                // missed.
                 let unstable = self.unstable_partitions(coordinator, &group);
                 let offsets = self.fetch_offsets(coordinator, &group, partitions);
                 offsets.map(|offsets| ClassicResponse::StableOffsets { offsets, unstable })
@@ -107,8 +108,7 @@ impl Groups {
                 transaction,
                 offsets,
             } => {
-                let failures =
-                    self.stage_offsets(coordinator, (group, fence), transaction, offsets);
+                let failures = self.stage_offsets(coordinator, group, fence, transaction, offsets);
                 failures.await.map(ClassicResponse::Failures)
             }
             ClassicRequest::DeleteOffsets { group, partitions } => {
@@ -120,6 +120,7 @@ impl Groups {
                 described.map(|group| ClassicResponse::Described(self.encoded(group)))
             }
         };
+
         match served {
             Ok(response) => Ok(response),
             Err(ClassicError::Refused(error)) => Ok(ClassicResponse::Refused(error)),
@@ -127,7 +128,11 @@ impl Groups {
         }
     }
 
-    async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::SyncRequest) -> Served {
+    async fn sync_classic(
+        &self,
+        coordinator: &Coordinator,
+        sync: groups::SyncRequest,
+    ) -> ClassicResult {
         let group = sync.group.clone();
         let fence = sync.fence.clone();
         let answer = coordinator.call(Request::Sync(sync)).await;
@@ -150,7 +155,8 @@ impl Groups {
         }))
     }
 
-    /// Adds the consumer protocol's form of the subscriptions and assignments that the coordinator keeps in its own.
+    /// Encodes each member's subscription and assignment in Kafka's consumer protocol, where the coordinator holds them in
+    /// its own representation.
     fn encoded(&self, mut group: Description) -> Description {
         for member in &mut group.members {
             let mut topics = std::mem::take(&mut member.topics);
@@ -189,7 +195,7 @@ impl Groups {
 }
 
 impl Coordinator {
-    async fn join_classic(&self, join: JoinRequest) -> Served {
+    async fn join_classic(&self, join: JoinRequest) -> ClassicResult {
         new_name::<GroupName>(join.group.as_str())?;
         if let Some(instance) = &join.instance {
             new_name::<InstanceId>(instance.as_str())?;
@@ -210,7 +216,7 @@ impl Coordinator {
         }
     }
 
-    fn leave_classic(&self, leave: groups::LeaveRequest) -> Served {
+    fn leave_classic(&self, leave: groups::LeaveRequest) -> ClassicResult {
         let group = leave.group.clone();
         let GroupReply::Left(results) = self.ask_now(Request::Leave(leave))? else {
             return Err(unexpected_answer());
@@ -220,8 +226,8 @@ impl Coordinator {
         Ok(ClassicResponse::Left(errors.collect()))
     }
 
-    /// Waits until the members that read through the coordinator have committed what they received of `partitions`. The
-    /// classic member fetches the group's commits next, so it would otherwise get those records a second time.
+    /// Waits until the members that read through the coordinator have committed the records that they received from
+    /// `partitions`. The classic member fetches the group's commits next, so it would otherwise get those records again.
     async fn await_handover(
         &self,
         group: GroupName,

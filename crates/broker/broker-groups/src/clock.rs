@@ -10,8 +10,10 @@ use broker_partitions::node::pauses::PauseMeter;
 use model::{Clock, Instant};
 use parking_lot::Mutex;
 
-/// The time for which the clock runs on while writes are pending and none finishes. Like the tolerance of the [`PauseMeter`], it is
-/// below two thirds of the shortest lease, which is what a worker has left when it extends one.
+/// The time for which the clock keeps running while writes are pending and none finishes.
+///
+/// A worker has two thirds of its lease left when it extends the lease. Like the tolerance of the [`PauseMeter`], this value
+/// is below two thirds of the shortest lease.
 const WRITE_TOLERANCE: Duration = Duration::from_millis(500);
 /// The shortest sleep while a write is overdue, so that a timer that is almost due does not spin.
 const STALLED_SLEEP_MIN: Duration = Duration::from_millis(50);
@@ -27,7 +29,7 @@ pub(super) struct CoordinatorClock {
 struct State {
     /// The last reading of this clock.
     now: Instant,
-    /// The node's time at the last reading, without pauses.
+    /// The node's time at the last reading, not counting process pauses.
     read_at: Instant,
     pending_writes: usize,
     /// The time for which writes have been pending without one finishing.

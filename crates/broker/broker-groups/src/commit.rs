@@ -24,7 +24,8 @@ use super::slot::{ConsumerSlot, Membership};
 pub(super) type Positions = Vec<(PartitionId, Offset)>;
 
 impl Coordinator {
-    /// Submits a commit, a late commit or initial offsets. Without a fence, a plain commit needs an empty group.
+    /// Submits a commit, a late commit or initial offsets. A plain commit without a member fence is accepted only if the
+    /// group is empty.
     pub(super) async fn commit(
         &self,
         request: fn(CommitRequest) -> Request,
@@ -188,7 +189,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Commits offsets for a consumer, fenced by its cached membership, and gossips those in gossip topics.
+    /// Commits offsets for a consumer, fenced by its cached membership. Offsets in gossip topics are also shared with the
+    /// other nodes.
     pub(super) async fn commit_and_gossip(
         &self,
         request: fn(CommitRequest) -> Request,

@@ -1,4 +1,4 @@
-//! Finds out how far all groups and queues together have come in a topic.
+//! Finds the offsets up to which all groups and queues have consumed a topic.
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
@@ -14,7 +14,8 @@ use super::{GROUPS, Groups};
 use crate::message::survey::{ConsumptionProgress, SurveyRequest, SurveyResponse};
 
 impl Groups {
-    /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.
+    /// Asks every coordinator for its progress in these topics. Returns `None` unless all have answered, because the slowest
+    /// group may be at any of them.
     pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<ConsumptionProgress>> {
         let (others, _) = self.other_coordinators();
         let count = GROUPS.states(&self.node.catalog()).len();
@@ -24,6 +25,7 @@ impl Groups {
             let topics = topics.to_vec();
             self.survey(node, SurveyRequest::Consumption { topics })
         });
+
         let mut all = vec![ConsumptionProgress::default(); topics.len()];
         for response in join_all(asked).await {
             let Ok(SurveyResponse::Consumption {
@@ -36,11 +38,13 @@ impl Groups {
             if topics.len() != all.len() {
                 return None;
             }
-            unanswered.retain(|it| !coordinators.contains(it));
+
+            unanswered.retain(|index| !coordinators.contains(index));
             all.iter_mut()
                 .zip(topics)
                 .for_each(|(all, part)| all.add(part));
         }
+
         unanswered.is_empty().then_some(all)
     }
 
@@ -53,6 +57,7 @@ impl Groups {
                 found.insert(*id, ConsumptionProgress::default());
             }
         }
+
         let mut coordinators = Vec::new();
         for index in self.coordinators.led_partitions() {
             if let Some(coordinator) = self.coordinators.get(index) {
@@ -63,7 +68,8 @@ impl Groups {
                 }
             }
         }
-        // This node knows a topic under another id, so its readers are unknown.
+
+        // This node has such a topic under another id, so it cannot tell who reads the topic.
         let unknown = || ConsumptionProgress {
             finished: Some(Vec::new()),
             is_failed_topic: false,
@@ -103,14 +109,16 @@ impl Groups {
         }
     }
 
-    /// Makes this node's queues read their messages again, so that they deliver none that was deleted.
+    /// Drops the records of a topic that this node's queues have cached, so that they deliver no record that has been
+    /// deleted.
     pub fn drop_cached_records(&self, topic: &TopicName) {
         for coordinator in self.coordinators.all() {
             coordinator.queues.drop_cached_records(topic);
         }
     }
 
-    /// Returns true if a group's first poll must commit its start, so that the topic waits for it after its members are gone.
+    /// Returns true if the topic uses consumption-based retention. A group's first poll must then commit its start offsets,
+    /// so that the topic keeps records for the group even after its members are gone.
     pub(super) fn keeps_records_for_groups(&self, link: &Topic) -> bool {
         let catalog = self.node.catalog();
         catalog.deletes_consumed(catalog.newest(link.id))
@@ -130,7 +138,8 @@ impl Groups {
         SortedMap::from_iter(catalog.topics_with(RETENTION_POLICY).filter_map(named))
     }
 
-    /// Adds a position in each topic that keeps records for the group, but that its description would omit.
+    /// Adds a commit at offset 0 to the description for each topic that retains records for the group, but is not listed
+    /// yet.
     pub(super) fn add_waiting_topics(
         &self,
         coordinator: &Coordinator,

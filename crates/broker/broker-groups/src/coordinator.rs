@@ -29,7 +29,7 @@ use super::holders::with_holders;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
 use super::slot::ConsumerSlots;
-use super::usage::Usage;
+use super::usage::CoordinatorUsage;
 use crate::message::GroupRequest;
 
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
@@ -72,7 +72,7 @@ pub(super) struct Machine {
     pub(super) held: Option<VecDeque<(WriteId, Vec<StateRecord>)>>,
     writes: mpsc::UnboundedSender<SubmittedWrite>,
     is_stopped: bool,
-    usage: Usage,
+    usage: CoordinatorUsage,
 }
 
 #[derive(Debug)]
@@ -98,11 +98,12 @@ impl Coordinator {
         log: Arc<Log>,
         node: Arc<Node>,
         progress: Arc<Progress>,
-        mut usage: Usage,
+        mut usage: CoordinatorUsage,
     ) -> Self {
         usage.set(coordinator.group_count(), coordinator.bytes());
         let (writes, written) = mpsc::unbounded_channel();
         let may_have_staged = coordinator.transactions().next().is_some().into();
+
         Self {
             may_have_staged,
             machine: Mutex::new(Machine {
@@ -134,7 +135,8 @@ impl Coordinator {
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
         let catalog = self.node.catalog();
-        // A new id must not look like a new topic, even for a moment: reconciling members know a topic by its first id.
+        // Report the successors first. Reconciling members identify a topic by its first id, so a later id must never look
+        // like a new topic, even for a moment.
         for &[topic, next] in catalog.ids_of(catalog.newest(topic.id)).array_windows() {
             self.feed(Input::Superseded { topic, next });
         }
@@ -187,7 +189,8 @@ impl Coordinator {
         let catalog = self.node.catalog();
         self.ledgers
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
-        // The slots index the ledgers' consumers, so that their eviction bounds both.
+        // Keep the slot of every consumer that a ledger knows. Evicting a slot also removes its consumer from the ledger, so
+        // eviction bounds the memory of both.
         self.slots
             .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
         self.slots.request_eviction();
@@ -249,6 +252,8 @@ impl Coordinator {
         if machine.is_stopped {
             return receiver;
         }
+
+        // A queue and a consumer group cannot have the same name.
         let creates = match &request {
             Request::Join(JoinRequest { group, .. })
             | Request::Commit(CommitRequest { group, .. })
@@ -263,17 +268,21 @@ impl Coordinator {
             let _ = answer.send(Err(groups::Error::InconsistentProtocol));
             return receiver;
         }
+
         if matches!(request, Request::Stage(..)) {
             self.may_have_staged.store(true, Ordering::SeqCst);
         }
+
         let is_new = creates.is_some_and(|group| !machine.coordinator.has_group(group));
         let totals = is_new.then(|| Arc::clone(&machine.usage.node));
         let _creation = totals.as_ref().map(|it| it.creation.lock());
+
         let tenant = machine.coordinator.set_sender(&request, current_tenant());
         let room = machine.usage.room(&tenant);
         machine.coordinator.set_room(room);
         let user = machine.usage.node.holders.current();
         machine.coordinator.set_user(user);
+
         machine.last_token += 1;
         let token = CallId(machine.last_token);
         let pending = PendingRequest {

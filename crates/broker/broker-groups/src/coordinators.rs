@@ -20,16 +20,16 @@ use super::Groups;
 use super::clock::CoordinatorClock;
 use super::coordinator::Coordinator;
 use super::fallback::FALLBACK_PARTITION;
-use super::log::{Loaders, Log};
+use super::log::{Log, StateLoaders};
 use super::queues::QueueTable;
-use super::usage::Usage;
+use super::usage::CoordinatorUsage;
 
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl CoordinatedService<Coordinator> for Groups {
     fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
-            let loaders = Loaders::at(self.node.clock.wall());
+            let loaders = StateLoaders::at(self.node.clock.wall());
             let replayed = log.replay(
                 (
                     loaders,
@@ -126,7 +126,7 @@ impl Groups {
         Ok(coordinators)
     }
 
-    /// Reports this node as unresponsive if some of its coordinators have not started.
+    /// Returns an entry that reports this node as unresponsive, if some of its coordinators have not started.
     pub(crate) fn late_coordinators(&self) -> Option<UnreachableCoordinator> {
         let mut led = self.coordinators.led_partitions().into_iter();
         let is_any_late = led.any(|index| self.coordinators.get(index).is_none());
@@ -142,7 +142,7 @@ impl Groups {
 
     pub(super) fn restored(
         &self,
-        loaders: Loaders,
+        loaders: StateLoaders,
         inventory: &StoreInventory,
         log: Log,
     ) -> Arc<Coordinator> {
@@ -154,17 +154,20 @@ impl Groups {
             commit_retention: self.node.options.commit_retention,
             ..Options::default()
         };
+
         let catalog = self.node.catalog();
         for current in catalog.topics().filter(|it| !it.name.is_internal()) {
             for &[topic, next] in catalog.ids_of(current.id).array_windows() {
                 records.supersede(topic, next);
             }
         }
+
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
         let now = log.clock.now();
         let topics = self.known_topics(inventory);
         let is_deleted = |topic| catalog.is_deleted(topic);
         let mut coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
+
         for (group, tenant) in &loaders.tenants {
             coordinator.adopt(group, tenant);
         }
@@ -172,11 +175,12 @@ impl Groups {
             coordinator.restore_user(&group, member, user);
         }
         coordinator.set_waiting_topics(self.waiting_topics());
+
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);
         let node = Arc::clone(&self.node);
         let progress = Arc::clone(&self.progress);
-        let usage = Usage::new(
+        let usage = CoordinatorUsage::new(
             Arc::clone(&self.queues.usage),
             Arc::clone(&node.budget.groups),
         );

@@ -34,6 +34,7 @@ impl Groups {
             self.stalls(reports),
             outside_commits
         );
+
         for (report, outside_commit) in reports.iter_mut().zip(outside_commits) {
             let mut lagging = Vec::new();
             for position in report.group.lagging() {
@@ -52,6 +53,7 @@ impl Groups {
                     is_gossip: topic.mode() == Mode::Gossip,
                 });
             }
+
             let evidence = Evidence {
                 group: &report.group,
                 lagging,

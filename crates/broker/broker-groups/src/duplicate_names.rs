@@ -22,7 +22,8 @@ use crate::message::ActivityReport;
 
 /// Two polls that overlap for this long come from different clients.
 const OVERLAP_DURATION: Duration = Duration::from_millis(1500);
-/// This many responses during an overlap, each within [`FLAG_DURATION`] of the last, also indicate two clients.
+/// The number of polls that must complete during an overlap to indicate two clients. Each must follow the previous one
+/// within [`FLAG_DURATION`].
 const OVERLAP_COUNT: u32 = 10;
 /// The time for which a name stays flagged after a detection. The warning repeats only after a longer gap.
 const FLAG_DURATION: Duration = Duration::from_secs(60);
@@ -178,7 +179,9 @@ impl Coordinator {
     /// async function that owned it would store another copy.
     pub(crate) async fn watch_poll<T>(
         &self,
-        (group, consumer, topic): (&str, &str, &TopicName),
+        group: &str,
+        consumer: &str,
+        topic: &TopicName,
         answer: Pin<&mut impl Future<Output = Result<T, GroupError>>>,
     ) -> Result<T, GroupError> {
         match (group.parse(), consumer.parse()) {

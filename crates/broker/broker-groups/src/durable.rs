@@ -1,4 +1,5 @@
-//! Stores a group's durable subscriptions, so that retention by consumption waits for it in topics that it has not polled.
+//! Stores a group's durable subscriptions, so that consumption-based retention keeps records for the group even in topics
+//! that it has not polled yet.
 
 use broker_api::error::GroupError;
 use broker_remote::version::VERSION_OF_DURABLE_SUBSCRIPTIONS;
@@ -12,14 +13,15 @@ use super::slot::ConsumerSlot;
 use crate::message::multi_topic::Patterns;
 
 impl Groups {
-    /// Returns false during an upgrade, while the coordinator may not know the requests with patterns.
+    /// Returns false during an upgrade, while the coordinator may not support requests with patterns.
     pub(super) fn may_send_patterns(&self) -> bool {
         let catalog = self.node.catalog();
         let mut older = catalog.nodes_older_than(VERSION_OF_DURABLE_SUBSCRIPTIONS);
         older.all(|node| node.is_edge())
     }
 
-    /// Subscribes a member's group to patterns, and to the names whose topics need that. Writes only what is new.
+    /// Stores durable subscriptions for a member's group: one for each pattern, and one for each name that no pattern covers
+    /// and whose topic is missing or uses consumption-based retention. Writes only the subscriptions that are new.
     pub(super) async fn subscribe_durably(
         &self,
         coordinator: &Coordinator,

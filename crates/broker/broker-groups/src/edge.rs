@@ -72,7 +72,7 @@ fn check_group(edge: EdgeRights<'_>, request: &GroupRequest) -> Verdict {
 
 fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
     match request {
-        // Members read their records with other requests.
+        // These requests return no records. Members read those with separate requests.
         ClassicRequest::Join(_)
         | ClassicRequest::Sync(_)
         | ClassicRequest::Heartbeat { .. }
@@ -84,7 +84,7 @@ fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
         | ClassicRequest::Describe(_)
         | ClassicRequest::DescribeTargets(_) => Ok(()),
         ClassicRequest::Commit { offsets, .. } | ClassicRequest::Stage { offsets, .. } => {
-            // The coordinator has an error for each partition of a topic that does not exist.
+            // The coordinator itself returns an error for each partition of a topic that does not exist.
             check_topics(edge, offsets.0.keys().filter(|it| !it.is_internal()))
         }
         ClassicRequest::Timings(_, changes) if changes.is_empty() => Ok(()),
@@ -97,7 +97,7 @@ fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
 fn check_queue(edge: EdgeRights<'_>, request: &QueueRequest) -> Verdict {
     match request {
         QueueRequest::Take(take, _) => edge.check_topic(&take.topic),
-        // A lease has the queue's random id, which only its workers know.
+        // A lease contains the queue's random id, which only the queue's workers know.
         QueueRequest::Answer(_) => Ok(()),
         QueueRequest::Create(NewQueue {
             topic, settings, ..

@@ -17,11 +17,11 @@ const CONCURRENT_TOPICS_MAX: usize = 16;
 const TOPICS_PER_REQUEST_MAX: usize = 5_000;
 
 /// The logs of a topic that a node has reported, or the reason why it did not respond.
-type Reports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
+type ExtentReports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
 
 impl Groups {
-    /// Returns the offset ranges of the topics, in order. Many topics share one request per node. Partitions that it
-    /// misses, because their leader has moved, are then queried topic by topic.
+    /// Returns the offset ranges of the topics, in order. If there are many topics, they are batched into one request per
+    /// node. Partitions that the batched requests miss, because their leader has moved, are then queried topic by topic.
     pub(super) async fn extents_of(&self, topics: Vec<Arc<Topic>>) -> Vec<TopicExtents> {
         let mut by_node = SortedMap::<NodeId, Vec<TopicId>>::new();
         if topics.len() > CONCURRENT_TOPICS_MAX {
@@ -54,8 +54,8 @@ impl Groups {
         sources.filter(|node| *node != self.node.id()).collect()
     }
 
-    async fn extents_on(&self, node: NodeId, topics: &[TopicId]) -> Reports {
-        let mut reports = Reports::new();
+    async fn extents_on(&self, node: NodeId, topics: &[TopicId]) -> ExtentReports {
+        let mut reports = ExtentReports::new();
         for topics in topics.chunks(TOPICS_PER_REQUEST_MAX) {
             let keys = topics.iter().map(|topic| (*topic, node));
             let topics = topics.to_vec();
@@ -73,7 +73,7 @@ impl Groups {
         reports
     }
 
-    async fn topic_extents(&self, topic: Arc<Topic>, reports: &Reports) -> TopicExtents {
+    async fn topic_extents(&self, topic: Arc<Topic>, reports: &ExtentReports) -> TopicExtents {
         let reported = reports.range((topic.id, NodeId(0))..=(topic.id, NodeId(u16::MAX)));
         let reported = Vec::from_iter(reported.filter_map(|(_, logs)| logs.as_ref().ok()));
         let mut logs = match topic.as_gossip().filter(|_| reported.is_empty()) {

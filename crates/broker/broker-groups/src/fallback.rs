@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::coordinator::Coordinator;
 use super::error::stopping;
-use super::log::{Loaders, Log};
+use super::log::{Log, StateLoaders};
 use super::member::name;
 use super::queues::is_fallback_lease;
 use super::{GROUPS, Groups};
@@ -114,30 +114,35 @@ impl Groups {
                 Outage::CoordinatorRestored,
             ));
         }
+
         if self.coordinators.get(FALLBACK_PARTITION).is_none() {
-            // A node that has just started may not have read it yet.
+            // A node that has just started may not have read the gossiped progress yet.
             Box::pin(self.exchange.read_progress()).await;
         }
+
         let inventory = self.topics.applied.inventory.lock().await;
-        if let Some(known) = self.coordinators.get(FALLBACK_PARTITION) {
-            return Ok(known);
+        if let Some(running) = self.coordinators.get(FALLBACK_PARTITION) {
+            return Ok(running);
         }
+
         let log = Log::new(None, 0, self.new_clock());
-        let groups = self.restored(Loaders::default(), &inventory, log);
+        let groups = self.restored(StateLoaders::default(), &inventory, log);
         self.coordinators.insert(FALLBACK_PARTITION, &groups);
         tracing::info!(
             "group coordinators are unreachable; this node is the fallback coordinator for gossip topics"
         );
+
         let cluster = Arc::clone(&self.node.cluster);
-        let groups_too = Arc::clone(&groups);
+        let fallback = Arc::clone(&groups);
         let host = Arc::clone(&self.coordinators);
         tasks::spawn(async move {
             tokio::select! {
-                () = Arc::clone(&groups_too).drive() => {}
-                () = until_not_needed(&*cluster) => groups_too.stop(),
+                () = Arc::clone(&fallback).drive() => {}
+                () = until_not_needed(&*cluster) => fallback.stop(),
             }
-            host.remove(&groups_too);
+            host.remove(&fallback);
         });
+
         Ok(groups)
     }
 }

@@ -38,12 +38,12 @@ pub(super) struct MemberBatch<'a> {
     pub(super) count: usize,
     /// True if the member holds the records until it commits them.
     pub(super) will_commit: bool,
-    /// True if the batch has no single cursor whose commit would end it.
+    /// True if any commit ends the batch, because the response has no single cursor whose commit would end it.
     pub(super) ends_with_any_commit: bool,
 }
 
 /// The coordinator's view of one group while a poll claims its partitions.
-struct View<'a> {
+struct GroupView<'a> {
     coordinator: &'a Coordinator,
     group: &'a GroupName,
     members: OnceCell<HashSet<InstanceId>>,
@@ -134,7 +134,7 @@ impl Coordinator {
     ) -> DeliveryAllowance {
         // The clone keeps a new ledger from being pruned before it has its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
-        let view = View {
+        let view = GroupView {
             coordinator: self,
             group: &slot.group,
             members: OnceCell::new(),
@@ -154,7 +154,7 @@ impl Coordinator {
         partitions: &[PartitionId],
         to: &InstanceId,
     ) -> bool {
-        let view = View {
+        let view = GroupView {
             coordinator: self,
             group,
             members: OnceCell::new(),
@@ -171,7 +171,8 @@ impl Coordinator {
     pub(super) fn deliver(
         &self,
         slot: &ConsumerSlot,
-        (claim, grant): (&DeliveryRequest<'_>, &DeliveryAllowance),
+        claim: &DeliveryRequest<'_>,
+        grant: &DeliveryAllowance,
         cursor: &mut Cursor,
         batch: &MemberBatch<'_>,
     ) -> bool {
@@ -181,6 +182,7 @@ impl Coordinator {
             let range = offsets.entry(record.partition);
             range.or_insert(record.offset..end).end = end;
         }
+
         self.with_deliveries(slot, |deliveries, now| {
             if let Some(after) = claim.after {
                 for index in deliveries.held_by(claim.consumer, claim.topic) {
@@ -189,6 +191,7 @@ impl Coordinator {
                     }
                 }
             }
+
             let any = Cursor::awaiting();
             let has_records = !batch.records.is_empty();
             let delivery = Delivery {
@@ -205,7 +208,7 @@ impl Coordinator {
     }
 }
 
-impl GroupLookup for View<'_> {
+impl GroupLookup for GroupView<'_> {
     fn is_member(&self, consumer: &InstanceId) -> bool {
         let members = self.members.get_or_init(|| {
             let described = self.coordinator.description(self.group);

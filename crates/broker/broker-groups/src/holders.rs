@@ -1,7 +1,9 @@
-//! The users that hold members and leases: their names in memory and in the log, and their release.
+//! Tracks the users that own group members and leases. Keeps their names in memory and in the log, and releases the members
+//! and leases of deleted users.
 //!
-//! The header `hark-holders` of a record has a line for each of its members or leases: the user's [`stamp`], `*` for none, or nothing
-//! for the same as in the line before. Release 0.3.0 ignores it.
+//! The `hark-holders` header of a record has one line for each member or lease in the record. The line is the user's
+//! [`stamp`], `*` if there is no user, or empty if the user is the same as in the previous line. Release 0.3.0 ignores the
+//! header.
 
 use std::sync::Arc;
 
@@ -19,12 +21,13 @@ const HEADER: &[u8] = b"hark-holders";
 /// No user can have this name.
 const NO_USER: &str = "*";
 
-/// The one copy of each name that all members and leases of a node share. Its reference count tells whether any is left.
+/// The interned user names of all members and leases on this node. A name's reference count tells whether any member or
+/// lease still uses it.
 #[derive(Debug, Default)]
 pub(crate) struct HolderNames(Mutex<SortedSet<Arc<str>>>);
 
 impl Groups {
-    /// Returns the users that this node's coordinators mention in a member or lease. Scans neither.
+    /// Returns the users that own a member or a lease at this node's coordinators. Uses reference counts instead of a scan.
     pub fn holders(&self) -> Vec<Arc<str>> {
         let mut names = self.queues.usage.holders.0.lock();
         names.retain(|it| Arc::strong_count(it) > 1);
@@ -53,7 +56,7 @@ impl Groups {
 }
 
 impl HolderNames {
-    /// Returns the user for whom the running request is made.
+    /// Returns the user on whose behalf the current request runs.
     pub(crate) fn current(&self) -> Option<Arc<str>> {
         current_tenant().name().map(|it| self.shared(it))
     }

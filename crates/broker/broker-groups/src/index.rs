@@ -89,14 +89,14 @@ impl Groups {
                     more,
                     is_loading,
                 }) => {
-                    let known = index.groups.len();
-                    let names = names.into_iter();
-                    let entries = names.map(|name| (name, node));
-                    index.groups.extend(entries);
+                    let count_before = index.groups.len();
+                    index
+                        .groups
+                        .extend(names.into_iter().map(|name| (name, node)));
                     if is_loading {
                         index.add_silent(node, &Outage::CoordinatorLoading);
                     }
-                    if !more || index.groups.len() == known {
+                    if !more || index.groups.len() == count_before {
                         return index;
                     }
                 }
@@ -104,6 +104,7 @@ impl Groups {
                 Err(error) => break error,
             }
         };
+
         index.add_silent(node, &error.into_cause());
         index
     }

@@ -107,6 +107,7 @@ impl Groups {
         let topics = read.topics.clone();
         let gossip = read.gossip.clone();
         let replication = read.replication.clone();
+
         let progress = Arc::new(Progress::new(Arc::clone(&gossip.progress_changed)));
         let exchange = Arc::new(ProgressExchange {
             node: node.clone(),
@@ -115,6 +116,7 @@ impl Groups {
             gossip: gossip.clone(),
             progress: progress.clone(),
         });
+
         Arc::new(Self {
             coordinators: CoordinatorHost::new(&GROUPS, node.clone(), topics.clone(), replication),
             queues: Arc::new(QueueService {

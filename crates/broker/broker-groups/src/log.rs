@@ -22,7 +22,7 @@ use super::queues::{QueueLoaders, is_queue_record};
 
 /// The groups and the queues of a log that is being replayed.
 #[derive(Debug, Default)]
-pub(super) struct Loaders {
+pub(super) struct StateLoaders {
     pub(super) groups: CoordinatorLoader,
     pub(super) queues: QueueLoaders,
     /// The tenant that the last record of each group names.
@@ -32,7 +32,7 @@ pub(super) struct Loaders {
     now: Timestamp,
 }
 
-impl Loaders {
+impl StateLoaders {
     pub(super) fn at(now: Timestamp) -> Self {
         Self {
             now,

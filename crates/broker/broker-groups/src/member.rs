@@ -25,11 +25,12 @@ use super::slot::{ConsumerSlot, Membership};
 use crate::message::GroupResponse;
 use crate::message::multi_topic::Patterns;
 
-/// Each of a node's 32 coordinators remembers one ended session, of up to 5 KiB, for this much of the budget for groups.
+/// The part of the groups' memory budget that allows a coordinator to remember one ended session. A session takes up to 5
+/// KiB, and each of a node's 32 coordinators has this allowance.
 const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// Returns the topics to join with. It is called once the consumer's earlier joins are done.
+/// A callback that returns the topics to join with. It is called once the consumer's earlier joins are done.
 type Subscription<'a> = &'a (dyn Fn() -> SortedSet<TopicName> + Sync);
 
 impl Coordinator {
@@ -94,20 +95,21 @@ impl Coordinator {
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         // The heartbeat comes first, because it forgets a member id that has expired.
-        if let Some(known) = &slot.membership()
-            && let Some(alive) = self.heartbeat(slot, known).await?
-            && known.topics == topics
-            && known.session_timeout == session_timeout
+        if let Some(membership) = &slot.membership()
+            && let Some(alive) = self.heartbeat(slot, membership).await?
+            && membership.topics == topics
+            && membership.session_timeout == session_timeout
         {
             return Ok(alive);
         }
         if slot.has_left() {
             return Err(slot.refused(&Error::UnknownMember));
         }
+
         self.slots.note_join(&topics);
         let answer = self.request(Request::Join(JoinRequest {
             group: slot.group.clone(),
-            member: slot.membership().map(|known| known.member.clone()),
+            member: slot.membership().map(|it| it.member.clone()),
             instance: Some(slot.consumer.clone()),
             client: Arc::from(slot.consumer.as_str()),
             host: Arc::from(""),
@@ -122,8 +124,10 @@ impl Coordinator {
             // The leave request may have overtaken the join.
             self.call_now(leave_request(slot));
         }
+
         // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
         slot.changed.notify_waiters();
+
         match answer.await.map_err(|_| stopping())? {
             Ok(GroupReply::Joined(joined)) => Ok(slot.remember(Membership {
                 member: joined.member,
@@ -180,8 +184,8 @@ impl Coordinator {
             .transpose()
     }
 
-    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
-    /// here, where they can still be cancelled, and then find the join done.
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer wait here,
+    /// where they can still be cancelled. When their turn comes, they find that the consumer has already joined.
     async fn join_group(
         self: &Arc<Self>,
         slot: &Arc<ConsumerSlot>,

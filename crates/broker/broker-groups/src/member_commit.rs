@@ -71,6 +71,7 @@ impl Groups {
         let _turn = slot.committing.lock().await;
         let ledger = coordinator.ledgers.of(&slot.group);
         let _shared = ledger.commits.read().await;
+
         let commit = async |membership: &Membership, may_rewind: bool| {
             let is_owned =
                 |(id, _): &(PartitionId, Offset)| membership.partitions.binary_search(id).is_ok();
@@ -83,6 +84,7 @@ impl Groups {
             let committed = self.commit_positions(coordinator, slot, membership, owned);
             committed.await.map(|()| is_all)
         };
+
         let membership = coordinator.known_membership(slot)?;
         match commit(&membership, may_rewind).await {
             Err(GroupError::Rebalanced) => match coordinator.since_rebalanced(slot, &membership) {
@@ -126,8 +128,8 @@ impl Groups {
         Ok(Some(true))
     }
 
-    /// Releases the records that a commit covers. In a gossip topic even a refused commit counts, because the consumer
-    /// may have been a member on the other side of a network partition.
+    /// Releases the records that a commit covers. In a gossip topic this happens even if the commit was refused, because the
+    /// consumer may have been a member on the other side of a network partition.
     fn finish_commit(
         &self,
         coordinator: &Coordinator,

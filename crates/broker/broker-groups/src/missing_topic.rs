@@ -17,7 +17,7 @@ impl Groups {
     pub(super) async fn wait_for_topic(
         &self,
         coordinator: &Arc<Coordinator>,
-        known: &Arc<ConsumerSlot>,
+        consumer_slot: &Arc<ConsumerSlot>,
         poll: &GroupPollRequest,
         session: Duration,
         until: Instant,
@@ -26,12 +26,14 @@ impl Groups {
         if self.topics.find_expected(name).await?.is_some() {
             return Ok(None);
         }
-        let slot = coordinator.stored_slot(known)?;
+
+        let slot = coordinator.stored_slot(consumer_slot)?;
         let expecting = self
             .topics
             .expected
             .expect(name, || self.topics.shared.waiters());
         let epoch = slot.subscription_epoch();
+
         let membership = loop {
             let nudge = slot.changed.notified();
             if slot.subscription_epoch() != epoch {
@@ -40,12 +42,14 @@ impl Groups {
             if self.topics.by_name(name).is_some() {
                 return Ok(None);
             }
+
             // Sends a heartbeat, and rejoins after a rebalance.
             let topics = || slot.topics_with([name.clone()].into_iter().collect());
             let membership = coordinator
                 .join_before(&slot, &topics, session, until)
                 .await?;
             slot.mark_subscribed_early(name);
+
             let now = Instant::now();
             if now >= until || self.node.is_closed() {
                 break membership;
@@ -58,6 +62,7 @@ impl Groups {
                 () = sleep_until(until.min(next_beat)) => {}
             }
         };
+
         let assignment = membership.map(|membership| self.assignment(&membership));
         Ok(Some(GroupPollResponse {
             polled: PollResponse::before_topic(),

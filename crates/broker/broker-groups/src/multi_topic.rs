@@ -41,11 +41,13 @@ impl Groups {
         let begun = self.node.time();
         let until = deadline(poll.wait);
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
+
         let (mut read, mut matched) = loop {
             let mut matches = self.topics.matches(&poll.topics, may_read);
             request.names = names_to_join(&poll.topics, &matches)?;
             request.revision = matches.revision;
             request.wait = until.saturating_duration_since(Instant::now());
+
             let attempt = Box::new(request.clone());
             let call = self.call_group(match patterns.clone() {
                 Some(patterns) => GroupRequest::PollPatterns(attempt, Box::new(patterns)),
@@ -61,21 +63,24 @@ impl Groups {
                     continue;
                 }
             };
+
             match answer {
                 TopicsPollResponse::Read(read) => break (read, matches.topics),
                 TopicsPollResponse::Outdated(revision) => {
-                    // Joining with outdated topics costs only another rebalance.
+                    // A failure is harmless: joining with outdated topics only costs another rebalance.
                     let _ = self.topics.catch_up_with(revision).await;
                     request.is_repeated = true;
                     request.done.clear();
                 }
             }
         };
+
         // A right may have been revoked while the coordinator was reading.
         read.topics.retain(|topic| may_read(&topic.name));
         read.cursors.retain(|(name, _)| may_read(name));
         read.unavailable.retain(|(name, _)| may_read(name));
         matched.retain(|topic| may_read(&topic.name));
+
         if poll.auto_commit && !read.topics.is_empty() {
             let commit = TopicsCommit {
                 group: poll.group.clone(),
@@ -85,11 +90,13 @@ impl Groups {
             let call = self.call_group(GroupRequest::CommitTopics(commit));
             call.await?.done()?;
         }
+
         self.note_topics_poll(client, &poll, begun, !read.topics.is_empty());
         Ok(response(read, &matched, poll.after))
     }
 
-    /// Commits the positions in the topics that the client may read. Fails afterwards if the cursor has others.
+    /// Commits the positions in the topics that the client may read. If the cursor also has other topics, fails after that
+    /// commit.
     pub async fn commit_topics_for_client(
         &self,
         commit: MultiCommit,
@@ -141,7 +148,7 @@ impl Groups {
                 .await;
         };
         let slot = coordinator.known_slot(&commit.group, consumer)?;
-        // Idle topics cost no write.
+        // Avoid a write for topics whose positions have not moved.
         let partitions = positions.iter().map(|(id, _)| *id).collect();
         let known = coordinator.commits(&slot.group, Some(partitions));
         positions.retain(|(id, at): &(PartitionId, Offset)| known.get(id) != Some(at));
@@ -175,10 +182,12 @@ impl Groups {
         if let Some(cursor) = &poll.after {
             (after, _) = self.split(cursor, may_read).await?;
         }
+
         let origin = poll.done.as_ref().or(poll.after.as_ref());
         if origin.is_none() {
             self.topics.check_named(&poll.topics).await?;
         }
+
         Ok(TopicsPollRequest {
             group: poll.group.clone(),
             consumer: poll.consumer.clone(),
@@ -202,7 +211,8 @@ impl Groups {
         })
     }
 
-    /// Returns a cursor for each topic that exists and that the client may read, and whether it may not read another.
+    /// Splits a cursor into one cursor for each topic that exists and that the client may read. The flag is true if the
+    /// cursor also has a topic that the client may not read.
     async fn split(
         &self,
         cursor: &MultiCursor,
@@ -225,7 +235,7 @@ fn response(
     let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
-    // The member has no partitions in a topic without a cursor. The group reads that topic's current id.
+    // A topic has no cursor if the member has no partitions in it. The group reads such a topic under its current id.
     let mut ids = SortedMap::from_iter(matched.iter().map(|it| (it.name.clone(), it.id)));
     for (name, _) in &read.unavailable {
         ids.remove(name);

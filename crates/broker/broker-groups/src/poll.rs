@@ -27,7 +27,7 @@ use model::limits::HEARTBEAT_INTERVAL_MAX;
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use self::join::Joined;
+use self::join::JoinOutcome;
 use super::Groups;
 use super::commit::positions_of;
 use super::coordinator::Coordinator;
@@ -43,7 +43,7 @@ struct MemberPoll<'a> {
     names: &'a [TopicName],
     after: &'a [Cursor],
     start: &'a ReadStart,
-    /// The options for every topic. Their `after` is unused.
+    /// The options that apply to every topic. Their `after` field is unused.
     options: &'a MemberOptions,
     max_records: usize,
     requested_session: Duration,
@@ -51,15 +51,16 @@ struct MemberPoll<'a> {
     session: Duration,
     auto_commit: bool,
     deadline: Instant,
-    /// `None` in a poll of one topic. That poll fails with its topic, whereas several topics are reported as unavailable.
-    several: Option<Several<'a>>,
+    /// `None` in a poll of one topic. Such a poll fails if its topic does, whereas a poll of several topics reports the
+    /// failed ones as unavailable.
+    several: Option<MultiTopicPoll<'a>>,
 }
 
 #[derive(Clone, Copy)]
-struct Several<'a> {
+struct MultiTopicPoll<'a> {
     request: &'a TopicsPollRequest,
     patterns: Option<&'a Patterns>,
-    /// The moment at which the group's members began.
+    /// The earliest moment at which one of the group's members subscribed or polled.
     origin: Origin,
 }
 
@@ -67,13 +68,13 @@ enum PollOutcome {
     Read(MemberRead),
     /// The rebalance has outlasted the poll.
     Rebalancing,
-    /// The member must join, but its topics were matched before this catalog revision.
+    /// The member must join, but its patterns were matched against a catalog older than this revision.
     Outdated(u64),
 }
 
 struct MemberRead {
     page: TopicsPage,
-    /// True if a cursor has left the logs that were read.
+    /// True if a cursor has advanced from the closed logs that were read to their successors.
     has_advanced: bool,
 }
 
@@ -88,18 +89,18 @@ impl Groups {
     ) -> Result<GroupPollResponse, GroupError> {
         let until = deadline(request.wait);
         loop {
-            let known = self.node.catalog();
+            let catalog = self.node.catalog();
             let topic = self.topics.by_name(&request.topic);
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let answer = {
                 let answer = pin!(self.poll_topic(coordinator, request, options, until, memory));
-                let reader = (
-                    request.group.as_str(),
-                    request.consumer.as_str(),
-                    &request.topic,
-                );
-                coordinator.watch_poll(reader, answer).await
+                let group = request.group.as_str();
+                let consumer = request.consumer.as_str();
+                coordinator
+                    .watch_poll(group, consumer, &request.topic, answer)
+                    .await
             };
+
             match answer {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
                     if self.topics.would_create(&request.topic) && is_gone() =>
@@ -110,7 +111,7 @@ impl Groups {
                     request.start = ReadStart::Earliest;
                 }
                 Err(GroupError::Fetch(error)) => {
-                    let confirmed = self.read.confirm_range(&known, &request.topic, error);
+                    let confirmed = self.read.confirm_range(&catalog, &request.topic, error);
                     return Err(Box::pin(confirmed).await.into());
                 }
                 // A member that never commits has finished closed logs, and continues in the next ones.
@@ -133,15 +134,21 @@ impl Groups {
         let answer = pin!(self.poll_topics(coordinator, request, patterns, memory));
         let answer = match request.names.first() {
             Some(name) => {
-                let reader = (request.group.as_str(), request.consumer.as_str(), name);
-                coordinator.watch_poll(reader, answer).await
+                coordinator
+                    .watch_poll(
+                        request.group.as_str(),
+                        request.consumer.as_str(),
+                        name,
+                        answer,
+                    )
+                    .await
             }
             None => answer.await,
         };
         Ok(GroupResponse::TopicsPolled(Box::new(answer?)))
     }
 
-    /// Returns the response, and whether its cursor has left the logs that were read.
+    /// Returns the response, and whether its cursor has advanced from the closed logs that were read to their successors.
     async fn poll_topic(
         &self,
         coordinator: &Arc<Coordinator>,
@@ -150,15 +157,16 @@ impl Groups {
         deadline: Instant,
         memory: &mut ResponseMemory,
     ) -> Result<(GroupPollResponse, bool), GroupError> {
-        let (known, session) =
+        let (slot, session) =
             coordinator.begin_poll(&request.group, &request.consumer, request.session_timeout)?;
-        let prepared = self.prepare_poll(coordinator, &known, request, session, deadline);
+        let prepared = self.prepare_poll(coordinator, &slot, request, session, deadline);
         if let Some(nothing) = Box::pin(prepared).await? {
             return Ok((nothing, false));
         }
+
         let poll = MemberPoll {
             // Created only now, so that an invalid poll leaves no state behind.
-            slot: coordinator.stored_slot(&known)?,
+            slot: coordinator.stored_slot(&slot)?,
             names: std::slice::from_ref(&request.topic),
             after: options.after.as_slice(),
             start: &request.start,
@@ -171,6 +179,7 @@ impl Groups {
             session,
             deadline,
         };
+
         let PollOutcome::Read(MemberRead {
             mut page,
             has_advanced,
@@ -196,6 +205,7 @@ impl Groups {
                 false,
             ));
         };
+
         let (records, gaps) = page
             .topics
             .pop()
@@ -257,14 +267,16 @@ impl Groups {
         memory: &mut ResponseMemory,
     ) -> Result<TopicsPollResponse, GroupError> {
         let deadline = deadline(request.wait);
-        let (known, session) =
+        let (initial_slot, session) =
             coordinator.begin_poll(&request.group, &request.consumer, request.session_timeout)?;
+
         let done = self.positions_in(&request.done).await?;
-        // A topic without positions commits nothing, but shows that the member is still working.
+        // A cursor without positions commits nothing, but still shows that the member is working.
         if !request.done.is_empty() {
-            Box::pin(self.commit_done(coordinator, &known, done)).await?;
+            Box::pin(self.commit_done(coordinator, &initial_slot, done)).await?;
         }
-        let slot = coordinator.stored_slot(&known)?;
+
+        let slot = coordinator.stored_slot(&initial_slot)?;
         let origin = request.origin.unwrap_or_else(|| self.topics.origin());
         let origin = coordinator.slots.earliest_origin(&slot.group, origin);
         let poll = MemberPoll {
@@ -275,7 +287,7 @@ impl Groups {
             max_records: request.max_records,
             requested_session: request.session_timeout,
             auto_commit: false,
-            several: Some(Several {
+            several: Some(MultiTopicPoll {
                 request,
                 patterns,
                 origin,
@@ -285,11 +297,13 @@ impl Groups {
             session,
             deadline,
         };
+
         let page = match self.poll_as_member(&poll, memory).await? {
             PollOutcome::Read(read) => read.page,
             PollOutcome::Rebalancing => TopicsPage::default(),
             PollOutcome::Outdated(revision) => return Ok(TopicsPollResponse::Outdated(revision)),
         };
+
         let revision = self.node.catalog().revision();
         Ok(TopicsPollResponse::Read(TopicsPage {
             origin,
@@ -310,10 +324,10 @@ impl Groups {
         while poll.slot.subscription_epoch() == epoch {
             let joined = self.join_and_plan(poll, std::mem::take(&mut is_current));
             let plan = match Box::pin(joined).await? {
-                Joined::Member(plan) => plan,
-                Joined::Outdated(revision) => return Ok(PollOutcome::Outdated(revision)),
-                Joined::Pending => break,
-                Joined::Changed => continue,
+                JoinOutcome::Member(plan) => plan,
+                JoinOutcome::Outdated(revision) => return Ok(PollOutcome::Outdated(revision)),
+                JoinOutcome::Pending => break,
+                JoinOutcome::Changed => continue,
             };
             let read = self.read_as_member(poll, plan, std::mem::take(&mut may_wait), memory);
             if let Some(read) = read.await? {

@@ -198,16 +198,20 @@ impl Progress {
         self.changed.notify_one();
     }
 
-    /// Merges another node's records. Those of a `confined` edge node count only in its topics.
+    /// Merges the progress records of another node. If that is a `confined` edge node, only the records for its topics
+    /// count.
     fn learn(&self, batch: &Batch, confined: Option<EdgeRights<'_>>) {
-        let records = compress::records(batch).into_iter().flatten();
-        let records = records.filter_map(|item| Some(item.ok()?.1));
+        let records = compress::records(batch)
+            .into_iter()
+            .flatten()
+            .filter_map(|item| Some(item.ok()?.1));
         for record in records {
             if self.learn_queue(&record, confined).is_some()
                 || self.learn_ranges(&record, confined).is_some()
             {
                 continue;
             }
+
             let key = record.key.as_deref();
             let group = key.and_then(|key| str::from_utf8(key).ok()?.parse::<GroupName>().ok());
             let logs = record.value.as_deref().and_then(record::decode);
@@ -218,15 +222,16 @@ impl Progress {
                 continue;
             };
             logs.retain(|log, _| confined.is_none_or(|it| it.check_topic_id(log.topic).is_ok()));
+
             let mut groups = self.groups.lock();
-            let of_name = usize::from(!groups.contains_key(&group)) * name_bytes(&group);
-            let known = groups.entry(group).or_default();
-            let before = known.len();
+            let name_growth = usize::from(!groups.contains_key(&group)) * name_bytes(&group);
+            let offsets = groups.entry(group).or_default();
+            let before = offsets.len();
             for (partition, progress) in logs {
-                let known = known.entry(partition).or_default();
-                *known = progress.max(*known);
+                let stored = offsets.entry(partition).or_default();
+                *stored = progress.max(*stored);
             }
-            let growth = of_name + (known.len() - before) * OFFSET_BYTES;
+            let growth = name_growth + (offsets.len() - before) * OFFSET_BYTES;
             self.bytes.fetch_add(growth, Ordering::Relaxed);
         }
     }
@@ -237,7 +242,8 @@ impl Groups {
         self.exchange.run(stopped).await;
     }
 
-    /// Writes the latest progress before a shutdown, so that a node which restarts alone repeats nothing.
+    /// Writes the latest progress before a shutdown, so that a node which restarts without its peers delivers no record
+    /// again.
     pub async fn share_last_progress(&self) {
         self.coordinators
             .all()
@@ -284,10 +290,12 @@ impl ProgressExchange {
         }
     }
 
-    /// Creating the topic needs a majority. Without it, a node that is cut off would forget its groups' commits at a restart.
+    /// Creates `__progress` ahead of need, because creating it requires a majority. Without the topic, a node that is cut
+    /// off would forget its groups' commits at a restart.
     async fn prepare_to_work_alone(&self) {
         let catalog = self.node.catalog();
-        // The first gossip topic creates `__subscriptions`. With the default mode, one may appear without a majority.
+        // `__subscriptions` is created with the first gossip topic. If gossip is the default mode, a gossip topic may appear
+        // later even without a majority.
         let may_gossip = catalog.topic_by_id(SUBSCRIPTIONS_ID).is_some()
             || self.node.options.default_mode == Mode::Gossip;
         if may_gossip
@@ -315,6 +323,7 @@ impl ProgressExchange {
             if offsets.is_empty() {
                 continue;
             }
+
             let progress = Arc::clone(&self.progress);
             let end = offsets.end;
             let catalog = self.node.catalog();
@@ -325,6 +334,7 @@ impl ProgressExchange {
             let learnt = self.node.on_disk(move |store| {
                 LogReader::new(store, log.id, offsets, BatchVisibility::Published).replay(learn)
             });
+
             match learnt.await {
                 Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),
                 Ok(Err(error)) => {
@@ -365,7 +375,8 @@ impl ProgressExchange {
                 value: Some(record::encode(&logs.unwrap_or_default())),
                 ..Record::default()
             };
-            // The definition comes first: a node that has only offsets takes the group for a consumer group.
+            // Write the queue's definition first: a node that has only the offsets would mistake the queue for a consumer
+            // group.
             let definition = self.progress.queue_record(group);
             let ranges = self.progress.ranges_record(group);
             for record in definition.iter().chain([&record]).chain(&ranges) {

@@ -199,7 +199,8 @@ impl QueueTable {
         written.into_iter().try_for_each(|it| it.map(drop))
     }
 
-    /// Returns the queue with this name, which is `queue` unless one exists. `None` if the coordinator has stopped.
+    /// Adds `queue` unless a queue with this name exists, and returns the one that has the name. Returns `None` if the
+    /// coordinator has stopped.
     fn add(&self, name: GroupName, queue: Queue, tenant: Tenant) -> Option<Arc<QueueHost>> {
         let mut hosts = self.hosts.write();
         let hosts = hosts.as_mut()?;

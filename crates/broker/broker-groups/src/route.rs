@@ -38,6 +38,7 @@ impl Groups {
         Box::pin(async move {
             self.check_not_blocked(&request)?;
             self.gossip.note_group_request();
+
             // The deadline for retries counts from the first failure, which may come late in a long poll.
             let mut failover = None;
             loop {
@@ -48,12 +49,14 @@ impl Groups {
                     // Switch to the fallback coordinator: the regular one may never get its writes committed.
                     () = self.until_fallback_needed(&request) => continue,
                 };
+
+                let has_replacement = || {
+                    self.has_next_coordinator(request.group())
+                        || self.fallback_for(&request).is_some()
+                };
                 match &answer {
                     Err(error)
-                        if is_failover(error)
-                            && request.may_be_retried()
-                            && (self.has_next_coordinator(request.group())
-                                || self.fallback_for(&request).is_some()) => {}
+                        if is_failover(error) && request.may_be_retried() && has_replacement() => {}
                     Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
                         if failover.is_some() && request.is_removal() =>
                     {
@@ -61,6 +64,7 @@ impl Groups {
                     }
                     _ => return answer,
                 }
+
                 let failover = failover.get_or_insert_with(|| Failover::lasting(FAILOVER_TIMEOUT));
                 if !failover.wait_after(started, &self.node).await {
                     return answer;
@@ -160,6 +164,7 @@ impl Groups {
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
         let groups = self.coordinator_for(index, &request).await?;
+
         Ok(match request.in_full() {
             GroupRequest::Poll(_) | GroupRequest::PollAfter(..) | GroupRequest::Reset { .. } => {
                 return Err(wrong_response());

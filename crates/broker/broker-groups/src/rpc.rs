@@ -19,7 +19,7 @@ use crate::message::survey::{SurveyRequest, SurveyResponse};
 use crate::message::{ActivityReport, GroupRequest, GroupResponse};
 use crate::{FALLBACK_PARTITION, GROUPS, Groups};
 
-/// A node that takes longer is skipped.
+/// The timeout of a query. A node that takes longer is skipped.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub enum Request {
         coordinator: PartitionEpoch,
         request: GroupRequest,
     },
-    /// Like `Group`, with the user to whom a new group or queue counts.
+    /// Like `Group`, but names the user whose quota a new group or queue counts against.
     GroupFor {
         user: String,
         coordinator: PartitionEpoch,
@@ -78,7 +78,7 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// The caller repeats a group's request itself, at the current coordinator.
+    /// The caller retries a group's request itself, at the current coordinator.
     fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Group { .. } | Self::GroupFor { .. })
     }

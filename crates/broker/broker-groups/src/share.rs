@@ -40,21 +40,24 @@ impl Groups {
             random: u64::from_le_bytes(self.node.random_bytes()),
             retries: 0,
         };
+
         let catalog = self.node.catalog();
         let gateway = catalog.node(self.node.id()).map(|it| ShareGateway {
             node: it.id,
             incarnation: it.incarnation,
         });
-        // During an upgrade, the coordinator may not know batches.
+        // During an upgrade, the coordinator may not support leased batches yet.
         let has_batches =
             (catalog.nodes_older_than(VERSION_OF_LEASED_BATCHES)).all(|it| it.is_edge());
         drop(catalog);
+
         let max_with_batch = std::mem::take(&mut fetch.max_with_batch);
         let request = if has_batches {
             ShareRequest::FetchBatches(fetch, id, gateway, max_with_batch)
         } else {
             ShareRequest::Fetch(fetch, id, gateway)
         };
+
         match self.call_share(request).await? {
             ShareResponse::Fetched(fetched) => Ok(fetched),
             ShareResponse::FetchedBatches(mut fetched, batches) => {
@@ -85,13 +88,14 @@ impl Groups {
             let response = match request {
                 ShareRequest::Fetch(fetch, id, gateway) => ShareResponse::Fetched(
                     queues
-                        .fetch(coordinator, fetch, (id, gateway), memory)
+                        .fetch(coordinator, fetch, id, gateway, memory)
                         .await?,
                 ),
                 ShareRequest::FetchBatches(mut fetch, id, gateway, max_with_batch) => {
                     fetch.max_with_batch = max_with_batch.min(POLL_RECORDS_MAX);
-                    let fetched = queues.fetch(coordinator, fetch, (id, gateway), memory);
-                    let mut fetched = fetched.await?;
+                    let mut fetched = queues
+                        .fetch(coordinator, fetch, id, gateway, memory)
+                        .await?;
                     let topics = fetched.topics.iter_mut().flatten();
                     let batches = topics.map(|it| std::mem::take(&mut it.batches)).collect();
                     ShareResponse::FetchedBatches(fetched, batches)
@@ -139,7 +143,8 @@ impl Groups {
         })
     }
 
-    /// Adds the unread messages to the open ones. Returns `None` if the queue's topic does not exist.
+    /// Returns a queue's progress, counting both open and unread messages. Returns `None` if the queue's topic does not
+    /// exist.
     async fn share_progress_of(&self, host: &QueueHost) -> Option<ShareProgress> {
         let (chain, mut group, open) = host.share_progress()?;
         self.add_offsets_and_lags(std::slice::from_mut(&mut group))

@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 
 use super::error::refused;
 
-/// The memory of a slot with few topics, and of its deliveries. Its *weight* is 1, and rises with each such amount of topics
-/// and partitions.
+/// The memory of a slot with few topics, including its deliveries. This is the unit of a slot's *weight*: the weight starts
+/// at 1, and rises by 1 for each further such amount that its topics and partitions take.
 const SLOT_BYTES: usize = 5 << 10;
-/// A member counts at least this much in the budget for groups for each unit of its slot's weight.
+/// The least memory that the groups' budget counts for a member, for each unit of its slot's weight.
 const COUNTED_BYTES_PER_WEIGHT: usize = 1 << 10;
 /// The memory of a topic in a set, besides its name.
 const TOPIC_BYTES: usize = 56;
@@ -29,7 +29,7 @@ const TOPIC_BYTES: usize = 56;
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
     groups: Mutex<SortedMap<GroupName, GroupSlots>>,
-    /// The weight that may be added or end before the next eviction.
+    /// The slot weight that may still be added, or whose sessions may end, before the next eviction scan.
     until_eviction: AtomicUsize,
 }
 
@@ -110,8 +110,8 @@ impl ConsumerSlots {
         }
     }
 
-    /// Returns the stored slot of a consumer, and creates it if necessary. If the consumer has left since its request
-    /// found `known`, returns that instead, so that the request cannot rejoin.
+    /// Returns the stored slot of a consumer, and creates it if necessary. `known` is the slot that the request began with.
+    /// If the consumer has left since, returns `known` instead, so that the request cannot rejoin.
     pub(super) fn stored(&self, known: &Arc<ConsumerSlot>, now: Instant) -> Arc<ConsumerSlot> {
         let group = &known.group;
         let consumer = &known.consumer;
@@ -132,16 +132,18 @@ impl ConsumerSlots {
 
     /// Brings the next eviction closer by the weight of the topics that a consumer has joined with.
     pub(super) fn note_join(&self, topics: &SortedSet<TopicName>) {
-        // They may also be among the topics that it has subscribed to early.
+        // Count the topics twice, because the slot may also list them among those subscribed to early.
         self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
     }
 
-    /// Makes the next eviction due. Sessions also end while their groups keep them for late commits.
+    /// Makes the next eviction due. This covers sessions that end without freeing memory, because their groups keep them for
+    /// late commits.
     pub(super) fn request_eviction(&self) {
         self.until_eviction.store(0, Relaxed);
     }
 
-    /// Brings the next eviction closer when the groups have freed memory. The budget no longer bounds the slots of ended sessions.
+    /// Brings the next eviction closer when the groups have freed memory. Sessions may have ended, and the budget no longer
+    /// bounds their slots.
     pub(super) fn note_freed(&self, bytes: usize) {
         if bytes >= COUNTED_BYTES_PER_WEIGHT {
             self.note_growth(bytes / COUNTED_BYTES_PER_WEIGHT);
@@ -194,12 +196,13 @@ impl ConsumerSlots {
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Removes and returns the slots whose sessions have ended, except the latest with a weight of `kept`. Does nothing until
-    /// enough was added or has ended to pay for the scan.
+    /// Removes and returns the slots whose sessions have ended. Keeps the most recently active of them, up to a total weight
+    /// of `kept`. Does nothing until enough slots were added or have ended to justify the scan.
     pub(super) fn evict(&self, now: Instant, kept: usize) -> Vec<Arc<ConsumerSlot>> {
         if self.until_eviction.load(Relaxed) > 0 {
             return Vec::new();
         }
+
         let groups = self.groups.lock();
         let mut ended = Vec::new();
         let mut live_weight = 0;
@@ -213,6 +216,7 @@ impl ConsumerSlots {
                 live_weight += state.weight();
             }
         }
+
         ended.order_by(|a, b| a.0.cmp(&b.0));
         let mut room = kept;
         while let Some((_, weight, _)) = ended.pop_if(|it| it.1 <= room) {
@@ -221,6 +225,7 @@ impl ConsumerSlots {
         self.until_eviction
             .store(kept.max(live_weight + kept - room) / 4, Relaxed);
         drop(groups);
+
         ended
             .into_iter()
             .map(|(_, _, slot)| slot)
@@ -277,7 +282,7 @@ impl ConsumerSlot {
         self.state.lock().membership.clone()
     }
 
-    /// Adds the topics that the consumer has subscribed to already.
+    /// Returns `topics` together with the topics that the consumer has already subscribed to.
     pub(super) fn topics_with(&self, mut topics: SortedSet<TopicName>) -> SortedSet<TopicName> {
         topics.extend(self.membership().iter().flat_map(|it| &it.topics).cloned());
         topics

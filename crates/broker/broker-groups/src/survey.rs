@@ -17,10 +17,11 @@ use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 use crate::rpc::{Request, Response};
 
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
-/// At most 2.5 MB of names.
+/// The number of group names in one response. They take at most 2.5 MB.
 const NAMES_PER_RESPONSE_MAX: usize = 10_000;
 const STALLS_PER_GROUP_MAX: usize = 1_000;
-/// A healthy consumer may take this long for a batch, even while another member waits for its partition.
+/// The age from which a batch counts as stalled. A healthy consumer may take this long for a batch, even while another
+/// member waits for its partition.
 const STALL_AGE_MIN: Duration = Duration::from_secs(5);
 
 impl Groups {

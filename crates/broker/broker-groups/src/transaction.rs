@@ -24,7 +24,8 @@ use crate::member::name;
 use crate::message::GroupRequest;
 use crate::message::staged::TransactionRequest;
 
-/// Each check searches the topic for a key. Beyond these, the client gets a conflict and polls again.
+/// The number of superseded records that one continuity check skips. Each needs a search of the topic for its key. Beyond
+/// this limit, the client gets a conflict and polls again.
 const SUPERSEDED_CHECKS_MAX: usize = 32;
 
 impl Groups {
@@ -74,6 +75,7 @@ impl Groups {
                 };
             }
         };
+
         match input {
             TransactInput::Ack { leases, .. } => {
                 let queue = coordinator.queue_of(group.as_str(), &leases)?;
@@ -82,30 +84,33 @@ impl Groups {
             }
             TransactInput::Commit { .. } if queue.is_some() => Err(QueueError::IsQueue.into()),
             TransactInput::Commit { from, cursor, .. } => {
-                // So far, only a fallback coordinator may have served the group. The member's next poll creates it here.
+                // The group may exist only at a fallback coordinator so far. The member's next poll creates it here.
                 let is_gossip = self.topics.is_or_became_gossip(cursor.topic());
                 match coordinator.check_group_exists(&group) {
                     Err(GroupError::Unknown { .. }) if is_gossip => Err(GroupError::CommitConflict),
                     exists => exists,
                 }?;
-                self.stage_cursor(coordinator, group, transaction, (&from, &cursor))
+                self.stage_cursor(coordinator, group, transaction, &from, &cursor)
                     .await
             }
         }
     }
 
-    /// Membership would not be enough: a member that has lost its partitions may still commit what it has received.
+    /// Stages `cursor` if the group's commits are at `from`. Checking membership would not be enough, because a member that
+    /// has lost its partitions may still commit the records that it has received.
     async fn stage_cursor(
         &self,
         coordinator: &Coordinator,
         group: GroupName,
         transaction: Transaction,
-        (from, cursor): (&Cursor, &Cursor),
+        from: &Cursor,
+        cursor: &Cursor,
     ) -> Result<(), GroupError> {
         let topic = self.topic_of(cursor).await?;
         let start = |id: &PartitionId| from.position(id.index).unwrap_or_default();
         let mut moved = positions_of(&topic, cursor);
         moved.retain(|(id, to)| start(id) < *to);
+
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;
         let own = coordinator.with_machine(|it| it.staged(&group, transaction));
@@ -118,6 +123,7 @@ impl Groups {
                 return Err(GroupError::CommitConflict);
             }
         }
+
         let request = CommitRequest {
             group,
             fence: None,
@@ -125,6 +131,7 @@ impl Groups {
         };
         let staged = coordinator.request(Request::Stage(transaction, request));
         drop(exclusive);
+
         match staged.await.map_err(|_| stopping())?.map_err(not_stored)? {
             GroupReply::Committed(results) => results
                 .into_iter()
@@ -133,7 +140,7 @@ impl Groups {
         }
     }
 
-    /// Returns true if a group at `stored` has finished exactly the messages before `from`.
+    /// Returns true if a group whose commit is `stored` has finished exactly the messages before `from`.
     pub(crate) async fn continues(
         &self,
         topic: &Arc<Topic>,
@@ -148,7 +155,7 @@ impl Groups {
             return Ok(stored == span.raise(from));
         }
 
-        // Markers, aborted, deleted and superseded records may lie between them.
+        // The two offsets may differ only by markers, and by aborted, deleted and superseded records.
         let mut next = stored;
         for _ in 0..SUPERSEDED_CHECKS_MAX {
             let positions = ReadPositions::Start {
@@ -182,8 +189,8 @@ impl Groups {
         Ok(false)
     }
 
-    /// Returns true if compaction may remove a record. The member may have read a replica that has done so already, while
-    /// another replica or a cache has not.
+    /// Returns true if compaction may remove a record. The member may have read from a replica that has already removed it,
+    /// while another replica or a cache still has it.
     async fn is_superseded(&self, topic: &Topic, read: &Delivered) -> Result<bool, FetchError> {
         if !self.node.catalog().is_compacted(topic.id) || read.record.key.is_none() {
             return Ok(false);
@@ -211,10 +218,12 @@ impl Groups {
             ClassicError::Failed(error) => error,
             ClassicError::Refused(error) => not_stored(error),
         })?;
+
         let set = implied
             .iter()
             .filter_map(|(id, it)| Some((*id, it.as_ref()?.offset)));
         let set = Vec::from_iter(staged.iter().map(|(id, it)| (*id, it.offset)).chain(set));
+
         let end = EndTransaction {
             group: group.clone(),
             transaction,
@@ -226,10 +235,12 @@ impl Groups {
             Ok(_) | Err(Error::GroupNotFound) => {}
             Err(error) => return Err(not_stored(error)),
         }
+
         // Without a write, a deposed coordinator would not notice that its successor has the offsets.
         if staged.is_empty() && !coordinator.log.is_confirmed().await {
             return Err(GroupError::CoordinatorUnavailable(Outage::EpochUnconfirmed));
         }
+
         if outcome == Outcome::Commit && !staged.is_empty() {
             self.progress.set(&group, &self.in_gossip_topics(&set));
             self.node.counts.commits.add(1);

@@ -17,14 +17,14 @@ use crate::holders::HolderNames;
 pub(crate) struct NodeUsage {
     groups: AtomicUsize,
     pub(crate) queues: AtomicUsize,
-    /// Held from the check of a count to the creation of a group or queue. Taken after the lock of a state machine.
+    /// Held from checking a count limit until the group or queue is created. Must be locked after a state machine's lock.
     pub(crate) creation: Mutex<()>,
     pub(crate) holders: HolderNames,
 }
 
 /// One coordinator's part of the totals. Released when dropped.
 #[derive(Debug)]
-pub(crate) struct Usage {
+pub(crate) struct CoordinatorUsage {
     pub(crate) node: Arc<NodeUsage>,
     pool: Arc<FairPool>,
     memory: PoolShare,
@@ -58,7 +58,7 @@ impl NodeUsage {
     }
 }
 
-impl Usage {
+impl CoordinatorUsage {
     pub(crate) fn new(node: Arc<NodeUsage>, pool: Arc<FairPool>) -> Self {
         Self {
             node,
@@ -93,7 +93,7 @@ impl Usage {
     }
 }
 
-impl Drop for Usage {
+impl Drop for CoordinatorUsage {
     fn drop(&mut self) {
         self.set(0, 0);
     }

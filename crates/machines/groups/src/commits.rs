@@ -11,7 +11,7 @@ use crate::DurableSubscription;
 use crate::insert::InsertAll;
 use crate::topics::partitions_of;
 
-/// The memory of a commit, in chunks that are half full.
+/// The memory of one commit in the map, assuming that the map's chunks are half full.
 const SLOT_BYTES: usize = 128;
 
 /// A group's committed position in one partition.
@@ -169,7 +169,7 @@ impl Commits {
 
     pub(crate) fn confirm(&mut self, partition: PartitionId, mut value: Option<Commit>) {
         if let Some(commit) = value.as_mut().filter(|it| it.metadata.is_empty()) {
-            // The default needs no allocation.
+            // Replace an empty string by the default one, which holds no allocation.
             commit.metadata = Arc::default();
         }
         self.heap_bytes -= self.get(partition).map_or(0, Commit::heap_bytes);

@@ -1,7 +1,7 @@
 //! Kafka's consumer protocol: the subscriptions and assignments inside groups of the type `consumer`.
 //!
-//! These bytes are stored with each member, so what they say survives a restart of the coordinator. Numbers are
-//! big-endian and signed. A `list` has an `i32` count, `text` an `i16` length, and `bytes` an `i32` length or −1.
+//! These bytes are stored with each member, so they survive a restart of the coordinator. Numbers are big-endian and signed.
+//! A `list` has an `i32` count, `text` an `i16` length, and `bytes` an `i32` length or −1.
 //!
 //! ```text
 //! subscription  version: i16 · topics: list of text · user data: bytes · owned: partitions (from version 1) · …
@@ -21,7 +21,7 @@ pub type TopicPartitions = SortedMap<TopicName, SortedSet<PartitionIndex>>;
 /// The one standard assignor whose members keep reading during a rebalance (KIP-429).
 pub(crate) const COOPERATIVE_ASSIGNOR: &str = "cooperative-sticky";
 
-/// Assignors whose members need nothing but partitions in an assignment, so that the coordinator can replace them.
+/// The assignors whose assignments consist only of partitions, so that the coordinator can assign in their place.
 const STANDARD_ASSIGNORS: [&str; 6] = [
     "range",
     "roundrobin",

@@ -22,7 +22,7 @@ use crate::{
     Transaction, WriteId,
 };
 
-/// Boxed, because the chunks of a map may be half empty.
+/// The groups by name. They are boxed because the chunks of a map may be half empty.
 type Groups = SortedMap<GroupName, Box<Group>>;
 
 /// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
@@ -40,9 +40,9 @@ pub struct Coordinator {
     bytes: usize,
     room: GrowthAllowance,
     memory: Budget,
-    /// The tenant of a group that the next request creates.
+    /// The tenant that will own the group, if the next request creates one.
     creator: Tenant,
-    /// The sender of the next request.
+    /// The user that sends the next request.
     user: Option<Arc<str>>,
     timers: SortedSet<(Instant, GroupName)>,
     out: Outbox,
@@ -127,7 +127,8 @@ impl Coordinator {
         self.room = room;
     }
 
-    /// Sets the node's memory for the next input. It limits the partitions that groups gain from new or enlarged topics.
+    /// Sets the node's memory budget for the next input. It limits the partitions that groups gain from new or enlarged
+    /// topics.
     pub const fn set_memory(&mut self, memory: Budget) {
         self.memory = memory;
     }

@@ -26,7 +26,8 @@ pub use self::stall::PartitionStall;
 use crate::InstanceId;
 use crate::topics::partitions_of;
 
-/// Maximum consumers per group that are remembered for late commits beyond [`SESSION_TIMEOUT_MAX`].
+/// The number of consumers per group that are remembered for late commits after they have been silent for longer than
+/// [`SESSION_TIMEOUT_MAX`].
 const LATE_CONSUMERS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ pub struct DeliveryTracker {
     consumers: SortedMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: SortedMap<PartitionId, InstanceId>,
-    /// The first delivered and uncommitted offset of each partition, and since when it has been the first.
+    /// For each partition, the first offset that was delivered but not committed, and the time at which it became the first.
     first_uncommitted: SortedMap<PartitionId, (Offset, Instant)>,
     /// The latest batch limit of any consumer, which new consumers inherit.
     pace: Option<Pace>,
@@ -192,6 +193,7 @@ impl DeliveryTracker {
             return delivery.records == 0;
         };
         consumer.last_seen = now;
+
         for (index, offsets) in delivery.offsets {
             let topic = claim.topic;
             let id = PartitionId { topic, index };
@@ -207,11 +209,13 @@ impl DeliveryTracker {
             let wanted = None;
             consumer.holds.insert(id, Hold { offsets, wanted });
         }
+
         if claim.after.is_none() && delivery.records > 0 {
             let records = delivery.records;
             let is_paced = grant.is_paced;
             consumer.batch = Some((Batch { records, is_paced }, delivery.cursor.clone()));
         }
+
         true
     }
 
@@ -247,7 +251,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Records a transaction's commit, which names no consumer, for those that read its partitions.
+    /// Records a transaction's commit. It names no consumer, so each position counts for the consumer that reads its
+    /// partition.
     pub fn committed_for_readers(&mut self, now: Instant, positions: &[(PartitionId, Offset)]) {
         for position in positions {
             if let Some(name) = self.readers.get(&position.0).cloned() {

@@ -1,4 +1,5 @@
-//! Durable subscriptions: the names and patterns for which a group waits, even without a member or a commit.
+//! Durable subscriptions: the topic names and patterns whose records are retained for a group, even while it has no member
+//! or commit.
 //!
 //! Each is stored as a commit in [`DURABLE_SUBSCRIPTIONS`], so it shares the budget, expiry and backup of commits, and earlier
 //! releases ignore it. The metadata is `SELECTOR[,EXCLUDED...][ READER]`, and the partition is a hash of that text.
@@ -19,7 +20,7 @@ pub type ReadRights<'a> = &'a dyn Fn(&str, &TopicName) -> bool;
 pub struct DurableSubscription {
     pub selector: TopicSelector,
     pub excluded: Vec<TopicSelector>,
-    /// The user whose rights limit a pattern. `None` if nothing does.
+    /// The user whose read rights limit the topics that a pattern matches. `None` if no rights limit them.
     pub reader: Option<String>,
 }
 
@@ -32,13 +33,14 @@ impl DurableSubscription {
         }
     }
 
-    /// Returns true if the subscription covers a topic, provided that its reader may read that.
+    /// Returns true if the subscription covers a topic. Does not check whether `reader` may read the topic.
     pub fn matches(&self, topic: &TopicName) -> bool {
         let matches = |it: &TopicSelector| it.matches(topic.as_str());
         matches(&self.selector) && !self.excluded.iter().any(matches)
     }
 
-    /// Returns the commit that stores the subscription. It omits the exclusions that do not fit, which keeps more records.
+    /// Returns the commit that stores the subscription. Exclusions that do not fit in the metadata are omitted, which can
+    /// only retain more records.
     pub fn to_commit(&self) -> (PartitionId, Commit) {
         let reader = self.reader.iter().flat_map(|it| [" ", it]);
         let reader = String::from_iter(reader);

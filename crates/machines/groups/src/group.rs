@@ -49,7 +49,7 @@ pub(crate) struct Context<'a> {
     pub(crate) ids: &'a mut MemberIds,
     pub(crate) out: &'a mut Outbox,
     pub(crate) room: &'a mut GrowthAllowance,
-    /// The node's memory, which limits the growth that no request has asked for.
+    /// The node's memory budget. It limits growth that no request causes, such as partitions of new topics.
     pub(crate) memory: Budget,
     /// The sender of the request.
     pub(crate) user: Option<&'a Arc<str>>,
@@ -77,7 +77,7 @@ pub(crate) struct Group {
     stored: Slot<Arc<Membership>>,
     /// The memory that the members had when they were last stored. It stays in use until the next rebalance ends.
     stored_memory: usize,
-    /// The memory that is admitted for assigned partitions. It stays in use while they move between members.
+    /// The memory that is reserved for assigned partitions. It stays reserved while they move between members.
     partition_memory: usize,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<WriteId>,
@@ -85,7 +85,7 @@ pub(crate) struct Group {
     wake: Option<Instant>,
     /// This group's current entry in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
-    /// This group's part of the coordinator's total, and of its creator's.
+    /// The memory that this group counts against the coordinator's total and against its creator's quota.
     pub(crate) holding: Holding,
 }
 
@@ -190,7 +190,8 @@ impl Group {
         }
     }
 
-    /// Returns the topics among `wanted` that the group has a commit in, a member of, or a durable subscription to.
+    /// Returns the topics among `wanted` in which the group has a commit, or to which it has a member's or a durable
+    /// subscription.
     pub(crate) fn reads(
         &self,
         topics: &Topics,

@@ -56,7 +56,7 @@ pub enum Request {
     /// Returns [`GroupReply::Reconciled`](crate::GroupReply::Reconciled).
     Reconcile {
         heartbeat: Box<ReconcileRequest>,
-        /// The only partitions that the member may gain, if the host restricts them. See
+        /// If set, the member may gain only these partitions. See
         /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
         handed_over: Option<SortedSet<PartitionId>>,
     },
@@ -199,8 +199,8 @@ impl MemberSubscription {
         self.protocol_type().len() + topics + protocols
     }
 
-    /// Returns the memory of topics and protocols beyond [`Self::size`]. The member, its stored form and the host each keep the
-    /// topics. The fixed cost of a member includes one protocol.
+    /// Returns the memory that topics and protocols take beyond [`Self::size`]. The topics are kept three times: by the
+    /// member, in its stored form, and by the host. One protocol is already included in the fixed cost of a member.
     pub(crate) fn entry_memory(&self) -> usize {
         const TOPIC_BYTES: usize = 160;
         const PROTOCOL_BYTES: usize = 256;

@@ -17,7 +17,8 @@ use crate::{
 
 /// The memory of a member apart from its subscription and assignment: its ids, and its entries in maps.
 pub(crate) const MEMBER_BYTES: usize = 1536;
-/// The memory of a reconciling member's partition: in its target, its live and its stored state, and the table of holders.
+/// The memory of one partition of a reconciling member. It appears in the member's target, in its live and stored states,
+/// and in the table of holders.
 pub(crate) const HELD_BYTES: usize = 160;
 
 #[derive(Debug)]
@@ -42,7 +43,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 pub(crate) struct Reconciliation {
     pub(crate) state: Arc<ReconcilingMember>,
-    /// The revision of the matches of the member's pattern.
+    /// The revision at which the member's pattern was matched against the topics.
     pub(crate) matched_at: u64,
     /// The time by which the member must have given up its revoked partitions.
     pub(crate) revoke_by: Option<Instant>,

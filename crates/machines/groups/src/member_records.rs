@@ -86,7 +86,8 @@ impl MemberRecords {
     pub(crate) fn end_write(
         &mut self,
         id: &MemberId,
-        (ticket, is_stored): (WriteId, bool),
+        ticket: WriteId,
+        is_stored: bool,
         value: MemberValue,
     ) {
         let Some(record) = self.by_id.get_mut(id) else {

@@ -87,7 +87,8 @@ impl Members {
         self.by_client > 0 && self.iter().any(|it| !it.revoked.is_empty())
     }
 
-    /// Returns true if the coordinator assigns partitions of whole chains, and not those of each topic.
+    /// Returns true if the coordinator assigns the partitions of each chain as a whole, instead of those of each topic
+    /// separately.
     pub(crate) fn shares_chains(&self) -> bool {
         self.is_mixed() || self.reconciling > 0
     }
@@ -215,7 +216,8 @@ impl Members {
         }
     }
 
-    /// Replaces the state of a reconciling member. Returns the deadline of its revocation, which a further one does not extend.
+    /// Replaces the state of a reconciling member. Returns the deadline by which it must give up revoked partitions. A
+    /// further revocation does not extend a running deadline.
     pub(crate) fn set_state(
         &mut self,
         id: &MemberId,

@@ -140,7 +140,7 @@ pub struct Summary {
     /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
     pub members: usize,
-    /// `None` unless the group has reconciling members, or has been empty since it had some.
+    /// `None` unless the group has reconciling members, or is empty and last had such members.
     pub reconciliation: Option<ReconciliationState>,
 }
 

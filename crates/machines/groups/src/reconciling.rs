@@ -1,7 +1,7 @@
 //! The requests, replies and stored state of *reconciling* members, which use Kafka's consumer group protocol (KIP-848).
 //!
-//! Such a member reads partition *n* of a topic and of all its predecessors as one partition. All partitions here are named
-//! after the oldest topic of their chain, whose id no change of mode or partition count affects.
+//! Such a member reads partition *n* of a topic and of all its predecessors as one partition. All partitions here are
+//! identified by the oldest topic of their chain, whose id stays the same when the mode or the partition count changes.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -61,7 +61,7 @@ pub enum Assignor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimingSetting {
     SessionTimeout,
-    /// Members get at most a third of the session timeout.
+    /// The interval that members are told is capped at a third of the session timeout.
     HeartbeatInterval,
 }
 
@@ -94,7 +94,8 @@ pub struct ReconcileReply {
     pub is_settled: bool,
     /// The time until the member's next heartbeat.
     pub interval: Duration,
-    /// The member's pattern, and the revision of its matches. That is 0 after a restart of the coordinator.
+    /// The member's pattern, and the revision at which it was last matched. The revision is 0 after a restart of the
+    /// coordinator.
     pub pattern: Option<(Arc<str>, u64)>,
 }
 
@@ -110,7 +111,7 @@ pub struct ReconcilingMember {
     pub selection: Arc<TopicSelection>,
     /// The latest generation in which the member had nothing to give up.
     pub epoch: u32,
-    /// The epoch that the member still has if it missed the reply with `epoch`.
+    /// The epoch that the client still has if it missed the reply that carried `epoch`.
     pub previous_epoch: u32,
     /// True after [`MemberEpoch::Restarting`].
     pub is_away: bool,
@@ -175,7 +176,7 @@ pub struct MemberTargets {
 }
 
 impl TimingSetting {
-    /// Returns the value in a group that has not set one. The interval is that of classic consumers.
+    /// Returns the value for a group that has not set one. The default heartbeat interval is that of classic consumers.
     pub const fn default_value(self) -> Duration {
         match self {
             Self::SessionTimeout => Duration::from_secs(45),

@@ -75,7 +75,7 @@ pub enum StateRecord {
         member: MemberId,
         value: Option<Arc<ReconcilingMember>>,
     },
-    /// The members of a group that rejoin, as of its last rebalance.
+    /// The group's generation and its non-reconciling members, as of its last rebalance.
     Membership {
         group: GroupName,
         value: Option<Arc<Membership>>,

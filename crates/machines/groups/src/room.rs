@@ -8,7 +8,8 @@ pub struct GrowthAllowance {
     pub groups: usize,
     /// The bytes for a group that does not exist yet.
     pub new_group_bytes: usize,
-    /// The bytes for an existing group. They are more, so that a flood of new groups does not stop the others.
+    /// The bytes for an existing group. This allowance is larger, so that a flood of new groups does not block the existing
+    /// ones.
     pub bytes: usize,
 }
 

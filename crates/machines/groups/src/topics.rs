@@ -56,7 +56,7 @@ impl Topics {
         known.last().unwrap_or(topic)
     }
 
-    /// Returns the partition of the same index in the oldest topic of its chain, which may lack that index.
+    /// Returns the partition with the same index in the oldest topic of the chain. That topic may have no such partition.
     pub(crate) fn in_oldest(&self, partition: PartitionId) -> PartitionId {
         let previous = |id: &TopicId| self.predecessors.get(id).copied();
         let topic = successors(Some(partition.topic), previous).last();

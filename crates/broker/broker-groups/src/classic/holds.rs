@@ -1,4 +1,4 @@
-//! Keeps retention by consumption from deleting records before a group of classic members has first committed.
+//! Stops consumption-based retention from deleting records before a group of classic members has made its first commit.
 //!
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 
@@ -15,7 +15,7 @@ use crate::error::stopping;
 const HOLD_METADATA: &str = "hark:hold";
 
 impl Groups {
-    /// Stores holds in the member's assigned topics in which its group has no commit.
+    /// Stores holds for those of the member's assigned topics in which the group has no commit yet.
     pub(super) async fn hold_records(
         &self,
         coordinator: &Coordinator,
@@ -34,20 +34,23 @@ impl Groups {
         if chains.is_empty() {
             return Ok(());
         }
+
         // The group's leader may assign any topic, but rights were checked only for the subscribed ones.
         let members = coordinator.description(&group)?.members;
         let is_subscribed = |name: &TopicName| members.iter().any(|it| it.topics.contains(name));
         chains.retain(|chain| is_subscribed(&chain.current().name));
+
         let mut offsets = Vec::new();
         let hold = |start| Commit {
             metadata: HOLD_METADATA.into(),
             ..commit_at(start)
         };
         for chain in &chains {
-            // After a failure, the subscription still holds the topic while the group has members.
+            // If the lookup fails, the subscription still retains the topic's records for as long as the group has members.
             let starts = self.read.earliest_offsets(chain).await.unwrap_or_default();
             offsets.extend(starts.into_iter().map(|(id, start)| (id, hold(start))));
         }
+
         let answer = coordinator.call_commit(Request::Begin, &group, Some(fence), offsets);
         answer.await.ok_or_else(stopping)??;
         Ok(())

@@ -45,6 +45,7 @@ impl Groups {
         if plan.commits.is_empty() && plan.deletions.is_empty() {
             return Ok(plan.failures);
         }
+
         // A commit without a member is a reset: it excludes all other commits, and voids earlier deliveries.
         let ledger = coordinator.ledgers.of(group);
         let is_reset = fence.is_none();
@@ -53,22 +54,26 @@ impl Groups {
         } else {
             (None, Some(ledger.commits.read().await))
         };
+
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
         let mut gossiped = self.in_gossip_topics(&positions.collect());
         let offsets = std::mem::take(&mut plan.commits);
         let answer = coordinator.call_commit(Request::Commit, group, fence, offsets);
         let refused = refused_commits(answer.await)?;
+
         gossiped.retain(|(id, _)| !refused.contains_key(id));
         self.progress.set(group, &gossiped);
         if is_reset {
             ledger.clear();
         }
+
         plan.note_refused(&refused);
         let changes = plan.further_changes(coordinator, group)?;
         self.amend(coordinator, group, changes).await?;
         if is_reset && !gossiped.is_empty() {
             Box::pin(self.exchange.publish()).await;
         }
+
         self.node.counts.commits.add(1);
         Ok(plan.failures)
     }
@@ -90,6 +95,7 @@ impl Groups {
                 SortedMap::from_iter(topics.map(|topic| (topic.name.clone(), SortedMap::new())))
             }
         };
+
         let catalog = self.node.catalog();
         let mut offsets = PartitionMap::default();
         for (name, indexes) in wanted {
@@ -100,6 +106,7 @@ impl Groups {
                 }
                 continue;
             };
+
             let indexes: Vec<_> = if is_all {
                 (0..chain.partitions()).map(PartitionIndex).collect()
             } else {
@@ -110,6 +117,7 @@ impl Groups {
             commits.retain(|_, it| !is_hold(it));
             let stored = offsets_of(&commits);
             let positions = chain.with_commits(&stored);
+
             for index in indexes {
                 let found = positions.position(index);
                 let offset = found.map(|(_, offset)| offset);
@@ -125,6 +133,7 @@ impl Groups {
                 offsets.insert(&name, index, committed);
             }
         }
+
         Ok(offsets)
     }
 
@@ -138,11 +147,13 @@ impl Groups {
         self.refresh_unless_known(&partitions).await?;
         let ledger = coordinator.ledgers.of(group);
         let _exclusive = ledger.commits.write().await;
+
         let described = coordinator.description(group)?;
         let is_empty = described.members.is_empty();
         if !is_empty && *described.protocol_type != *MemberSubscription::CONSUMER {
             return Err(Error::GroupNotEmpty.into());
         }
+
         let subscribed = described.members.iter().flat_map(|it| &it.topics);
         let catalog = self.node.catalog();
         let public_name = |name: &TopicName| {
@@ -151,6 +162,7 @@ impl Groups {
                 .map_or_else(|| name.clone(), |it| catalog.public_name(it))
         };
         let subscribed: HashSet<TopicName> = subscribed.map(public_name).collect();
+
         let mut changes = Changes::new();
         let mut failures = Failures::default();
         for (name, indexes) in &partitions.0 {
@@ -166,6 +178,7 @@ impl Groups {
                 }
             }
         }
+
         self.amend(coordinator, group, changes).await?;
         if is_empty {
             ledger.clear();
@@ -198,12 +211,13 @@ impl Groups {
                     }
                 }
             }
+
             plan.chains.extend(chain.map(|chain| (chain, committed)));
         }
         plan
     }
 
-    /// Stores changes that need no fence, and gossips those in gossip topics.
+    /// Stores commit changes that need no member fence. Changes in gossip topics are also shared with the other nodes.
     async fn amend(
         &self,
         coordinator: &Coordinator,
@@ -213,6 +227,7 @@ impl Groups {
         if changes.is_empty() {
             return Ok(());
         }
+
         let mut set = Vec::new();
         let mut deleted = Vec::new();
         for (id, commit) in &changes {
@@ -221,6 +236,7 @@ impl Groups {
                 None => deleted.push(*id),
             }
         }
+
         let count = changes.len();
         let request = Request::Amend {
             group: group.clone(),
@@ -232,6 +248,7 @@ impl Groups {
             Ok(_) | Err(Error::GroupNotFound) => {}
             Err(error) => return Err(error.into()),
         }
+
         self.progress.set(group, &self.in_gossip_topics(&set));
         self.progress.forget_partitions(group, &deleted);
         Box::pin(self.exchange.publish()).await;
@@ -289,7 +306,8 @@ impl CommitPlan {
 }
 
 impl Coordinator {
-    /// Returns the changes that commits in the logs `committed` imply in the chain's other logs. Those in `staged` are not stored yet.
+    /// Returns the changes to the chain's other logs that follow from commits in the logs named by `committed`. `staged`
+    /// holds commits that are not stored yet, and counts as if they were.
     pub(super) fn implied_commits(
         &self,
         group: &GroupName,

@@ -9,7 +9,7 @@ use groups::{
 use model::PartitionId;
 use sorted::SortedSet;
 
-use super::{Served, unexpected_answer};
+use super::{ClassicResult, unexpected_answer};
 use crate::Groups;
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
@@ -21,7 +21,7 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         heartbeat: Box<ReconcileRequest>,
-    ) -> Served {
+    ) -> ClassicResult {
         let group = heartbeat.group.clone();
         if heartbeat.epoch == MemberEpoch::Joining {
             new_name::<GroupName>(group.as_str())?;
@@ -32,6 +32,7 @@ impl Groups {
                 new_name::<InstanceId>(instance.as_str())?;
             }
         }
+
         let handed_over = coordinator.hand_over_pending(&heartbeat);
         let answer = coordinator.call(Request::Reconcile {
             heartbeat,
@@ -40,6 +41,7 @@ impl Groups {
         let GroupReply::Reconciled(reply) = answer.await.ok_or_else(stopping)?? else {
             return Err(unexpected_answer());
         };
+
         if !reply.is_settled {
             coordinator.slots.notify(&group);
         }
@@ -52,12 +54,13 @@ impl Groups {
             let assigned = self.in_chains(&reply.partitions);
             Box::pin(self.hold_records(coordinator, group, fence, assigned)).await?;
         }
+
         Ok(ClassicResponse::Reconciled(reply))
     }
 }
 
 impl Coordinator {
-    pub(super) async fn rematch(&self, rematch: PatternUpdate) -> Served {
+    pub(super) async fn rematch(&self, rematch: PatternUpdate) -> ClassicResult {
         let group = rematch.group.clone();
         let answer = self.call(Request::Rematch(rematch)).await;
         let GroupReply::Rematched { is_changed } = answer.ok_or_else(stopping)?? else {
@@ -73,7 +76,7 @@ impl Coordinator {
         &self,
         group: GroupName,
         changes: Vec<(TimingSetting, Option<Duration>)>,
-    ) -> Served {
+    ) -> ClassicResult {
         let timings = || self.machine.lock().coordinator.timings(&group);
         if changes.iter().any(|(_, it)| it.is_some())
             || !changes.is_empty() && !timings().is_empty()
@@ -85,15 +88,17 @@ impl Coordinator {
         Ok(ClassicResponse::Timings(timings()))
     }
 
-    pub(super) fn targets(&self, group: &GroupName) -> Served {
+    pub(super) fn targets(&self, group: &GroupName) -> ClassicResult {
         let targets = self.machine.lock().coordinator.targets(group);
         Ok(ClassicResponse::Targets(
             targets.ok_or(Error::GroupNotFound)?,
         ))
     }
 
-    /// Returns those of the partitions that the member waits for in which no member that reads through the coordinator has
-    /// uncommitted records. Returns `None` if the group has no such members.
+    /// Tries to hand over the partitions that a member is waiting for, and returns those for which this succeeded. A
+    /// partition can be handed over once no member that reads through the coordinator has uncommitted records in it.
+    ///
+    /// Returns `None` if the group has no members that read through the coordinator.
     fn hand_over_pending(&self, heartbeat: &ReconcileRequest) -> Option<SortedSet<PartitionId>> {
         let group = &heartbeat.group;
         if !self.ledgers.has(group) {

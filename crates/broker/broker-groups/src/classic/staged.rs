@@ -14,7 +14,8 @@ impl Groups {
     pub(super) async fn stage_offsets(
         &self,
         coordinator: &Coordinator,
-        (group, fence): (GroupName, Option<MemberFence>),
+        group: GroupName,
+        fence: Option<MemberFence>,
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> Result<PartitionMap<OffsetError>, ClassicError> {

@@ -10,7 +10,8 @@ use model::{PartitionIndex, Timestamp, TopicName};
 use crate::message::survey::StalledPartition;
 use crate::queues;
 
-/// A consumer that chooses its own partitions never joins. Stream processors commit only at their checkpoints.
+/// The time for which a commit by a non-member shows that the group is in use. A consumer that chooses its own partitions
+/// never joins, and stream processors commit only at their checkpoints.
 const OUTSIDE_COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(5 * 60);
 
 pub(super) struct Evidence<'a> {
@@ -124,14 +125,19 @@ impl<'a> Evidence<'a> {
 
     fn member_silent(&self, owners: &Owners<'_>) -> Option<DiagnosticFinding> {
         let long_ago = self.now.before(GROUP_STALL_TIME);
-        // A member in a long poll sends no requests either. It waits if its messages are new or another member holds them.
+
+        // A member that is blocked in a long poll also sends no requests, so it must not count as silent. It may be waiting
+        // because its messages are new, or because another member still holds them.
         let awaited = self.stalls.iter().filter(|stall| {
             let owner = owners.get(&(&stall.topic, stall.partition));
             stall.is_awaited && owner.is_some_and(|owner| name(owner) != stall.consumer)
         });
         let awaited = HashSet::<_>::from_iter(awaited.map(|it| (&it.topic, it.partition)));
-        let overdue = self.lagging.iter();
-        let overdue = overdue.filter(|it| it.oldest.is_some_and(|time| time <= long_ago));
+
+        let overdue = self
+            .lagging
+            .iter()
+            .filter(|it| it.oldest.is_some_and(|time| time <= long_ago));
         let mut silent = HashMap::new();
         for LaggingPartition { position, .. } in overdue {
             let key = (&position.topic, position.partition);
@@ -141,6 +147,7 @@ impl<'a> Evidence<'a> {
                 silent.entry(name(owner)).or_insert((position, heard));
             }
         }
+
         let (consumer, (position, heard)) = silent.iter().min_by_key(|(name, _)| **name)?;
         let silence = self.now.as_millis().abs_diff(heard.as_millis());
         Some(DiagnosticFinding {

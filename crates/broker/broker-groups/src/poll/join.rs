@@ -1,4 +1,4 @@
-//! Finds the logs that a member reads under each of its names, and joins the group for them.
+//! Finds the logs that a member reads for each of its topic names, and joins the group for them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use sorted::SortedSet;
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use super::plan::Plan;
-use super::{MemberPoll, Several};
+use super::plan::ReadPlan;
+use super::{MemberPoll, MultiTopicPoll};
 use crate::Groups;
 
-pub(super) enum Joined {
-    Member(Plan),
-    /// The member must join, but its topics were matched before this catalog revision.
+pub(super) enum JoinOutcome {
+    Member(ReadPlan),
+    /// The member must join, but its patterns were matched against a catalog older than this revision.
     Outdated(u64),
     /// The rebalance outlasts the poll, and continues in the background.
     Pending,
@@ -25,8 +25,8 @@ pub(super) enum Joined {
     Changed,
 }
 
-/// The logs that the member reads under one name.
-pub(super) struct Source {
+/// The logs that the member reads for one topic name.
+pub(super) struct TopicSource {
     pub(super) topic: Arc<Topic>,
     /// The start in partitions without a commit.
     pub(super) start: ReadStart,
@@ -35,12 +35,13 @@ pub(super) struct Source {
 }
 
 impl Groups {
-    /// Joins the group if necessary. Unless the poll `is_current`, a join for several topics first requires the latest matches.
+    /// Joins the group if necessary, and plans the read. If a poll of several topics has to join, its patterns must have
+    /// been matched against the latest catalog. `is_current` skips that check.
     pub(super) async fn join_and_plan(
         &self,
         poll: &MemberPoll<'_>,
         is_current: bool,
-    ) -> Result<Joined, GroupError> {
+    ) -> Result<JoinOutcome, GroupError> {
         let coordinator = poll.coordinator;
         let slot = &poll.slot;
         let current = || {
@@ -50,47 +51,55 @@ impl Groups {
         };
         let topics = Vec::from_iter(current());
         if let ([name], [], None) = (poll.names, &*topics, poll.several) {
-            // The name is also free for a moment while the topic changes its mode or partitions.
+            // The topic may not be deleted: its name is also unbound for a moment while it changes its mode or partitions.
             self.topics
                 .find_topic(name)
                 .await
                 .map_err(FetchError::from)?;
-            return Ok(Joined::Changed);
+            return Ok(JoinOutcome::Changed);
         }
+
         let sources = self.sources(poll, &topics).await?;
         let names = || self.subscription(poll, &sources);
-        let known = slot.membership();
-        let alive =
-            match known.filter(|it| it.session_timeout == poll.session && it.topics == names()) {
-                Some(known) => coordinator.heartbeat(slot, &known).await?,
-                None => None,
-            };
+        let unchanged = slot
+            .membership()
+            .filter(|it| it.session_timeout == poll.session && it.topics == names());
+        let alive = match unchanged {
+            Some(membership) => coordinator.heartbeat(slot, &membership).await?,
+            None => None,
+        };
+
         let revision = self.node.catalog().revision();
         let is_outdated = poll
             .several
             .is_some_and(|it| !is_current && revision > it.request.revision);
         let membership = match alive {
             Some(membership) => membership,
-            // A repeated request would make a consumer that has left a new member.
-            None if is_outdated && !slot.has_left() => return Ok(Joined::Outdated(revision)),
+            // `Outdated` makes the caller repeat the request. That would turn a consumer that has left into a new member.
+            None if is_outdated && !slot.has_left() => return Ok(JoinOutcome::Outdated(revision)),
             None => match coordinator
                 .join_before(slot, &names, poll.session, poll.deadline)
                 .await?
             {
                 Some(membership) => membership,
-                None => return Ok(Joined::Pending),
+                None => return Ok(JoinOutcome::Pending),
             },
         };
+
         let patterns = poll.several.and_then(|it| it.patterns);
         self.subscribe_durably(coordinator, slot, &[], patterns)
             .await?;
+
+        // A topic may have been created, deleted or replaced during the join.
         if !current().map(|it| it.id).eq(topics.iter().map(|it| it.id)) {
-            return Ok(Joined::Changed);
+            return Ok(JoinOutcome::Changed);
         }
         match self.plan(poll, membership, sources).await {
-            Err(GroupError::Rebalanced) if Instant::now() < poll.deadline => Ok(Joined::Changed),
-            Err(GroupError::Rebalanced) => Ok(Joined::Pending),
-            planned => planned.map(Joined::Member),
+            Err(GroupError::Rebalanced) if Instant::now() < poll.deadline => {
+                Ok(JoinOutcome::Changed)
+            }
+            Err(GroupError::Rebalanced) => Ok(JoinOutcome::Pending),
+            planned => planned.map(JoinOutcome::Member),
         }
     }
 
@@ -99,7 +108,7 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         topics: &[Arc<Topic>],
-    ) -> Result<Vec<Source>, FetchError> {
+    ) -> Result<Vec<TopicSource>, FetchError> {
         let mut after = HashMap::new();
         for cursor in poll.after {
             if poll.options.never_commits && poll.several.is_none() {
@@ -111,6 +120,7 @@ impl Groups {
                     .map(|it| (it.name.clone(), cursor)),
             );
         }
+
         let slot = &poll.slot;
         let newest = self.newest_begun(poll, topics);
         let mut sources = Vec::with_capacity(topics.len());
@@ -125,10 +135,11 @@ impl Groups {
                 Err(_) if poll.several.is_some() => continue,
                 found => found?,
             };
+
             let after = after.filter(|it| it.topic() == topic.id);
             poll.coordinator
                 .with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
-            sources.push(Source {
+            sources.push(TopicSource {
                 topic,
                 start,
                 after: after.cloned(),
@@ -163,7 +174,7 @@ impl Groups {
         topic: &Arc<Topic>,
         newest: Option<Timestamp>,
     ) -> ReadStart {
-        let is_new = |Several {
+        let is_new = |MultiTopicPoll {
                           request, origin, ..
                       }| {
             let is_newer = |newest| {
@@ -184,8 +195,10 @@ impl Groups {
         }
     }
 
-    /// Returns the creation time of the newest matching topic in which the group has commits. A poll commits initial offsets in
-    /// all its topics, so a newer one has appeared since, even if the group had no members then.
+    /// Returns the creation time of the newest topic that matches a pattern and in which the group has commits.
+    ///
+    /// A poll commits initial offsets in all its topics. So any newer topic has appeared since the last poll, even if the
+    /// group had no members when it appeared.
     fn newest_begun(&self, poll: &MemberPoll<'_>, topics: &[Arc<Topic>]) -> Option<Timestamp> {
         let several = poll
             .several
@@ -201,11 +214,11 @@ impl Groups {
     }
 
     /// Returns the member's subscription. It keeps the topics that the consumer reads with other polls.
-    fn subscription(&self, poll: &MemberPoll<'_>, sources: &[Source]) -> SortedSet<TopicName> {
-        // Closed logs have a name of their own.
+    fn subscription(&self, poll: &MemberPoll<'_>, sources: &[TopicSource]) -> SortedSet<TopicName> {
+        // Closed logs are subscribed to under their own internal name.
         let mut names =
             SortedSet::from_iter(sources.iter().map(|it| it.topic.agreed().name.clone()));
-        let Some(Several { request, .. }) = poll.several else {
+        let Some(MultiTopicPoll { request, .. }) = poll.several else {
             return poll.slot.topics_with(names);
         };
         names.extend(poll.names.iter().cloned());

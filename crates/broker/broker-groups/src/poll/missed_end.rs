@@ -1,7 +1,7 @@
 //! Remembers when a group started at `latest` in a topic, for the partitions whose leaders were unreachable then.
 //!
-//! The [placeholder](wire::cursor::placeholder) for that end is stored like a durable subscription without a selector. So it outlasts
-//! the members and the coordinator, and earlier releases ignore it.
+//! The [placeholder](wire::cursor::placeholder) for the end at that time is stored like a durable subscription without a
+//! selector. It therefore survives the members and the coordinator, and earlier releases ignore it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use model::{Offset, PartitionId, PartitionIndex};
 use wire::{DURABLE_SUBSCRIPTIONS, murmur2};
 
 use super::MemberPoll;
-use super::join::Source;
+use super::join::TopicSource;
 
 /// The outcome of one attempt to find a group's initial offsets.
 #[derive(Debug, Default)]
@@ -23,8 +23,9 @@ pub(super) struct MissedEnds {
     known: Vec<Arc<Topic>>,
 }
 
-/// Returns the start for an attempt. All attempts at `latest` mean the end at the time of the first.
-pub(super) fn start_of(poll: &MemberPoll<'_>, source: &Source) -> ReadStart {
+/// Returns the start for an attempt to find initial offsets. In every attempt, `latest` means the end of the topic at the
+/// time of the first attempt.
+pub(super) fn start_of(poll: &MemberPoll<'_>, source: &TopicSource) -> ReadStart {
     match stored(poll, &source.topic) {
         Some(end) if source.start == ReadStart::Latest => ReadStart::Offset(end),
         _ => source.start.clone(),
@@ -32,8 +33,14 @@ pub(super) fn start_of(poll: &MemberPoll<'_>, source: &Source) -> ReadStart {
 }
 
 impl MissedEnds {
-    /// Notes a topic of the attempt. `missed` is the placeholder, if the attempt has left out a partition.
-    pub(super) fn note(&mut self, poll: &MemberPoll<'_>, source: &Source, missed: Option<Offset>) {
+    /// Records the outcome of the attempt for one topic. `missed` is the placeholder if the attempt has left out a
+    /// partition.
+    pub(super) fn note(
+        &mut self,
+        poll: &MemberPoll<'_>,
+        source: &TopicSource,
+        missed: Option<Offset>,
+    ) {
         if stored(poll, &source.topic).is_some() {
             self.known.push(Arc::clone(&source.topic));
         } else if source.start == ReadStart::Latest {
@@ -65,7 +72,7 @@ impl MissedEnds {
         let count = changes.len();
         let group = group.clone();
         let request = Request::Amend { group, changes };
-        // A placeholder that stays can only make a later start earlier.
+        // A failure is harmless: a leftover placeholder can only make a later start at `latest` begin earlier.
         drop(poll.coordinator.call_with_permits(request, count).await);
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use wire::cursor::Cursor;
 
 use super::MemberPoll;
-use super::join::Source;
+use super::join::TopicSource;
 use super::missed_end::{self, MissedEnds};
 use crate::Groups;
 use crate::slot::Membership;
@@ -23,8 +23,8 @@ use crate::slot::Membership;
 /// The time for which a slow leader of one topic may hold up the others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A member's topics under one assignment. `lanes` has the positions in `topics`, in the same order.
-pub(super) struct Plan {
+/// The topics that a member reads under one assignment. `lanes` holds the read positions for `topics`, in the same order.
+pub(super) struct ReadPlan {
     pub(super) membership: Arc<Membership>,
     pub(super) topics: Vec<MemberTopic>,
     pub(super) lanes: Vec<TopicPositions>,
@@ -34,7 +34,7 @@ pub(super) struct Plan {
 
 /// The member's share of one topic.
 pub(super) struct MemberTopic {
-    pub(super) source: Source,
+    pub(super) source: TopicSource,
     pub(super) assigned: Vec<PartitionId>,
     pub(super) grant: DeliveryAllowance,
     /// The member's position while it may not read. Its lane is then empty.
@@ -48,23 +48,23 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         membership: Arc<Membership>,
-        mut sources: Vec<Source>,
-    ) -> Result<Plan, GroupError> {
+        mut sources: Vec<TopicSource>,
+    ) -> Result<ReadPlan, GroupError> {
         let mut outages = self
             .commit_initial_offsets(poll, &membership, &mut sources)
             .await?;
+
         let mut topics = Vec::with_capacity(sources.len());
         let mut lanes = Vec::with_capacity(sources.len());
         for source in sources {
             let topic = Arc::clone(&source.topic);
             let assigned = assigned_in(&membership, &topic);
-            if assigned.is_empty()
-                && source.after.is_none()
-                && !topic.is_closed()
-                && poll.several.is_some()
-            {
+            let has_nothing_to_read =
+                assigned.is_empty() && source.after.is_none() && !topic.is_closed();
+            if has_nothing_to_read && poll.several.is_some() {
                 continue;
             }
+
             let grant = poll
                 .coordinator
                 .claim(&poll.slot, &poll.claim(&source, &assigned));
@@ -95,6 +95,7 @@ impl Groups {
                     )
                 }
             };
+
             let mut lane = TopicPositions::new(topic, positions);
             let paused = (!may_read).then(|| lane.cursor());
             lane.positions.retain(|_| may_read);
@@ -108,7 +109,8 @@ impl Groups {
             });
             lanes.push(lane);
         }
-        Ok(Plan {
+
+        Ok(ReadPlan {
             membership,
             topics,
             lanes,
@@ -122,10 +124,10 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         membership: &Membership,
-        sources: &mut Vec<Source>,
+        sources: &mut Vec<TopicSource>,
     ) -> Result<UnavailablePartitions, GroupError> {
         let mut outages = UnavailablePartitions::default();
-        let unstarted = |source: &Source| self.unstarted(poll, membership, source);
+        let unstarted = |source: &TopicSource| self.unstarted(poll, membership, source);
         if sources.iter().all(|it| unstarted(it).is_empty()) {
             return Ok(outages);
         }
@@ -188,16 +190,18 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         membership: &Membership,
-        source: &Source,
+        source: &TopicSource,
     ) -> Vec<PartitionIndex> {
         let topic = &source.topic;
-        // A new topic among several starts at its first record, but needs commits if the others do; see `newest_begun`.
+        // In a poll of several topics, a new topic starts at its first record. It still needs initial commits if the other
+        // topics need them, because `newest_begun` relies on those.
         let start = poll.several.map_or(&source.start, |_| poll.start);
         if poll.options.never_commits
             || *start == ReadStart::Earliest && !self.keeps_records_for_groups(topic)
         {
             return Vec::new();
         }
+
         let commits = |logs| poll.coordinator.commits(&poll.slot.group, Some(logs));
         let mut assigned = assigned_in(membership, topic);
         let known = commits(assigned.clone());
@@ -206,7 +210,9 @@ impl Groups {
         {
             return topic.indexes().collect();
         }
-        // The leaders of these were unreachable when the group started. Logs that are newer than the group are read whole.
+
+        // The group has started, so a partition lacks a commit if its leader was unreachable then. Logs that are newer than
+        // the group need no initial offset, because they are read from their start.
         assigned.retain(|id| {
             !known.contains_key(id)
                 && !topic.gains_partitions()
@@ -220,11 +226,11 @@ impl Groups {
     async fn member_positions(
         &self,
         poll: &MemberPoll<'_>,
-        Source {
+        TopicSource {
             topic,
             start,
             after,
-        }: &Source,
+        }: &TopicSource,
         granted: &[PartitionId],
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         let commits = poll
@@ -243,6 +249,7 @@ impl Groups {
                 positions.entry(id.index).or_insert(at);
             }
         }
+
         let unknown = granted
             .iter()
             .map(|id| id.index)
@@ -257,7 +264,9 @@ impl Groups {
                 .positions(topic, &new, &ReadStart::Earliest)
                 .await?,
         );
-        // Otherwise they wait until their leaders respond, and their initial offsets can be committed.
+
+        // With any other start, these partitions are not read until their leaders respond and their initial offsets are
+        // committed.
         if poll.options.never_commits || *start == ReadStart::Earliest {
             positions.extend(self.read.positions(topic, &others, start).await?);
         }
@@ -268,7 +277,7 @@ impl Groups {
 impl MemberPoll<'_> {
     pub(super) fn claim<'a>(
         &'a self,
-        source: &'a Source,
+        source: &'a TopicSource,
         assigned: &'a [PartitionId],
     ) -> DeliveryRequest<'a> {
         DeliveryRequest {

@@ -1,4 +1,4 @@
-//! Reads a member's topics while sending its heartbeats, and records what it is given.
+//! Reads a member's topics while sending its heartbeats, and tracks the records that are delivered to it.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use model::{Delivered, Offset, PartitionId};
 use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
-use super::plan::{MemberTopic, Plan};
+use super::plan::{MemberTopic, ReadPlan};
 use super::{MemberPoll, MemberRead, heartbeat_interval};
 use crate::Groups;
 use crate::commit::positions_of;
@@ -22,59 +22,69 @@ use crate::handover::MemberBatch;
 use crate::message::multi_topic::TopicsPage;
 use crate::slot::Membership;
 
-/// The longest wait in closed logs. The group continues after them as soon as the other members finish.
+/// The longest wait while reading closed logs. The group moves on to their successors as soon as the other members finish.
 const CLOSED_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The longest wait while the start of a partition is unknown. The next poll asks its leader again.
 const UNSTARTED_WAIT_MAX: Duration = Duration::from_secs(2);
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
-type Found = (Vec<TopicRecords>, UnavailablePartitions);
+type ReadResult = (Vec<TopicRecords>, UnavailablePartitions);
 
 impl Groups {
     /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.
     pub(super) async fn read_as_member(
         &self,
         poll: &MemberPoll<'_>,
-        mut plan: Plan,
+        mut plan: ReadPlan,
         may_wait: bool,
         memory: &mut ResponseMemory,
     ) -> Result<Option<MemberRead>, GroupError> {
-        let wait_max = match () {
-            () if !may_wait => Some(Duration::ZERO),
-            () if plan.lanes.iter().any(|it| it.topic.is_closed()) => Some(CLOSED_WAIT_MAX),
-            () => (!plan.outages.is_empty()).then_some(UNSTARTED_WAIT_MAX),
+        let wait_max = if !may_wait {
+            Some(Duration::ZERO)
+        } else if plan.lanes.iter().any(|it| it.topic.is_closed()) {
+            Some(CLOSED_WAIT_MAX)
+        } else {
+            (!plan.outages.is_empty()).then_some(UNSTARTED_WAIT_MAX)
         };
         let until = wait_max.map_or(poll.deadline, |it| poll.deadline.min(Instant::now() + it));
+
         let read = async {
             let sources = (poll.several, &mut *plan.lanes, &*plan.topics);
             let (None, [lane], [topic]) = sources else {
                 let found = self.read_ready(poll, &mut plan.lanes, &plan.topics, until, memory);
                 return Ok(Box::pin(found).await);
             };
-            // One topic waits in its read, which saves a round trip to its leaders.
-            let limits = (topic.grant.max_records, ReadAllowance::default());
-            let mut polled = self.read_lane(poll, lane, limits, until, memory).await?;
+
+            // A poll of one topic waits inside the read itself, which saves a round trip to the leaders.
+            let max_records = topic.grant.max_records;
+            let max_bytes = ReadAllowance::default();
+            let mut polled = self
+                .read_lane(poll, lane, max_records, max_bytes, until, memory)
+                .await?;
             let mut outages = UnavailablePartitions::default();
             outages.extend(&lane.topic.name, polled.unavailable.drain(..));
             let taken = TopicRecords::take(&lane.topic.name, &mut polled);
-            Ok::<Found, FetchError>((Vec::from_iter(taken), outages))
+            Ok::<ReadResult, FetchError>((Vec::from_iter(taken), outages))
         };
-        let found = tokio::select! {
+
+        let (found, outages) = tokio::select! {
             biased;
             found = read => found?,
             changed = poll.until_changed(&plan.membership, &plan.topics) => return changed.map(|()| None),
         };
+
         // Another request of the same consumer may have learned of a newer assignment.
-        if may_wait
-            && found.0.is_empty()
-            && poll.slot.membership().as_ref() != Some(&plan.membership)
-        {
+        let is_outdated = may_wait
+            && found.is_empty()
+            && poll.slot.membership().as_ref() != Some(&plan.membership);
+        if is_outdated {
             return Ok(None);
         }
-        let records = found.0.iter().flat_map(|it| &it.records);
+
+        let records = found.iter().flat_map(|it| &it.records);
         let sizes = records.map(|it| it.record.size() + RECORD_OVERHEAD_BYTES);
         memory.shrink_to(sizes.sum());
-        Box::pin(self.deliver(poll, plan, found)).await
+        Box::pin(self.deliver(poll, plan, found, outages)).await
     }
 
     /// Waits until some topics have records, and reads those.
@@ -85,34 +95,48 @@ impl Groups {
         topics: &[MemberTopic],
         until: Instant,
         memory: &mut ResponseMemory,
-    ) -> Found {
+    ) -> ReadResult {
         // A limit on uncommitted records applies to each topic, and pacing to the whole response.
-        let paced = topics.iter().map(|it| it.grant.max_records);
-        let paced = paced.filter(|_| poll.options.max_uncommitted.is_none());
+        let paced = topics
+            .iter()
+            .map(|it| it.grant.max_records)
+            .filter(|_| poll.options.max_uncommitted.is_none());
         let limits = (
             paced.fold(poll.max_records.max(1), usize::min),
             FETCH_BYTES_MAX,
         );
         let prefer = poll.options.prefer;
+
         let mut backoff = TopicBackoff::default();
         loop {
             let found = self
                 .read
                 .until_ready(lanes, prefer, &mut backoff, until, pending())
                 .await;
+
             let mut round = ReadRound::new(lanes, &found.ready, limits);
             let limit = heartbeat_interval(poll.session);
             let may_read = !found.ready.is_empty()
                 && timeout(limit, memory.take(&self.node.budget, FETCH_BYTES_MAX))
                     .await
                     .is_ok();
+
             while let Some((at, max_records, max_bytes)) = round.next_share().filter(|_| may_read)
                 && let Some((lane, topic)) = lanes.get_mut(at).zip(topics.get(at))
             {
                 let before = lane.positions.clone();
-                let limits = (max_records.min(topic.grant.max_records), max_bytes);
+                let max_records = max_records.min(topic.grant.max_records);
                 let reserved = &mut ResponseMemory::default();
-                match Box::pin(self.read_lane(poll, lane, limits, Instant::now(), reserved)).await {
+                match Box::pin(self.read_lane(
+                    poll,
+                    lane,
+                    max_records,
+                    max_bytes,
+                    Instant::now(),
+                    reserved,
+                ))
+                .await
+                {
                     Ok(mut polled) => {
                         backoff
                             .outages
@@ -124,6 +148,7 @@ impl Groups {
                     Err(error) => backoff.fail(lane, error),
                 }
             }
+
             if !round.found.is_empty() || Instant::now() >= until || self.node.is_closed() {
                 return (round.found, found.outages.merged(backoff.outages));
             }
@@ -136,7 +161,8 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         lane: &mut TopicPositions,
-        (max_records, max_bytes): (usize, ReadAllowance),
+        max_records: usize,
+        max_bytes: ReadAllowance,
         until: Instant,
         memory: &mut ResponseMemory,
     ) -> Result<PollResponse, FetchError> {
@@ -149,6 +175,7 @@ impl Groups {
             output,
         );
         let mut read = ActiveRead::new(scan, until);
+
         let is_forwarded = match poll.options.prefer {
             Some(node) => Box::pin(self.read.read_at(node, &mut read)).await?,
             None => false,
@@ -156,22 +183,26 @@ impl Groups {
         if !is_forwarded {
             read = self.read.wait_for_records(read, memory).await?;
         }
+
         Box::pin(self.drop_committed_records(poll.coordinator, &poll.slot.group, &mut read.scan))
             .await;
         if !is_forwarded {
             self.read
                 .count_delivery(Some(&lane.topic), read.scan.output.size());
         }
+
         lane.positions.clone_from(&read.scan.positions);
         Ok(read.into_polled(None))
     }
 
-    /// Records that the member holds the records that were found. Returns `None` if another member has claimed them since.
+    /// Marks the records that were found as held by the member, and builds the response. Returns `None` if another member
+    /// has claimed their partitions since.
     async fn deliver(
         &self,
         poll: &MemberPoll<'_>,
-        plan: Plan,
-        (found, outages): Found,
+        plan: ReadPlan,
+        found: Vec<TopicRecords>,
+        outages: UnavailablePartitions,
     ) -> Result<Option<MemberRead>, GroupError> {
         let will_commit = !poll.auto_commit && !poll.options.never_commits;
         let mut page = TopicsPage {
@@ -179,6 +210,7 @@ impl Groups {
             assignment: self.assignment(&plan.membership),
             ..TopicsPage::default()
         };
+
         let count = found.iter().map(|it| it.records.len()).sum();
         let mut commits = Vec::new();
         let mut has_advanced = false;
@@ -190,24 +222,27 @@ impl Groups {
                 records.iter().all(|it| self.is_passed_in_span(&cursor, it)),
                 "a member's commit would lie outside its log's span, or before a delivered record"
             );
+
             let batch = MemberBatch {
                 records,
                 count,
                 will_commit,
                 ends_with_any_commit: poll.several.is_some(),
             };
-            let granted = (&poll.claim(&topic.source, &topic.assigned), &topic.grant);
+            let claim = poll.claim(&topic.source, &topic.assigned);
             if !poll
                 .coordinator
-                .deliver(&poll.slot, granted, &mut cursor, &batch)
+                .deliver(&poll.slot, &claim, &topic.grant, &mut cursor, &batch)
             {
                 return Ok(None);
             }
+
             if poll.auto_commit {
                 commits.extend(positions_of(&lane.topic, &cursor));
             } else if will_commit && records.is_empty() {
                 commits.extend(self.passed_without_messages(poll, topic, &cursor).await);
             }
+
             let position =
                 |id: &PartitionId| (id.index, cursor.position(id.index).unwrap_or_default());
             let positions = || Vec::from_iter(topic.assigned.iter().map(position));
@@ -218,13 +253,14 @@ impl Groups {
                 cursor = next;
                 has_advanced = true;
             } else if lane.topic.is_closed() {
-                // The assigned partitions are those that follow the closed logs.
+                // The partitions assigned under this name belong to the logs that follow the closed ones, so leave them out.
                 page.assignment
                     .partitions
                     .retain(|(name, _)| *name != lane.topic.name);
             }
             page.cursors.push((lane.topic.name.clone(), cursor));
         }
+
         // If the commit fails, the records are not returned; the partitions' new owner reads them instead.
         self.commit_positions(poll.coordinator, &poll.slot, &plan.membership, commits)
             .await?;
@@ -232,7 +268,8 @@ impl Groups {
         Ok(Some(MemberRead { page, has_advanced }))
     }
 
-    /// Returns true if a record lies in its log's span, before the cursor. An origin log may have been closed below it since the read.
+    /// Returns true if a record lies within its log's span and before the cursor. The end of the span is not checked for an
+    /// origin log, which may have been closed below the record since the read.
     fn is_passed_in_span(&self, cursor: &Cursor, record: &Delivered) -> bool {
         let log = PartitionId {
             topic: cursor.topic(),
@@ -247,8 +284,10 @@ impl Groups {
         is_in_span && cursor.position(log.index) > Some(record.offset)
     }
 
-    /// Returns the positions of an empty response before which no message remains after the group's commits. A member need
-    /// not commit an empty response, but the group leaves closed logs only once its commits are at their end.
+    /// Returns the positions of an empty response that can be committed on the member's behalf, because no message lies
+    /// between the group's commit and the position.
+    ///
+    /// A member need not commit an empty response, but the group leaves closed logs only once its commits are at their end.
     async fn passed_without_messages(
         &self,
         poll: &MemberPoll<'_>,

@@ -1,7 +1,8 @@
 //! Bounds the shared progress, which every node holds for the whole cluster.
 //!
-//! Only the node that would add an entry can refuse it. Dropping one that others know could revive a deleted group's offsets,
-//! and make a new group of that name skip records. A group that is not shared merely has no progress at a fallback coordinator.
+//! Only the node that is about to add an entry can refuse it. Dropping an entry that other nodes know could revive a deleted
+//! group's offsets, and make a new group of that name skip records. Refusing is safe: a fallback coordinator then merely
+//! lacks the group's progress.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,9 +11,9 @@ use groups::GroupName;
 
 use super::Progress;
 
-/// The same on all nodes, whatever their memory.
+/// The memory limit for shared progress. It is the same on all nodes, regardless of their memory.
 const BYTES_MAX: usize = 32 << 20;
-/// The memory of a group or a queue's definition without its name, and of one offset.
+/// The memory of a group or a queue's definition, not counting its name. `OFFSET_BYTES` is the memory of one offset.
 const NAME_BYTES: usize = 640;
 pub(super) const OFFSET_BYTES: usize = 80;
 

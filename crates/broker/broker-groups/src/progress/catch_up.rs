@@ -78,7 +78,7 @@ impl ProgressExchange {
 
     async fn pull_progress(&self, node: NodeId, topic: &GossipTopic) {
         if self.node.catalog().is_edge(node) {
-            // One attempt, because a slow edge node must not delay every read. It pushes its progress anyway.
+            // Try only once, because a slow edge node must not delay every read. That node pushes its progress anyway.
             self.progress.pulled_from.lock().insert(node);
         }
         let revision = topic.agreed().changed;

@@ -17,7 +17,7 @@ impl Progress {
         self.queues.lock().get(name)?.definition()
     }
 
-    /// Shares a definition unless it is the known one. `None` shares that the queue was deleted.
+    /// Shares a queue's definition with the other nodes if it has changed. `None` announces that the queue was deleted.
     pub(crate) fn define_queue(
         &self,
         name: &GroupName,

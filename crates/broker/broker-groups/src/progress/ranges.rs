@@ -15,7 +15,8 @@ use wire::codec::{Format, Reader, Writer};
 use super::{GroupOffsets, Progress};
 
 const VERSION: u8 = 3;
-/// Beyond this, the shortest ranges of a queue are dropped, and their messages may run again.
+/// The number of ranges kept for a queue. Beyond it, the shortest ranges are dropped, and their messages may be delivered
+/// again.
 const RANGES_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +97,7 @@ impl Progress {
         Some(())
     }
 
-    /// Returns true if the queue now has other ranges than before.
+    /// Merges ranges into those of a queue. Returns true if that changed them.
     fn add_ranges(
         &self,
         name: &GroupName,

@@ -47,7 +47,8 @@ impl QueueService {
         Box::pin(self.start_queue(coordinator, take)).await
     }
 
-    /// Returns true if a take may replace a queue that holds nothing but the name of a topic that has never existed.
+    /// Returns true if the queue was evidently created with a mistyped topic name, so that this take may replace it. Such a
+    /// queue holds nothing but the name of a topic that has never existed.
     fn was_mistyped(&self, host: &QueueHost, take: &LeaseRequest) -> bool {
         let exists = |topic: &TopicName| self.topics.by_name(topic).is_some();
         let state = host.state.lock();
@@ -117,7 +118,7 @@ impl QueueService {
         if !commits.is_empty() && self.progress.queue(group).is_none() {
             return Err(QueueError::NotQueue.into());
         }
-        // The marks of a later start would make an existing queue skip messages.
+        // Any later start would be shared as marks, which would make an existing queue of this name skip messages.
         match start {
             ReadStart::Earliest => Ok(()),
             _ => Err(GroupError::CoordinatorUnavailable(Outage::NoMajority)),
@@ -169,11 +170,13 @@ impl QueueService {
         if !queues.is_fallback() {
             self.require_version(VERSION_OF_QUEUES).await?;
         }
+
         // Checked again under the lock that creates consumer groups, so that no name gets both kinds.
         let machine = coordinator.machine.lock();
         if machine.coordinator.has_group(&group) {
             return Err(QueueError::NotQueue.into());
         }
+
         let _creation = self.usage.creation.lock();
         let tenant = current_tenant();
         let budget = self.usage.queue_budget();
@@ -185,6 +188,7 @@ impl QueueService {
                 _ => GroupError::Quota(shortage.to_string()),
             });
         }
+
         if self.progress.queue(&group).is_none() {
             // An expired consumer group of this name may have left offsets, which are not this queue's marks.
             self.progress.forget(&group);
@@ -208,9 +212,11 @@ impl QueueService {
         if host.topic().is_some_and(|it| it != *topic) {
             return Err(QueueError::WrongTopic.into());
         }
+
         let found = self.topics.find_topic(topic).await;
         found.map_err(FetchError::from)?;
         let start = self.resolve(topic, start.clone()).await?;
+
         if reset.is_dry_run {
             let mut described = host.describe();
             let positions = host.resolved_positions(&start).into_iter();
@@ -222,6 +228,7 @@ impl QueueService {
             }
             return Ok(described);
         }
+
         host.check_no_members()?;
         let bind = Request::Bind {
             topic: topic.clone(),
@@ -233,7 +240,7 @@ impl QueueService {
         Ok(host.describe())
     }
 
-    /// Gives up all messages that are not leased and have not failed, and continues at the end of the topic.
+    /// Discards all messages that are neither leased nor failed, and continues at the end of the topic.
     pub(super) async fn purge(&self, host: &QueueHost) -> Result<GroupDescription, GroupError> {
         let topic = host.topic();
         if topic.is_some() {
@@ -263,7 +270,7 @@ impl QueueHost {
         if after.failed_topic != before.failed_topic {
             self.services
                 .check_failed_topic(after.failed_topic.as_ref())?;
-            // A redrive reads only the current failed topic.
+            // A redrive reads only the current failed topic, so copies in the previous one would become unreachable.
             let exists = |it| self.services.topics.by_name(&it).is_some();
             if self.state.lock().queue.totals().in_failed_topic > 0
                 && before.failed_topic.is_some_and(exists)
@@ -327,6 +334,7 @@ impl QueueHost {
         });
         let has_workers =
             summary.waiting_takes + summary.open.leased > 0 || !state.members.is_empty();
+
         GroupDescription {
             name: self.name.as_str().to_owned(),
             state: if has_workers { "stable" } else { "empty" },

@@ -10,12 +10,12 @@ const OVERHEAD_BYTES: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordCache {
-    /// By the number of their first message.
+    /// The entries, keyed by the number of their first message.
     entries: DenseMap<MessageNumber, Cached>,
     bytes: usize,
 }
 
-/// A copy that pins no read buffer.
+/// A cached record or batch. It is a copy, so that it keeps no read buffer alive.
 #[derive(Debug)]
 pub(super) enum Cached {
     Record(Record),
@@ -32,7 +32,8 @@ impl RecordCache {
         record.size() + OVERHEAD_BYTES <= BYTES_MAX
     }
 
-    /// Evicts the oldest entries: if a queue reads further, those are blocked.
+    /// Adds an entry. Evicts the oldest entries if the cache is full: a queue reads that far ahead only if those are
+    /// blocked.
     pub(super) fn insert(&mut self, number: MessageNumber, cached: Cached) {
         self.bytes += cached.cost();
         self.entries.insert(number, cached);
@@ -64,7 +65,7 @@ impl Cached {
     }
 }
 
-/// Returns true if the grants begin with all records of their first message's batch, in one attempt.
+/// Returns true if `grants` begins with one lease for each record of `batch`, in order and all with the same attempt number.
 pub(super) fn is_granted(batch: &Batch, grants: &[GrantedLease]) -> bool {
     let Some(own @ [first, ..]) = grants.get(..batch.header().record_count as usize) else {
         return false;

@@ -18,7 +18,8 @@ use crate::message::queues::{DisposalOutcome, DisposalRequest};
 type Positions = SortedSet<(PartitionIndex, Offset)>;
 
 impl QueueHost {
-    /// Handles the open messages, and searches the failed topic for a few seconds.
+    /// Redrives or discards the chosen messages. Looks among the open messages first, then searches the failed topic for a
+    /// few seconds.
     pub(super) async fn dispose(
         &self,
         mut choice: DisposalRequest,
@@ -35,6 +36,7 @@ impl QueueHost {
                 after.parse().map_err(|_| QueueError::InvalidPage)?,
             ),
         };
+
         let mut copies = Vec::new();
         let mut cursor = start;
         let until = Instant::now() + SEARCH_TIME_MAX;
@@ -50,6 +52,7 @@ impl QueueHost {
                 .filter(|it| wanted.remove(&copy::original_position(it)));
             copies.extend(chosen.map(|it| message(cursor.topic(), it)));
         }
+
         let count = self.submit_choice(choice.disposal, open, copies).await?;
         choice.messages = wanted.into_iter().collect();
         choice.after = Some(cursor.encode());
@@ -78,7 +81,8 @@ impl QueueHost {
         Ok(count_of(&self.call(request).await?))
     }
 
-    /// Moves the cursor in the failed topic up to the oldest copy that is left, so that the queue can forget the others.
+    /// Advances the cursor in the failed topic to the oldest remaining copy, so that the queue can forget the chosen copies
+    /// before it.
     async fn pass_chosen_copies(&self) -> Result<(), GroupError> {
         let mut cursor = self.state.lock().queue.failed_cursor().clone();
         let mut max = TAKE_RECORDS_MAX;
@@ -114,7 +118,9 @@ impl QueueHost {
             numbers.extend(logs.flat_map(|log| queue.numbers_at(log, *offset)));
             numbers.len() == before
         });
-        // Only its record has the original position of a copy that was redriven before.
+
+        // A copy that was redriven earlier is open under its position in the failed topic. Its original position is only in
+        // its record, which must therefore be read.
         let is_copy = |it: &Message| !chain.contains(it.partition.topic);
         let mut first = MessageNumber::default();
         while !wanted.is_empty() {
@@ -125,6 +131,7 @@ impl QueueHost {
             };
             let Some(last) = page.last() else { break };
             first = MessageNumber(last.lease.number.0 + 1);
+
             let messages = Vec::from_iter(page.iter().map(|it| it.message));
             for (open, lookup) in page.iter().zip(self.look_up(&messages).await) {
                 if matches!(lookup, Lookup::Found(it) if wanted.remove(&(it.partition, it.offset)))

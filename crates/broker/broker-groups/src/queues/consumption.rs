@@ -57,7 +57,8 @@ impl QueueHost {
                 .done_before()
                 .keys()
                 .any(|it| chain.contains(it.topic));
-            // A queue without failed messages does not move its cursor there, and must not hold back other readers.
+            // A queue without failed messages does not advance its cursor in the failed topic, so it must not count as a
+            // reader there: it would hold back retention.
             if has_open_copies || queue.counts().failed + queue.totals().in_failed_topic > 0 {
                 consumption.add_reader(self.finished_in(queue, chain, queue.failed_cursor()));
             }

@@ -17,10 +17,12 @@ pub(super) fn copy(
     let partition = original.partition;
     let offset = original.offset;
     let mut record = original.record;
+
     // The headers of an earlier failure are replaced, so that a message that fails repeatedly does not grow.
     remove_facts(&mut record);
     rename(&mut record, ID_HEADER, &format!("{FAILURE_PREFIX}id"));
     let timestamp = record.timestamp.take();
+
     let facts = [
         ("topic", Some(topic.to_string())),
         ("partition", Some(partition.to_string())),
@@ -39,6 +41,7 @@ pub(super) fn copy(
         name: name.into(),
         value: Some(value.into()),
     }));
+
     record
 }
 
@@ -65,7 +68,8 @@ pub(super) fn original(mut copy: Delivered) -> Delivered {
     copy
 }
 
-/// Returns the original, with the header `hark-failed-at`: the copy's own timestamp, which it got right after the failure.
+/// Converts a copy back to the original message, and adds the header `hark-failed-at`. Its value is the copy's own
+/// timestamp, which was assigned right after the failure.
 pub(super) fn describe(copy: Delivered) -> QueueMessage {
     let attempts = failure_fact(&copy.record, "attempts").unwrap_or_default();
     let consumer = failure_fact(&copy.record, "consumer");

@@ -1,7 +1,7 @@
 //! Keeps a queue from filling up with the messages of one partition, such as those behind its busy keys.
 //!
-//! The last quarter of its room is for the partitions that have few open messages. The others are *crowded*, and are not read
-//! until there is more room.
+//! The last quarter of the queue's capacity is reserved for the partitions that have few open messages. The other partitions
+//! are *crowded*, and are not read until there is more room.
 
 use model::PartitionIndex;
 
@@ -38,21 +38,26 @@ impl QueueHost {
             return None;
         }
         let id = state.queue.cursor().topic();
-        // To keep the order of keys, such a topic must be read in all its partitions.
+        // To keep the order of keys, a topic that has gained partitions must be read in all of them.
         if self.has_grown(id) && state.queue.settings().key_order {
             return None;
         }
+
         let partitions = self.services.topics.by_id(id)?.partition_count();
         let few = reserve(state) / partitions.max(1) as usize;
-        let counts = state.queue.open_by_partition();
-        let counts =
-            Vec::from_iter(counts.filter(|(partition, open)| partition.topic == id && *open > few));
+        let counts = state
+            .queue
+            .open_by_partition()
+            .filter(|(partition, open)| partition.topic == id && *open > few);
+        let counts = Vec::from_iter(counts);
         let elsewhere =
             state.queue.open_count() - counts.iter().map(|(_, open)| open).sum::<usize>();
-        // Other queues may have used up the node's memory.
+
+        // Guarantee a minimum, because other queues may have used up the node's memory.
         let guaranteed = OPEN_MESSAGES_MIN
             .saturating_sub(elsewhere)
             .min(state.queue.room());
+
         (1..partitions as usize)
             .contains(&counts.len())
             .then(|| Crowding {

@@ -28,17 +28,19 @@ fn full(queue: &QueueDescription) -> Option<DiagnosticFinding> {
     if !queue.is_full || open.ready > 0 {
         return None;
     }
+
     let count = open.unfinished() + open.failed;
     let limit = if count >= u64::from(queue.settings.max_open) * 3 / 4 {
         "max_open"
     } else {
         "the node's memory"
     };
+
     let (cause, advice) = match queue.blocker.filter(|it| it.blocked >= open.failed) {
-        Some(it) => (
+        Some(blocker) => (
             format!(
                 " {} wait for the key of offset {} in partition {}.",
-                it.blocked, it.offset, it.partition
+                blocker.blocked, blocker.offset, blocker.partition
             ),
             "Finish or reject that message, use more keys, turn key_order off, or raise the limit.",
         ),
@@ -51,6 +53,7 @@ fn full(queue: &QueueDescription) -> Option<DiagnosticFinding> {
             "Answer for the open messages, or raise the limit.",
         ),
     };
+
     Some(DiagnosticFinding {
         reason: "queue_full",
         message: format!(

@@ -53,8 +53,10 @@ impl QueueHost {
         let _lock = self.failed_lock.lock().await;
         // After a failover, the first failed messages may have copies already. Copying them again closes them.
         let _ = Box::pin(self.copy_some(MessageNumber::default())).await;
+
         let max = usize::try_from(max).unwrap_or(usize::MAX);
         let mut count = count_of(&self.call(Request::Redrive { max }).await?);
+
         let until = Instant::now() + SEARCH_TIME_MAX;
         while Instant::now() < until {
             let (room, cursor) =
@@ -65,6 +67,7 @@ impl QueueHost {
             let Some((copies, is_at_end)) = self.read_copies(&cursor, wanted).await? else {
                 break;
             };
+
             let records = copies.records.iter();
             let cursor = copies.cursor;
             let messages = records.map(|it| message(cursor.topic(), it)).collect();
@@ -78,6 +81,7 @@ impl QueueHost {
                 break;
             }
         }
+
         Ok(self.redriven(count))
     }
 
@@ -89,8 +93,8 @@ impl QueueHost {
         Ok(self.redriven(count_of(&reply)))
     }
 
-    /// Reads up to `max` records of the failed topic, and keeps this queue's remaining copies. Also returns whether the topic has
-    /// ended. `None` if there is nothing to read from.
+    /// Reads up to `max` records of the failed topic, and returns those that are this queue's remaining copies. The flag is
+    /// true at the end of the topic. Returns `None` if there is nothing to read from.
     pub(super) async fn read_copies(
         &self,
         cursor: &Cursor,
@@ -104,6 +108,7 @@ impl QueueHost {
         } else {
             cursor
         };
+
         let read = QueueRead {
             partitions: None,
             max_records: max,
@@ -116,6 +121,7 @@ impl QueueHost {
         if is_at_end && !polled.unavailable.is_empty() {
             return Err(FetchError::LeaderUnavailable(Outage::NoLeader));
         }
+
         polled
             .records
             .retain(|it| copy::is_of(self.name.as_str(), &own, &it.record));
@@ -154,10 +160,13 @@ impl QueueHost {
             return (None, Err(error.to_string()));
         }
         let next = Some(MessageNumber(last.lease.number.0 + 1));
-        // An empty answer waits until the failures are on disk. Otherwise a failover could deliver a copied message again.
+
+        // Submit an empty answer to wait until the failures are on disk. Otherwise a failover could deliver a copied message
+        // again.
         if let Err(error) = self.answer(&[], Verdict::Ack).await {
             return (None, Err(error.to_string()));
         }
+
         let messages: Vec<_> = failed.iter().map(|it| it.message).collect();
         let mut copies = Vec::new();
         let mut missing = Vec::new();
@@ -173,11 +182,13 @@ impl QueueHost {
             }
         }
         self.feed(Input::Missing(missing));
+
         if !copies.is_empty()
             && let Err(error) = self.add_as_source(&target, &own).await
         {
             return (None, Err(error.to_string()));
         }
+
         match self.publish_copies(&target, &copies).await {
             Ok(()) => (next, result),
             Err(error)
@@ -200,7 +211,8 @@ impl QueueHost {
 
     async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
         let topics = &self.services.topics;
-        // The topic may have been deleted since its queue's user created it.
+        // The failed topic may have been deleted since the queue's user created it. If so, create it again on that user's
+        // behalf.
         let tenant = self.state.lock().tenant().clone();
         let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node));
         let failed = on_behalf_of(tenant, failed).await?;
@@ -228,8 +240,8 @@ impl QueueHost {
 }
 
 impl QueueService {
-    /// Rejects a compacted failed topic, which would keep only one failed message of each key. Also rejects one that
-    /// stamps its records, because a copy keeps the headers that it has.
+    /// Rejects a compacted failed topic, which would keep only one failed message of each key. Also rejects a topic that
+    /// stamps records with their publisher, because a copy keeps the headers of its original.
     pub(super) fn check_failed_topic(&self, topic: Option<&TopicName>) -> Result<(), QueueError> {
         match topic.and_then(|it| self.topics.by_name(it)) {
             Some(topic) if self.node.catalog().is_compacted(topic.id) => {

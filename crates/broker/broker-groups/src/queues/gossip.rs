@@ -54,7 +54,8 @@ impl SharedQueue {
     }
 }
 
-/// Marks the ids of a fallback coordinator's queues, so that any node can route an answer by its lease.
+/// Builds a queue id that shows whether a fallback coordinator runs the queue, so that any node can route an answer by its
+/// lease.
 pub(super) const fn queue_id(random: u64, is_fallback: bool) -> u64 {
     random & !FALLBACK_BIT | if is_fallback { FALLBACK_BIT } else { 0 }
 }
@@ -67,8 +68,8 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
 impl QueueService {
     /// Returns the start of a queue that only fallback coordinators have run.
     ///
-    /// Such a queue began at the earliest message. A mark in a later link says nothing about the earlier ones, because a second
-    /// fallback coordinator skips those.
+    /// Such a queue began at the earliest message, so only the marks in the topic's oldest link count. A mark in a later
+    /// link says nothing about the earlier links, because a second fallback coordinator skips those.
     pub(super) fn start_after_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
         let oldest = self.read.oldest_link(topic);
 
@@ -88,11 +89,13 @@ impl QueueHost {
         let Some(topic) = topic.filter(|it| topics.gossip_by_name(it).is_some()) else {
             return false;
         };
+
         let is_fallback = self.log.is_discarding();
-        // A fallback coordinator must not replace settings that were changed on the other side.
+        // A fallback coordinator must not replace settings that were changed on the other side of the network partition.
         if !is_fallback || progress.queue(&self.name).is_none() {
             progress.define_queue(&self.name, Some((topic, state.queue.settings())));
         }
+
         self.adopt_marks(state);
         let mut marks = Vec::from_iter(if is_fallback {
             state.queue.done_before()
@@ -108,12 +111,14 @@ impl QueueHost {
         marks
             .retain(|(id, at)| is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at));
         progress.advance(&self.name, &marks);
+
         if state.shared_totals != state.queue.totals() {
             let mut ranges = state.queue.done_ranges();
             ranges.retain(|(id, _)| is_own(id));
             progress.finish_ranges(&self.name, ranges);
             state.shared_totals = state.queue.totals();
         }
+
         state.marks.extend(marks);
         true
     }
@@ -129,7 +134,7 @@ impl QueueHost {
         self.skip_shared_ranges(state);
     }
 
-    /// Passes over the messages before the marks. Only those in the cursor's link move the cursor.
+    /// Skips the messages before the marks. Only the marks in the link that the cursor points to move the cursor.
     pub(super) fn skip_to_marks(&self, state: &mut HostState) {
         let done = state.marks.clone().into_iter().collect();
         self.handle(state, Input::DoneBefore(done));

@@ -42,7 +42,7 @@ pub(crate) struct QueueHost {
     pub(super) services: Arc<QueueService>,
     pub(super) log: Arc<Log>,
     pub(super) state: Mutex<HostState>,
-    pub(super) signals: Signals,
+    pub(super) signals: QueueSignals,
     /// Held while failed messages are copied, redriven or discarded, so that none is both copied and redriven.
     pub(super) failed_lock: tokio::sync::Mutex<()>,
     /// Held while the share group of this name changes its queues or their settings.
@@ -51,7 +51,7 @@ pub(crate) struct QueueHost {
 
 /// The events that wake the queue's tasks.
 #[derive(Debug, Default)]
-pub(super) struct Signals {
+pub(super) struct QueueSignals {
     pub(super) write_submitted: Notify,
     pub(super) deadline_moved: Notify,
     pub(super) message_failed: Notify,
@@ -80,7 +80,7 @@ pub(super) struct HostState {
     /// The totals at the time when the queue last shared its finished ranges.
     pub(super) shared_totals: Totals,
     pub(super) copy_error: Option<String>,
-    /// The first message that could not be read, in each partition that takes pass over.
+    /// The first unreadable message of each partition that takes currently skip.
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
@@ -105,6 +105,7 @@ impl QueueHost {
         if key_filter(name.as_str()).is_some() {
             queue.spread_bursts();
         }
+
         let mut holding = Holding::new(tenant, Quota::Queues);
         holding.set(1, 0);
         let state = HostState {
@@ -124,13 +125,14 @@ impl QueueHost {
             unreadable: SortedMap::new(),
             memory: Some(services.node.budget.queues.share()),
         };
+
         services.usage.queues.fetch_add(1, Ordering::Relaxed);
         Self {
             name,
             services,
             log,
             state: Mutex::new(state),
-            signals: Signals::default(),
+            signals: QueueSignals::default(),
             failed_lock: tokio::sync::Mutex::default(),
             group_lock: tokio::sync::Mutex::default(),
         }
@@ -213,7 +215,7 @@ impl QueueHost {
         let tenant = state.tenant();
         let records = records.map(|it| {
             let record = with_tenant(stored::encode(&self.name, it), tenant.name());
-            // A queue that any user has used has a tenant.
+            // A queue that any user has used has a named tenant. Without one, no lease has a user to record.
             match it.filter(|_| tenant.name().is_some()) {
                 Some(it) => with_holders(record, it.lease_users(), &node.catalog()),
                 None => record,

@@ -39,7 +39,7 @@ impl QueueHost {
     async fn list_open(&self, page: &mut MessagePage, first: MessageNumber, query: &MessageQuery) {
         let open = {
             let mut state = self.state.lock();
-            // A quiet queue has not seen the time since its last input.
+            // Advance the queue's clock, which has not moved since its last input.
             self.handle(&mut state, queue::Input::Tick);
             let queue = &state.queue;
             let open = first_page(queue.messages(first, query.state), query.max);

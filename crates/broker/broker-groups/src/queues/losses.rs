@@ -13,7 +13,7 @@ use super::host::HostState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const GAPS_MAX: usize = 100;
-/// A gap of this size contains a jump of the offsets.
+/// A gap of at least this size contains a jump of the offsets to a later epoch.
 const JUMP_MIN: u64 = 1 << 27;
 
 impl QueueHost {
@@ -32,7 +32,7 @@ impl QueueHost {
         }
         self.update(|state| {
             for mut gap in gaps {
-                // The reader reports the part that the queue has not opened.
+                // Report only the part of the gap that the queue has opened. The reader reports the rest.
                 let last = state.queue.last_open_before(id, gap.to);
                 if gap.reason == GapReason::Deleted {
                     self.handle(state, Input::Trimmed(id, gap.to));
@@ -45,10 +45,12 @@ impl QueueHost {
         });
     }
 
-    /// Finds the losses of a queue that has no workers, or cannot deliver, so that its count does not wait for them.
+    /// Periodically checks whether retention has deleted open messages. Without this, a queue that has no workers, or cannot
+    /// deliver, would not count its losses until it delivers again.
     pub(super) async fn check_for_losses(&self) {
         loop {
             sleep(CHECK_INTERVAL).await;
+
             let mut partitions = SortedMap::<TopicId, Vec<PartitionIndex>>::new();
             let done = match &self.state.lock().queue {
                 queue if queue.open_count() > 0 => queue.done_before(),
@@ -57,6 +59,7 @@ impl QueueHost {
             for id in done.keys() {
                 partitions.entry(id.topic).or_default().push(id.index);
             }
+
             for (topic, indexes) in partitions {
                 let Some(link) = self.services.topics.by_id(topic) else {
                     continue;
@@ -75,7 +78,7 @@ impl QueueHost {
         }
     }
 
-    /// Reads the first unleased message of a partition, and then at the cursor, as a take would.
+    /// Reads the first unleased message of a partition, and then at the cursor, as a take would. Those reads find the gaps.
     async fn on_trimmed(&self, id: PartitionId) {
         let first = self.state.lock().queue.first_unleased(id);
         self.look_up(first.as_slice()).await;
@@ -91,7 +94,8 @@ impl QueueHost {
         }
     }
 
-    /// Leaves out the gaps of a deleted topic, whose offsets mean other messages in a new one of its name.
+    /// Removes and returns the gaps that no worker has received yet. Drops the gaps of a deleted topic, whose offsets would
+    /// refer to other messages in a new topic of the same name.
     pub(super) fn take_gaps(&self, state: &mut HostState) -> Vec<Gap> {
         let gaps = state.reader.gaps.drain(..);
         let current = gaps.filter(|(topic, _)| !self.services.node.catalog().is_deleted(*topic));
@@ -99,7 +103,8 @@ impl QueueHost {
     }
 }
 
-/// Returns the number of records in a gap. Across a jump, only those after it are known.
+/// Returns the number of records in a gap. If the offsets jump within the gap, only the records after the jump can be
+/// counted.
 fn records_in(gap: &Gap) -> u64 {
     match gap.to.since(gap.from) {
         size if size < JUMP_MIN => size,

@@ -90,13 +90,18 @@ impl QueueHost {
         let Some(name) = self.name_of(id.topic).await? else {
             return Ok(false);
         };
+
         let count = range.to.since(from).min(TAKE_RECORDS_MAX as u64) as usize;
         let read = self.poll_partition(&name, id, from, count, DuplicatePolicy::Primary);
         let (polled, next) = read.await?;
         let mut end = next.min(range.to);
-        let found = polled.records.iter().map(|it| (message(id.topic, it), it));
-        let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
-        let mut found = Vec::from_iter(found);
+        let matching = polled
+            .records
+            .iter()
+            .map(|it| (message(id.topic, it), it))
+            .filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
+        let mut found = Vec::from_iter(matching);
+
         let may_cache = self.may_cache();
         self.update(|state| {
             let room = state.room().max(1);
@@ -104,6 +109,7 @@ impl QueueHost {
                 .get(room)
                 .map_or(end, |(first_left, _)| first_left.offset);
             found.truncate(room);
+
             let messages = found.iter().map(|(it, _)| *it).collect();
             let unparked = Input::Unparked {
                 range: number,
@@ -112,6 +118,7 @@ impl QueueHost {
             };
             self.handle(state, unparked);
             self.skip_shared_ranges(state);
+
             for (message, delivered) in found.iter().filter(|(_, it)| may_cache(&it.record)) {
                 for number in state.queue.numbers_at(id, message.offset) {
                     let record = broker_read::detached(&delivered.record);
@@ -119,6 +126,7 @@ impl QueueHost {
                 }
             }
         });
+
         Ok(end > from)
     }
 }

@@ -56,7 +56,7 @@ pub(super) struct ReaderState {
     /// The end of the latest read, if it found as many records as a read may.
     last_full_read: Option<Instant>,
     pub(super) running_takes: usize,
-    /// The records of the largest stored batch that the latest take would get whole.
+    /// The record count of the largest stored batch that the latest take would accept whole.
     pub(super) max_with_batch: usize,
     /// The time at which a take last began or ended, or at which the queue was loaded.
     pub(super) last_take: Instant,
@@ -81,7 +81,7 @@ struct PlannedRead {
 }
 
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
-struct Found {
+struct PreparedRead {
     messages: Vec<Message>,
     /// Copies of the messages' records for the cache, unless they are too large, memory is short, or they are in `batches`.
     records: Vec<Option<Record>>,
@@ -109,8 +109,8 @@ impl ReaderState {
         }
     }
 
-    /// Returns true if workers take so fast that each read can stay in one partition, and no other waits long. Long runs of
-    /// offsets are cheaper to read, store and send.
+    /// Returns true if workers take messages so fast that each read can stay in one partition without delaying the other
+    /// partitions for long. Long runs of offsets are cheaper to read, store and send.
     pub(super) fn is_draining(&self, now: Instant) -> bool {
         self.last_full_read
             .is_some_and(|at| now.since(at) < DRAINING_INTERVAL)
@@ -129,6 +129,7 @@ impl QueueHost {
                 wake.await;
                 continue;
             };
+
             let tenant = read.tenant.clone();
             let ahead = QueueRead {
                 partitions: read.partitions.clone(),
@@ -149,15 +150,16 @@ impl QueueHost {
             {
                 batches.clear();
             }
-            let must_pause = polled.is_err()
-                || read.catch_up.is_none()
-                    && polled
-                        .as_ref()
-                        .is_ok_and(|(it, _)| it.cursor == read.cursor);
+
+            let must_pause = match &polled {
+                Ok((response, _)) => read.catch_up.is_none() && response.cursor == read.cursor,
+                Err(_) => true,
+            };
             let found = polled.map(|(it, batches)| self.prepare(it, batches));
             let has_passed_over = found
                 .as_ref()
                 .is_ok_and(|it| it.messages.is_empty() && it.cursor != read.cursor);
+
             let parking = match read.parking {
                 Some(parking) if self.may_park().await => parking,
                 _ => ParkingPolicy::OFF,
@@ -166,11 +168,12 @@ impl QueueHost {
                 state.queue.set_parking(parking);
                 self.on_read(state, read, found);
             });
+
             if must_pause {
                 drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await);
             } else if has_passed_over {
-                // Each shared subscription passes over the messages of all others. A user's readers take turns at that, so that
-                // other tasks do not queue behind all of them.
+                // Each shared subscription reads and skips the messages of all the others. One user's readers take turns at
+                // this, so that other tasks do not have to wait behind all of them.
                 let _first = self.services.idle_readers.enter(&tenant).await;
                 yield_now().await;
             } else {
@@ -247,7 +250,7 @@ impl QueueHost {
         let id = state.queue.cursor().topic();
         if starved.is_empty()
             || self.unreserved_room(state) == 0
-            // To keep the order of keys, such a topic must be read in all its partitions.
+            // To keep the order of keys, a topic that has gained partitions must be read in all of them.
             || self.has_grown(id) && state.queue.settings().key_order
         {
             return Vec::new();
@@ -262,6 +265,7 @@ impl QueueHost {
         if self.services.node.catalog().is_deleted(topic) {
             self.handle(state, Input::TopicDeleted(topic));
         }
+
         let requested = state.reader.catch_ups;
         let catch_up = Some(requested).filter(|it| *it > self.signals.reader.caught_up.get());
         state.reader.starved = self.starved(state);
@@ -275,6 +279,7 @@ impl QueueHost {
             self.end_catch_up(catch_up);
             return None;
         };
+
         let crowding = self.crowding(state);
         state.reader.is_idle = false;
         state.reader.left_out = crowding.as_ref().map_or(0, |it| it.crowded.len());
@@ -290,8 +295,8 @@ impl QueueHost {
         })
     }
 
-    /// Returns the records of the largest batch that the next take will probably lease whole. Any other take of a batch's records
-    /// has to read them again.
+    /// Returns the record count of the largest batch that the next take will probably lease whole. If a cached batch is
+    /// leased in any other way, its records have to be read again.
     fn batch_records_max(&self, state: &HostState, max_records: usize) -> usize {
         if max_records < TAKE_RECORDS_MAX
             || state.queue.settings().key_order
@@ -305,7 +310,7 @@ impl QueueHost {
         locks.map_or(max, |it| max.min(it as usize))
     }
 
-    fn prepare(&self, mut polled: PollResponse, whole: Vec<WholeBatch>) -> Found {
+    fn prepare(&self, mut polled: PollResponse, whole: Vec<WholeBatch>) -> PreparedRead {
         if let Some(filter) = key_filter(self.name.as_str()) {
             // The filter comes first, because it rejects most keys by their first bytes.
             let matches = |key: &[u8]| {
@@ -315,6 +320,7 @@ impl QueueHost {
                 .records
                 .retain(|it| it.record.key.as_deref().is_some_and(matches));
         }
+
         let topic = polled.cursor.topic();
         let all = polled.records.iter();
         let may_cache = self.may_cache();
@@ -332,7 +338,8 @@ impl QueueHost {
             batches.push((PartitionId { topic, index }, Box::new(batch)));
         }
         records.extend(all.clone().skip(records.len()).map(copy));
-        Found {
+
+        PreparedRead {
             messages: all.map(|it| message(topic, it)).collect(),
             records,
             batches,
@@ -342,7 +349,7 @@ impl QueueHost {
         }
     }
 
-    /// Returns the test for the records of one read.
+    /// Returns a predicate that tells which records of one read may be cached.
     pub(super) fn may_cache(&self) -> impl Fn(&Record) -> bool {
         let has_room = self.has_cache_room();
         move |record| has_room && RecordCache::fits(record)
@@ -352,7 +359,12 @@ impl QueueHost {
         self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES
     }
 
-    fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {
+    fn on_read(
+        &self,
+        state: &mut HostState,
+        read: PlannedRead,
+        found: Result<PreparedRead, FetchError>,
+    ) {
         let found = match found {
             Ok(found) => found,
             Err(error) => {
@@ -383,7 +395,7 @@ impl QueueHost {
         }
         self.skip_shared_ranges(state);
 
-        // Some messages were parked or are done.
+        // Match records by position, because not all were opened: some messages were parked, or are already done.
         let mut records = found.messages.iter().zip(found.records);
         for (number, opened) in state.queue.positions_since(first) {
             if let Some((_, Some(record))) = records.find(|(it, _)| *it == opened) {

@@ -18,7 +18,7 @@ use super::{QueueHost, copy};
 
 const READ_BYTES: usize = 1 << 20;
 pub(crate) const LOOKUP_BYTES_MAX: usize = 32 << 20;
-/// A lookup of up to this size does not wait for others. The limit on connections bounds those.
+/// A lookup of up to this size does not wait for other lookups. The connection limit bounds the number of such lookups.
 const SMALL_LOOKUP_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ pub(super) struct QueueRead {
     /// `None` for all.
     pub(super) partitions: Option<Vec<PartitionIndex>>,
     pub(super) max_records: usize,
-    /// The records of the largest stored batch to [read whole](broker_read::ReadService::poll_with_batches).
+    /// The record count of the largest stored batch to [read whole](broker_read::ReadService::poll_with_batches).
     pub(super) batch_records_max: usize,
     pub(super) wait: Duration,
     pub(super) duplicates: DuplicatePolicy,
@@ -56,6 +56,7 @@ impl QueueHost {
             wait,
             duplicates,
         } = read;
+
         let is_partial = partitions.is_some();
         let (key_order, is_draining) = {
             let state = self.state.lock();
@@ -63,6 +64,7 @@ impl QueueHost {
             (state.queue.settings().key_order, is_draining)
         };
         let merges = !is_partial && key_order && self.has_grown(cursor.topic());
+
         let start = ReadStart::Cursor(cursor.clone());
         let positions = ReadPositions::Start { start, partitions };
         let request = ReadRequest {
@@ -75,12 +77,13 @@ impl QueueHost {
             max_bytes: ReadAllowance::new(READ_BYTES),
             is_repeated: true,
             duplicates,
-            // With order by key, a mix of partitions has more keys to work on.
+            // With key order, a mix of partitions gives the workers more distinct keys to process.
             prefers_runs: is_draining && !key_order,
-            // The other partitions may be unread.
+            // A read of only some partitions must not advance to the next link, because the others may be unread.
             stays_in_link: is_partial,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
+
         let read = &self.services.read;
         read.poll_with_batches(request, batch_records_max).await
     }
@@ -113,8 +116,8 @@ impl QueueHost {
         Ok((polled, next))
     }
 
-    /// Returns true if partitions were added in place. They have taken over some keys, whose older records lie in other
-    /// partitions.
+    /// Returns true if partitions were added to the topic in place. Some keys have then moved to the new partitions, while
+    /// their older records remain in the old ones.
     pub(super) fn has_grown(&self, topic: TopicId) -> bool {
         let catalog = self.services.node.catalog();
         catalog.initial_partitions(topic).is_some()
@@ -169,6 +172,7 @@ impl QueueHost {
             }
             return Ok(());
         };
+
         let is_copy = self.state.lock().queue.topic() != Some(&name);
         let mut next = Offset::ZERO;
         while let Some(first) = wanted.range(next..).next().map(|(at, _)| *at) {
@@ -183,6 +187,7 @@ impl QueueHost {
             if next <= first {
                 break;
             }
+
             wanted
                 .range_mut(first..next)
                 .for_each(|(_, it)| *it = Lookup::Missing);
@@ -199,12 +204,14 @@ impl QueueHost {
             }
             self.on_open_gaps(id, polled.gaps, is_copy);
         }
+
         Ok(())
     }
 }
 
-/// Returns a record to keep after its read. A copy releases the read buffer, so that the next read never waits for memory that
-/// this one holds. A record that fills a take stays in its buffer, where it counts towards a budget.
+/// Returns a record that may be kept after its read. Usually this is a copy, which releases the read buffer, so that the
+/// next read never waits for memory that this one holds. A record that is large enough to fill a take stays in its buffer,
+/// where it counts towards a budget.
 pub(super) fn kept(record: &Record) -> Record {
     if record.size() > TAKE_BYTES_MAX {
         record.clone()

@@ -69,6 +69,7 @@ impl QueueService {
                 Box::pin(coordinator.queue(&group)?.discard_failed()).await?,
             ),
         };
+
         Ok(GroupResponse::Queue(Box::new(response)))
     }
 }
@@ -84,8 +85,8 @@ impl Coordinator {
         Err(QueueError::NotQueue.into())
     }
 
-    /// Returns the queue that answers for `leases`. Returns `None` if a fallback coordinator has issued them for a queue that this
-    /// one lacks: only the worker's next take creates it here.
+    /// Returns the queue that `leases` belong to. Returns `None` if a fallback coordinator issued them for a queue that this
+    /// coordinator lacks. Only the worker's next take creates the queue here.
     pub(crate) fn queue_of(
         &self,
         group: &str,

@@ -27,7 +27,8 @@ use crate::GROUPS;
 use crate::coordinator::Coordinator;
 use crate::member::{name, new_name};
 
-/// One number in 32 gives the right coordinator, so these suffice for all the queues that a node may have.
+/// The highest `N` to try in a queue's name. One number in 32 hashes to the right coordinator, so this suffices for all the
+/// queues that a node may have.
 const NAME_NUMBERS_MAX: u32 = 99_999;
 /// The part of `GROUP.TOPIC` that fits before `.N`.
 const NAME_STEM_BYTES_MAX: usize = GROUP_NAME_BYTES_MAX - ".99999".len();
@@ -80,21 +81,27 @@ impl QueueService {
         if sets_nothing && coordinator.queues.get(&name(group)?).is_none() {
             return Ok(());
         }
+
         // A refused change must not create the group.
         self.check_failed_topic(change.queues.failed_topic.clone().flatten().as_ref())?;
         self.require_version(VERSION_OF_SHARE_GROUPS).await?;
+
         let main = self.main_queue(coordinator, group).await?;
         let _lock = main.group_lock.lock().await;
         let hosts = coordinator.queues.of_group(&main);
+
+        // Validate the change for every queue before applying it to any.
         for host in &hosts {
             let topic = host.topic();
             host.share_settings()
                 .queue
                 .changed(&change.queues, topic.as_ref())?;
         }
+
         for host in &hosts {
             host.configure(change.queues.clone()).await?;
         }
+
         let sharing = main.share_settings().sharing.changed(&change);
         for host in hosts.iter().skip(1) {
             let owned = sharing.for_further_queue(main.name.as_str());
@@ -103,7 +110,8 @@ impl QueueService {
         main.call(Request::Share(sharing)).await.map(drop)
     }
 
-    /// Makes a queue that workers have created part of a share group, so that it stores the nodes of its members' sessions.
+    /// Turns a queue that plain workers have created into the main queue of a share group, so that it stores the node of
+    /// each member's session.
     async fn adopt(&self, main: &QueueHost) -> Result<(), GroupError> {
         if main.state.lock().queue.sharing().is_some() {
             return Ok(());
@@ -216,7 +224,8 @@ impl QueueService {
         host.configure(change).await.map(|()| host)
     }
 
-    /// Returns the name for a further queue. It is unused, unless an earlier attempt has left the queue without its topic.
+    /// Returns the name for the queue of a further topic. The name is unused, or belongs to a queue that an earlier attempt
+    /// created but did not bind to its topic.
     fn free_name(
         &self,
         coordinator: &Coordinator,

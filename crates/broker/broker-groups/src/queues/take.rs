@@ -50,6 +50,7 @@ impl QueueHost {
         if must_catch_up {
             self.catch_up().await;
         }
+
         let request = queue::TakeRequest {
             id: id.random,
             retries: id.retries,
@@ -66,15 +67,19 @@ impl QueueHost {
             running.waiting = Some(self.submit(state, Request::Take(request.clone())));
             acks
         });
+
         let mut taken = LeaseResponse::default();
         if let Some(acks) = acks {
             taken.acks = acks.results().await?;
         }
+
         loop {
             running.receive(until).await?;
             let has_grants = !running.grants.is_empty();
             (taken.records, _) = running.deliver(None, memory).await;
-            // Messages without records do not end the take at its deadline, because others may be ready behind them.
+
+            // If the leased messages turned out to have no records, continue past the deadline, because other messages may
+            // be ready behind them.
             let end = if has_grants {
                 until + SHORT_WAIT
             } else {
@@ -83,6 +88,7 @@ impl QueueHost {
             if !taken.records.is_empty() || Instant::now() >= end {
                 return self.finish_take(taken);
             }
+
             memory.release();
             if Instant::now() >= until {
                 self.catch_up().await;
@@ -175,7 +181,7 @@ impl PendingAnswer {
 }
 
 impl RunningTake<'_> {
-    /// Waits for leases. Leases that were granted before `until` are awaited until they are on disk.
+    /// Waits for leases until `until`. If leases were granted by then, keeps waiting until they are on disk.
     pub(super) async fn receive(&mut self, until: Instant) -> Result<(), GroupError> {
         let Some((token, reply)) = &mut self.waiting else {
             return Ok(());
@@ -205,9 +211,11 @@ impl RunningTake<'_> {
         if self.grants.is_empty() {
             return (Vec::new(), Vec::new());
         }
+
         let sizes = self.grants.iter().map(|it| it.message.bytes as usize);
         let bytes = sizes.sum::<usize>() + self.grants.len() * RECORD_OVERHEAD_BYTES;
         memory.take(&host.services.node.budget, bytes).await;
+
         let (singles, batches) = self.take_cached(selection);
         let misses = singles.iter().filter(|(_, record)| record.is_none());
         let misses: Vec<_> = misses.map(|(grant, _)| grant.message).collect();
@@ -217,6 +225,7 @@ impl RunningTake<'_> {
             Box::pin(host.look_up(&misses)).await.into_iter()
         };
         self.grants = Vec::new();
+
         let mut records = Vec::with_capacity(singles.len());
         let mut missing = Vec::new();
         let mut unreadable = Vec::new();
@@ -241,6 +250,7 @@ impl RunningTake<'_> {
                 Some(Lookup::Unavailable) | None => unreadable.push(grant),
             }
         }
+
         if !missing.is_empty() || !unreadable.is_empty() {
             host.update(|state| {
                 host.handle(state, Input::Missing(missing));
@@ -258,6 +268,7 @@ impl RunningTake<'_> {
     ) -> (Vec<(GrantedLease, Option<Record>)>, Vec<LeasedBatch>) {
         let selection = selection.filter(|it| it.max_with_batch > 0);
         let cache = &mut self.host.state.lock().cache;
+
         let mut singles = Vec::new();
         let mut batches = Vec::new();
         let mut done = 0;
@@ -283,6 +294,7 @@ impl RunningTake<'_> {
             }
             done += 1;
         }
+
         (singles, batches)
     }
 }

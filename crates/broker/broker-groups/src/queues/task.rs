@@ -58,7 +58,8 @@ impl QueueHost {
         }
     }
 
-    /// Stops the queue before the deletion is confirmed, so that a successor of the same name never meets its writes.
+    /// Stops the queue before the deletion is confirmed, so that its writes never mix with those of a new queue of the same
+    /// name.
     fn end_deletion(&self) {
         let mut state = self.state.lock();
         let _ = self.signals.stopped.set(());

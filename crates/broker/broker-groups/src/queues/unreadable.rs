@@ -13,7 +13,7 @@ use super::records::Lookup;
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl QueueHost {
-    /// Makes takes pass over these messages, and over the later ones of their partitions.
+    /// Makes takes skip these messages, and all later messages of their partitions.
     pub(super) fn pass_over(&self, state: &mut HostState, messages: impl Iterator<Item = Message>) {
         for message in messages {
             let first = state.unreadable.get(&message.partition);

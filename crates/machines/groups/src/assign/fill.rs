@@ -23,6 +23,7 @@ pub(super) fn fill(
         count,
         "every partition has one quota"
     );
+
     let mut kept: Vec<Vec<u32>> = Vec::new();
     let mut free: SortedSet<u32> = (0..count).collect();
     for (member, quota) in quotas {
@@ -33,6 +34,7 @@ pub(super) fn fill(
             .for_each(|index| assert!(free.remove(index), "kept by two members"));
         kept.push(keeps);
     }
+
     for ((member, quota), mut own) in quotas.iter().zip(kept) {
         while own.len() < *quota as usize {
             own.extend(free.pop_first());

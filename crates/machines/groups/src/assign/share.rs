@@ -88,6 +88,7 @@ fn held(
             }
         }
     }
+
     for (topic, holders) in holdings {
         let Some(of_topic) = shares.get_mut(topic) else {
             continue;
@@ -105,6 +106,7 @@ fn held(
             }
         }
     }
+
     shares.retain(|_, of_topic| !of_topic.is_empty());
     shares
 }

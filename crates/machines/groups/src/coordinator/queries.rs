@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl Coordinator {
-    /// Returns the groups that have a commit in one of these topics or its predecessors, a member that subscribes to it, or a
-    /// durable subscription.
+    /// Returns the groups that read one of these topics. A group reads a topic if it has a commit in the topic or a
+    /// predecessor, a member that subscribes to it, or a durable subscription to it.
     pub fn readers_of(
         &self,
         wanted: &SortedMap<TopicId, TopicName>,
@@ -59,7 +59,8 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Returns the partitions that a reconciling member waits for, each with the partitions of its index in the whole chain.
+    /// Returns the partitions that a reconciling member waits for. Each comes with the partitions of the same index in all
+    /// topics of its chain.
     pub fn pending_partitions(
         &self,
         group: &GroupName,
@@ -71,7 +72,7 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Describes a group that has reconciling members, or has been empty since it had some.
+    /// Describes a group that has reconciling members, or that is empty and last had such members.
     pub fn targets(&self, group: &GroupName) -> Option<GroupTargets> {
         self.groups.get(group)?.targets(&self.topics)
     }

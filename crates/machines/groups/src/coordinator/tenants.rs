@@ -1,4 +1,4 @@
-//! The users that groups count towards, and those of their members.
+//! Tracks the user whose quota each group counts against, and the user of each member.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -11,8 +11,8 @@ use super::Coordinator;
 use crate::{GroupName, LeaveRequest, MemberId, Request};
 
 impl Coordinator {
-    /// Names the sender of the next request. Returns the tenant whose room limits the request: that of its group, or else the
-    /// sender's.
+    /// Sets the sender of the next request. Returns the tenant whose quota limits the request: the group's tenant if the
+    /// request may grow an existing group, and otherwise the sender.
     pub fn set_sender(&mut self, request: &Request, sender: Tenant) -> Tenant {
         let grown = request.grown_group();
         let tenant = grown.and_then(|name| self.adopt(name, &sender));
@@ -20,7 +20,7 @@ impl Coordinator {
         tenant.unwrap_or_else(|| self.creator.clone())
     }
 
-    /// Gives a group to `tenant`, unless it belongs to a user. Returns the group's tenant.
+    /// Makes `tenant` the owner of a group, unless the group already belongs to a user. Returns the group's tenant.
     pub fn adopt(&mut self, name: &GroupName, tenant: &Tenant) -> Option<Tenant> {
         let holding = &mut self.groups.get_mut(name)?.holding;
         holding.adopt(tenant);
@@ -34,7 +34,7 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Names the user of the member that the next request adds or keeps alive.
+    /// Sets the user of the member that the next request adds or keeps alive.
     pub fn set_user(&mut self, user: Option<Arc<str>>) {
         self.user = user;
     }
@@ -50,7 +50,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the requests that remove the members of these users, and every mention of them.
+    /// Returns the leave requests that remove these users' members, and with them every reference to the users.
     pub fn leaves_of(&self, users: &SortedSet<String>) -> Vec<LeaveRequest> {
         let leaves = self.groups.values().map(|it| it.leave_of(users));
         leaves.filter(|it| !it.members.is_empty()).collect()

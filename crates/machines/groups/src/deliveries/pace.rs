@@ -1,8 +1,8 @@
 //! Batch size and session timeout of a consumer that has been too slow for its session.
 //!
-//! Smaller batches help when the time grows with the number of records. They do not help when one record
-//! is slower than the session, or when the consumer pauses between polls. So the fastest limited batch
-//! counts as the fixed cost of a batch, and the session grows to cover it.
+//! Smaller batches help when the processing time grows with the number of records. They do not help when a single record
+//! takes longer than the session, or when the consumer pauses between polls. So the time of the fastest paced batch counts
+//! as the fixed cost of a batch, and the session timeout grows to cover it.
 
 use core::time::Duration;
 

@@ -59,11 +59,13 @@ impl Group {
         {
             return cx.out.refuse(token, error);
         }
+
         request
             .offsets
             .retain(|(id, _)| !self.commits.contains(*id));
         let room = GROUP_COMMITS_MAX.saturating_sub(self.commits.len());
         request.offsets.truncate(room);
+
         let growth = request
             .offsets
             .iter()
@@ -71,6 +73,7 @@ impl Group {
         if let Err(error) = cx.room.take(growth.sum()) {
             return cx.out.refuse(token, error);
         }
+
         let mut records = Vec::with_capacity(request.offsets.len());
         let mut results = Vec::with_capacity(request.offsets.len());
         for (partition, commit) in request.offsets {
@@ -194,7 +197,7 @@ impl Group {
         let Some(fence) = fence else { return Ok(()) };
         match self.members.state_of(&fence.member) {
             Some(state) => {
-                self.check_holder((state, fence.generation), cx.topics.in_oldest(partition))
+                self.check_holder(state, fence.generation, cx.topics.in_oldest(partition))
             }
             None => self
                 .may_commit(cx, fence, partition)
@@ -212,7 +215,8 @@ impl Group {
         if owned.is_none_or(|owned| owned.binary_search(&partition).is_ok()) {
             return true;
         }
-        // A `ByClient` member reads on into a successor that is newer than its assignment.
+        // A `ByClient` member keeps reading when a topic is replaced, so it may commit in a successor that is newer than its
+        // assignment.
         let links = || cx.topics.links(partition);
         let is_revoked = |link| member.revoked.binary_search(&link).is_ok();
         !member.subscription.is_by_server()

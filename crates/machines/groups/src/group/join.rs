@@ -126,9 +126,11 @@ impl Group {
         if let Some(parked) = before.waiting.token() {
             cx.out.refuse(parked, Error::FencedInstance);
         }
+
         let same_subscription = before.reconciliation.is_none()
             && before.subscription.topics() == join.subscription.topics()
             && before.subscription.is_by_server() == join.subscription.is_by_server();
+
         let new = cx.ids.next(join.instance.as_ref(), &join.client);
         let mut member = Member::new(new.clone(), join);
         member.assignment = match before.reconciliation {
@@ -141,6 +143,7 @@ impl Group {
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
         }
+
         // Only a rebalance assigns the partitions that the old process had yet to give up.
         let keeps_assignment = same_subscription && before.revoked.is_empty();
         if self.state == State::Stable && keeps_assignment && self.vote() == self.protocol {
@@ -152,6 +155,7 @@ impl Group {
             self.wait(cx, &new, Waiting::Join(token));
             self.complete_if_joined(cx);
         }
+
         Ok(())
     }
 
@@ -161,8 +165,8 @@ impl Group {
         join: &JoinRequest,
         replaced: Option<&MemberId>,
     ) -> Result<(), Error> {
-        self.check_room(cx, (&join.subscription, join.size()), replaced)?;
-        self.reserve_partitions(cx, (&join.subscription, false), replaced)
+        self.check_room(cx, &join.subscription, join.size(), replaced)?;
+        self.reserve_partitions(cx, &join.subscription, false, replaced)
     }
 
     /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it
@@ -170,18 +174,21 @@ impl Group {
     pub(super) fn check_room(
         &self,
         cx: &mut Context<'_>,
-        (subscription, size): (&MemberSubscription, usize),
+        subscription: &MemberSubscription,
+        size: usize,
         except: Option<&MemberId>,
     ) -> Result<(), Error> {
         if !self.members.is_compatible(subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
+
         let replaced = except.and_then(|id| self.members.get(id));
         let freed = replaced.map_or(0, Member::size);
         let bytes = self.members.bytes() - freed + size;
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::GroupFull);
         }
+
         let before = freed + replaced.map_or(0, |it| it.subscription.entry_memory());
         let growth = (size + subscription.entry_memory()).saturating_sub(before);
         cx.room.take(growth + except.map_or(MEMBER_BYTES, |_| 0))

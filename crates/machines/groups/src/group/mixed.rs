@@ -5,7 +5,8 @@
 //!
 //! A cooperative member (KIP-429) keeps reading its partitions until it sees an assignment without them. Such a revoked
 //! partition stays unassigned in this generation. The member commits it and rejoins, and the next rebalance assigns it.
-//! Likewise, a rejoining member gets a reconciling member's partition in a further rebalance, once that has given it up.
+//! Likewise, when a reconciling member's partition moves to a rejoining member, it is assigned in a further rebalance, after
+//! the reconciling member has given it up.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -44,8 +45,9 @@ impl Group {
         shares.eq(self.plan_shares(topics))
     }
 
-    /// Returns the assignor that most reconciling members ask for. If none asks, `ByClient` members keep their ranges, unless
-    /// the group has members that read through the coordinator and expect an even share of all topics.
+    /// Returns the assignor that most reconciling members ask for. If none asks for one, `ByClient` members keep the range
+    /// assignor if they use it. The exception is a group with members that read through the coordinator, because those
+    /// expect an even share of all topics.
     pub(super) fn assignor(&self) -> Assignor {
         let asked = || {
             self.members
@@ -85,11 +87,15 @@ impl Group {
         let wanted: SortedSet<TopicId> = members().flat_map(|it| chains(it, topics)).insert_all();
         let links = wanted.iter().flat_map(|id| topics.chain(*id));
         let expected: SortedMap<TopicId, u32> = links.insert_all();
-        let assigned = members().filter_map(|it| it.assignment.partitions());
-        let assigned = assigned.flat_map(|it| it.iter());
-        let revoked = members().flat_map(|it| it.revoked.iter());
-        let revoked = revoked.filter(|it| expected.contains_key(&it.topic));
+
+        let assigned = members()
+            .filter_map(|it| it.assignment.partitions())
+            .flat_map(|it| it.iter());
+        let revoked = members()
+            .flat_map(|it| it.revoked.iter())
+            .filter(|it| expected.contains_key(&it.topic));
         let mut all: SortedSet<PartitionId> = assigned.chain(revoked).copied().insert_all();
+
         for state in members().filter_map(Member::state) {
             let is_wanted = |it: &PartitionId| wanted.contains(&topics.newest(it.topic));
             if !state
@@ -99,6 +105,7 @@ impl Group {
             {
                 return true;
             }
+
             let held = state.held.iter().map(|it| it.partition).filter(is_wanted);
             all.extend(
                 state
@@ -109,6 +116,7 @@ impl Group {
                     .flat_map(|it| topics.links(it)),
             );
         }
+
         let mut counts = SortedMap::new();
         for partition in all {
             *counts.entry(partition.topic).or_insert(0) += 1;
@@ -118,18 +126,23 @@ impl Group {
 
     /// Returns each member's next assignment or target, without the partitions that it cannot have in this generation.
     fn plan_shares(&self, topics: &Topics) -> Vec<SortedSet<PartitionId>> {
-        let owned = self.members.iter().map(|it| self.owned_by(it, topics));
-        let owned: Vec<_> = owned.collect();
+        let owned: Vec<_> = self
+            .members
+            .iter()
+            .map(|it| self.owned_by(it, topics))
+            .collect();
         let in_use: SortedSet<&PartitionId> = owned.iter().flatten().insert_all();
+
         let states = self
             .members
             .iter()
             .filter_map(Member::state)
             .filter(|_| self.members.rejoining() > 0);
-        let held = states
+        let held: SortedSet<PartitionId> = states
             .flat_map(|it| &it.held)
-            .map(|it| topics.in_newest(it.partition));
-        let held: SortedSet<PartitionId> = held.insert_all();
+            .map(|it| topics.in_newest(it.partition))
+            .insert_all();
+
         let shares = self
             .members
             .iter()

@@ -1,7 +1,7 @@
-//! Keeps the partitions that the coordinator assigns within the budget.
+//! Keeps the memory for the partitions that the coordinator assigns within the budget.
 //!
-//! A join that adds too many is refused. Topics also appear and grow without a request of the group. Its members are then removed,
-//! and their next join is refused.
+//! A join that would add too many partitions is refused. Topics can also appear or grow without any request from the group.
+//! If that exceeds the budget, all members are removed, and their next join is refused.
 
 use model::{PartitionId, TopicId};
 use quota::Quota;
@@ -18,13 +18,14 @@ impl Group {
     pub(super) fn reserve_partitions(
         &mut self,
         cx: &mut Context<'_>,
-        (joiner, is_reconciling): (&MemberSubscription, bool),
+        joiner: &MemberSubscription,
+        is_reconciling: bool,
         replaced: Option<&MemberId>,
     ) -> Result<(), Error> {
         let members = &self.members;
         let had_reconciling = members.reconciling() > 0;
         let adds_nothing = if members.needs_server_assignment() {
-            // Most members have the same topics, so their joins need not visit the others.
+            // Most members subscribe to the same topics. Comparing with one member then avoids a pass over all of them.
             let known = replaced.map_or_else(|| members.iter().next(), |it| members.get(it));
             (had_reconciling || !is_reconciling)
                 && known.is_some_and(|it| joiner.topics().is_subset(it.subscription.topics()))
@@ -34,6 +35,7 @@ impl Group {
         if adds_nothing {
             return Ok(());
         }
+
         let others = members.iter().filter(|it| Some(&it.id) != replaced);
         let all = others.map(|it| &it.subscription).chain([joiner]);
         let wanted = memory_of(cx.topics, all, had_reconciling || is_reconciling);
@@ -43,7 +45,8 @@ impl Group {
         Ok(())
     }
 
-    /// Counts the partitions of the next generation, or removes all members if the group's user has no room for them.
+    /// Reserves memory for the partitions of the next generation, or removes all members if the quota of the group's user
+    /// has no room for them.
     pub(super) fn fit_partitions(&mut self, cx: &mut Context<'_>) {
         let wanted = self.wanted_partition_memory(cx.topics);
         let room = self.holding.tenant().byte_room(Quota::Groups, cx.memory);

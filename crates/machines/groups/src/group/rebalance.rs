@@ -21,7 +21,8 @@ use crate::{Assignment, MemberId};
 /// The wire protocol encodes a generation as a signed 32-bit integer.
 const GENERATION_MAX: u32 = i32::MAX as u32;
 
-/// The pause after a failed write, before reconciling members get new targets. They do not pace the retries by rejoining.
+/// The pause after a failed write before reconciling members get new targets. Unlike other members they do not rejoin, so
+/// nothing else would slow down the retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A rebalance waits this long for each hundred reconciling members, so that one computation serves a burst of changes.
 const BATCHING_DELAY: Duration = Duration::from_millis(10);
@@ -55,6 +56,7 @@ impl Group {
             State::Empty { .. } => true,
             State::Completing { .. } | State::Stable => false,
         };
+
         for id in self
             .members
             .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)))
@@ -62,6 +64,7 @@ impl Group {
             self.wait(cx, &id, Waiting::No);
             self.renew_session(&id, cx.now);
         }
+
         let hundreds = u32::try_from(self.members.reconciling() / 100).unwrap_or(u32::MAX);
         let deadline = cx.now.after(self.rebalance_timeout());
         let earliest = cx.now.after(BATCHING_DELAY * hundreds).min(deadline);
@@ -290,6 +293,7 @@ impl Group {
             found.map(|(id, _)| id).insert_all()
         };
         let wanted: Vec<SortedSet<TopicId>> = self.members.iter().map(ids).collect();
+
         let held = self
             .members
             .iter()
@@ -302,6 +306,7 @@ impl Group {
                 held: held.map_or(&[], |held| held),
             })
             .collect();
+
         let counts = self.assignable(cx.topics);
         let assigned = assign(&counts, &subscribers).into_iter().map(Arc::from);
         self.members

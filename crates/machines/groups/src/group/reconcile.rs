@@ -28,7 +28,7 @@ use crate::{
 const WAITING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member whose heartbeat was accepted.
-struct Sender {
+struct HeartbeatSender {
     id: MemberId,
     /// True if the heartbeat has changed the member's state, which is not stored yet.
     is_changed: bool,
@@ -52,7 +52,7 @@ impl Group {
             Ok(sender) => {
                 self.note_user(cx, &sender.id);
                 let reply = self.advance(cx, &sender, request, handed_over);
-                // A member that has left waits for its tombstone.
+                // Reply only once the member's latest write is on disk. For a member that has left, that is its tombstone.
                 let write = self.records.latest_write(&sender.id);
                 let reply = (token, GroupReply::Reconciled(reply));
                 cx.out.reply_after(write, reply);
@@ -61,7 +61,8 @@ impl Group {
         }
     }
 
-    /// Returns the partitions that a member waits for, each with the partitions of its index in the whole chain.
+    /// Returns the partitions that a member waits for. Each comes with the partitions of the same index in all topics of its
+    /// chain.
     pub(crate) fn pending(
         &self,
         topics: &Topics,
@@ -78,7 +79,8 @@ impl Group {
     /// Checks that a reconciling member may commit in a partition with this epoch.
     pub(super) fn check_holder(
         &self,
-        (state, epoch): (&ReconcilingMember, u32),
+        state: &ReconcilingMember,
+        epoch: u32,
         partition: PartitionId,
     ) -> Result<(), Error> {
         match state.holding(partition) {
@@ -94,7 +96,7 @@ impl Group {
     fn advance(
         &mut self,
         cx: &mut Context<'_>,
-        Sender { id, is_changed }: &Sender,
+        HeartbeatSender { id, is_changed }: &HeartbeatSender,
         request: &ReconcileRequest,
         handed_over: Option<&SortedSet<PartitionId>>,
     ) -> ReconcileReply {
@@ -153,14 +155,16 @@ impl Group {
         state.held.order_by_key(|it| it.partition);
     }
 
-    /// Returns true if no member of another kind has a partition of a target, or could have it again after a crash.
+    /// Returns true if no partition in a target is owned by a non-reconciling member, or could return to one after a crash.
     fn has_firm_targets(&self) -> bool {
         let stores_others = self.stored.value().is_some_and(|it| !it.members.is_empty());
         let is_current = self.state == State::Stable || self.members.rejoining() == 0;
         is_current && (self.unwritten.is_none() || !stores_others)
     }
 
-    /// In a large group that changes often, only the members without a target wait for the next rebalance.
+    /// Returns true if the member has its target, and need not expect another soon. While a rebalance of only reconciling
+    /// members is pending, this still holds for members that have a target. So in a large group that changes often, only the
+    /// members without one wait for the rebalance.
     fn is_settled(&self, state: &ReconcilingMember) -> bool {
         let can_wait = self.members.rejoining() == 0 && !state.target.is_empty();
         (self.state == State::Stable || can_wait)
@@ -186,11 +190,13 @@ impl Group {
             Some((pattern.clone(), it.matched_at))
         });
         let is_settled = state.is_some_and(|it| self.is_settled(it)) && !self.members.has_revoked();
+
         let session = self.timings.get(TimingSetting::SessionTimeout);
         let interval = self
             .timings
             .get(TimingSetting::HeartbeatInterval)
             .min(session / 3);
+
         ReconcileReply {
             member: id.clone(),
             epoch: state.map_or(0, |it| it.epoch),

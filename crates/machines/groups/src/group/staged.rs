@@ -45,7 +45,7 @@ impl StagedOffsets {
             .sum()
     }
 
-    /// Applies the end of a write, which `change` reports to the transaction's offsets.
+    /// Handles the end of a write, by calling `change` on the transaction's staged offsets.
     pub(super) fn end_write(
         &mut self,
         transaction: Transaction,
@@ -68,15 +68,15 @@ impl Group {
         request: CommitRequest,
     ) {
         let fence = request.fence.as_ref();
-        // This does not renew the session. It comes from a producer, whose consumer may be listening to a deposed coordinator
-        // and would hold up every rebalance.
+        // Staging does not renew the session. The request comes from a producer, whose consumer may still be connected to a
+        // deposed coordinator. Keeping that member alive would hold up every rebalance.
         if let Some(Err(error)) = fence.map(|it| self.check_commit_fence(it)) {
             return cx.out.refuse(token, error);
         }
         let mut results = Vec::new();
         let mut records = Vec::new();
         for (partition, commit) in request.offsets {
-            let result = self.check_staged(cx, (transaction, fence), partition, &commit);
+            let result = self.check_staged(cx, transaction, fence, partition, &commit);
             if result.is_ok() {
                 records.push(self.propose_staged(transaction, partition, Some(commit)));
             }
@@ -85,14 +85,16 @@ impl Group {
         self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
-    /// Also drops what earlier transactions of the producer have staged after their ends.
+    /// Commits or drops a transaction's staged offsets. Also drops any offsets that the producer's earlier transactions
+    /// staged after they had ended.
     pub(crate) fn end_transaction(
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
         end: EndTransaction,
     ) {
-        // A plain commit may be replacing a staged offset. The marker is repeated.
+        // A write in flight may be a plain commit that replaces a staged offset. Refuse the marker, which will be sent
+        // again.
         if self
             .staged
             .0
@@ -101,12 +103,14 @@ impl Group {
         {
             return cx.out.refuse(token, Error::RebalanceInProgress);
         }
+
         let mut changes = Vec::new();
         if end.outcome == Outcome::Commit {
             let staged = self.staged.of(end.transaction).into_iter();
             changes.extend(staged.map(|(id, commit)| (id, Some(commit))));
             changes.extend(end.implied);
         }
+
         let mut records = Vec::new();
         for (partition, value) in changes {
             self.commits.propose(partition);
@@ -117,7 +121,9 @@ impl Group {
                 value,
             });
         }
-        // After the commits, so that a write which is cut short leaves nothing out that a repeated marker would not add.
+
+        // The tombstones follow the commits. If the write is cut short, the offsets are then still staged, and a repeated
+        // marker commits them.
         records.extend(self.unstage(|transaction, _| transaction.is_ended_by(end.transaction)));
         self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
     }
@@ -189,7 +195,8 @@ impl Group {
     fn check_staged(
         &self,
         cx: &mut Context<'_>,
-        (transaction, fence): (Transaction, Option<&MemberFence>),
+        transaction: Transaction,
+        fence: Option<&MemberFence>,
         partition: PartitionId,
         commit: &Commit,
     ) -> Result<(), Error> {
@@ -199,6 +206,7 @@ impl Group {
             .0
             .get(&transaction)
             .map_or((&none, TRANSACTION_BYTES), |it| (it, 0));
+
         self.check_owner(cx, fence, partition)?;
         if commit.metadata.len() > COMMIT_METADATA_BYTES_MAX {
             Err(Error::MetadataTooLarge)

@@ -80,6 +80,7 @@ impl Group {
                 value: Some(commit.clone()),
             });
         let members = self.records.all_stored();
+
         membership
             .into_iter()
             .chain(members.map(|(id, state)| self.member_record(id, Some(state.clone()))))
@@ -207,7 +208,7 @@ impl Group {
                         .end_write(transaction, |it| it.confirm(partition, value));
                 }
                 StateRecord::Member { member, value, .. } => {
-                    self.records.end_write(&member, (ticket, true), value);
+                    self.records.end_write(&member, ticket, true, value);
                 }
                 StateRecord::Timing { timing, value, .. } => {
                     self.timings.end_write(timing, |it| it.confirm(value));
@@ -240,7 +241,7 @@ impl Group {
                         .end_write(transaction, |it| it.abandon(partition));
                 }
                 StateRecord::Member { member, value, .. } => {
-                    is_void |= self.revert_member(cx, (&member, ticket), value);
+                    is_void |= self.revert_member(cx, &member, ticket, value);
                 }
                 StateRecord::Timing { timing, .. } => self.timings.end_write(timing, Slot::abandon),
                 StateRecord::Membership { .. } => {
@@ -249,6 +250,7 @@ impl Group {
                 }
             }
         }
+
         if is_void {
             self.rebalance_after_failure(cx);
         }

@@ -58,7 +58,7 @@ impl Group {
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        // The members' earlier assignments, which these replace, are at most this large.
+        // The new assignments replace the earlier ones, whose size is at most `replaced`.
         let entries = self.members.iter().map(|it| it.subscription.entry_memory());
         let replaced = self.members.memory() - self.members.bytes() - entries.sum::<usize>();
         cx.room.take(bytes.saturating_sub(replaced))?;

@@ -38,7 +38,7 @@ impl Timings {
         own.unwrap_or_else(|| timing.default_value())
     }
 
-    /// Applies the end of a write, which `change` reports to the setting.
+    /// Handles the end of a write, by calling `change` on the setting's slot.
     pub(super) fn end_write(
         &mut self,
         timing: TimingSetting,

@@ -18,7 +18,7 @@ use crate::{
 
 const KEY_COMMIT: u8 = 1;
 const KEY_MEMBERSHIP: u8 = 2;
-/// 3 is the key of queues, which share the log.
+/// The key of a staged commit. The value 3 is taken by queues, which share the log.
 const KEY_STAGED: u8 = 4;
 const KEY_MEMBER: u8 = 5;
 const KEY_TIMING: u8 = 6;

@@ -1,7 +1,7 @@
 //! Serves a member's answers and its take, in all topics that it names.
 //!
-//! A response has the messages of one topic. If several have some, they take turns at random. If none has, the take waits in
-//! all their queues, and the first one to deliver wins.
+//! A response has the messages of one topic. If several topics have messages, one is chosen at random. If none has, the take
+//! waits in all their queues, and the first queue to deliver wins.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ use crate::queues::take::RunningTake;
 use crate::queues::{QueueHost, QueueService};
 
 /// The part of a fetch that concerns one queue.
-struct Part<'a> {
+struct QueueFetch<'a> {
     /// The position of the topic in the request.
     place: usize,
     host: &'a QueueHost,
@@ -48,7 +48,8 @@ impl QueueService {
         &self,
         coordinator: &Coordinator,
         mut fetch: ShareFetch,
-        (id, gateway): (TakeId, Option<ShareGateway>),
+        id: TakeId,
+        gateway: Option<ShareGateway>,
         memory: &mut ResponseMemory,
     ) -> Result<ShareFetchOutcome, GroupError> {
         new_name::<InstanceId>(&fetch.member)?;
@@ -62,13 +63,16 @@ impl QueueService {
         if topics.iter().any(is_gossip) {
             Box::pin(self.exchange.pull_from_returned_nodes()).await;
         }
+
         let first = hosts.iter().flatten().next().unwrap_or(&main);
         let lease = first.state.lock().queue.settings().lease;
         let mut fetched = ShareFetchOutcome {
             topics: vec![None; topics.len()],
             lease,
         };
-        // A fenced node may still reach the coordinator. Releasing its leases again and again would use up their attempts.
+
+        // Ignore a gateway that is already gone. A fenced node may still reach the coordinator, and releasing its leases
+        // repeatedly would use up the messages' attempts.
         let gateway = gateway.filter(|it| !is_gone(&self.node.catalog(), *it));
         for host in hosts.iter().flatten() {
             let mut state = host.state.lock();
@@ -77,11 +81,17 @@ impl QueueService {
                 state.reader.max_with_batch = fetch.max_with_batch;
             }
         }
-        let parts = topics.into_iter().zip(&hosts).enumerate();
-        let parts = parts.filter_map(|(place, (topic, host))| {
-            Some(self.part(place, host.as_deref()?, topic, &fetch, (id, gateway)))
-        });
+
+        let parts =
+            topics
+                .into_iter()
+                .zip(&hosts)
+                .enumerate()
+                .filter_map(|(place, (topic, host))| {
+                    Some(self.part(place, host.as_deref()?, topic, &fetch, id, gateway))
+                });
         let mut parts = Vec::from_iter(parts);
+
         let allows_renewal = (main.state.lock().queue.sharing()).is_none_or(|it| it.allows_renewal);
         let mut refused = Vec::from_iter(parts.iter_mut().map(|it| {
             if allows_renewal {
@@ -90,15 +100,18 @@ impl QueueService {
                 it.remove_renewals()
             }
         }));
-        join_all(parts.iter().map(Part::catch_up_if_idle)).await;
+
+        join_all(parts.iter().map(QueueFetch::catch_up_if_idle)).await;
         submit(&mut parts, id);
         for (part, refused) in parts.iter_mut().zip(&mut refused) {
             part.add_refused(refused).await?;
         }
+
         let mut taken = None;
         if fetch.max_records > 0 {
             taken = self.first_records(&mut parts, id, until, memory).await?;
         }
+
         for (part, refused) in parts.iter().zip(refused) {
             let own = taken.take_if(|(place, _)| *place == part.place);
             let own = own.map(|(_, own)| own).unwrap_or_default();
@@ -117,8 +130,9 @@ impl QueueService {
         host: &'a QueueHost,
         topic: ShareFetchTopic,
         fetch: &ShareFetch,
-        (id, gateway): (TakeId, Option<ShareGateway>),
-    ) -> Part<'a> {
+        id: TakeId,
+        gateway: Option<ShareGateway>,
+    ) -> QueueFetch<'a> {
         let takes = fetch.max_records > 0 && !topic.partitions.is_empty();
         let current = self.topics.by_name(&topic.name).filter(|_| takes);
         let take = current.map(|current| {
@@ -140,7 +154,8 @@ impl QueueService {
             };
             (take, self.topics.chain(&current))
         });
-        Part {
+
+        QueueFetch {
             place,
             host,
             answers: topic.answers,
@@ -150,10 +165,10 @@ impl QueueService {
         }
     }
 
-    /// Waits for the records of one part, and returns them with its place.
+    /// Waits until one part has records, and returns them with the position of that part's topic in the request.
     async fn first_records(
         &self,
-        parts: &mut [Part<'_>],
+        parts: &mut [QueueFetch<'_>],
         id: TakeId,
         until: Instant,
         memory: &mut ResponseMemory,
@@ -162,9 +177,11 @@ impl QueueService {
             sleep_until(until).await;
             return Ok(None);
         }
+
         loop {
             let winner = first_leased(parts, until).await?;
-            // The other takes end before the records are read, and give back what they may have got.
+
+            // End the takes of the other parts before reading the records, so that they give back any leases that they got.
             let ended = parts
                 .iter_mut()
                 .filter_map(|it| Some((it.running.take()?, &*it)));
@@ -179,6 +196,7 @@ impl QueueService {
                     let size = sizes.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
                     let topic = part.take.as_ref().map(|(_, chain)| &**chain.current());
                     self.read.count_delivery(topic, size);
+
                     let own = ShareTopicOutcome {
                         refused: SortedSet::new(),
                         records,
@@ -188,6 +206,7 @@ impl QueueService {
                 }
                 memory.release();
             }
+
             if Instant::now() >= until {
                 return Ok(None);
             }
@@ -197,7 +216,7 @@ impl QueueService {
 }
 
 /// Submits the answers, and a take to one queue that has messages, or else to all.
-fn submit(parts: &mut [Part<'_>], id: TakeId) {
+fn submit(parts: &mut [QueueFetch<'_>], id: TakeId) {
     // A retry must reach the queue that has leased messages to an earlier attempt.
     let has_choice = parts.len() > 1 && id.retries == 0;
     let ready = parts.iter().filter(|it| has_choice && it.has_ready());
@@ -210,8 +229,11 @@ fn submit(parts: &mut [Part<'_>], id: TakeId) {
     }
 }
 
-/// Returns the place of the first part that gets leases, or `None` if none does.
-async fn first_leased(parts: &mut [Part<'_>], until: Instant) -> Result<Option<usize>, GroupError> {
+/// Returns the request position of the first part that gets leases, or `None` if none does.
+async fn first_leased(
+    parts: &mut [QueueFetch<'_>],
+    until: Instant,
+) -> Result<Option<usize>, GroupError> {
     let mut waits = FuturesUnordered::from_iter(parts.iter_mut().map(|it| it.receive(until)));
     while let Some(received) = waits.next().await {
         if let Some(place) = received? {
@@ -221,7 +243,7 @@ async fn first_leased(parts: &mut [Part<'_>], until: Instant) -> Result<Option<u
     Ok(None)
 }
 
-impl Part<'_> {
+impl QueueFetch<'_> {
     fn remove_renewals(&mut self) -> SortedSet<Lease> {
         let is_renewal = |(verdict, _): &mut (_, _)| matches!(verdict, Verdict::Extend { .. });
         let renewals = self.answers.extract_if(.., is_renewal);
@@ -237,11 +259,12 @@ impl Part<'_> {
             .is_some_and(|it| self.host.state.lock().queue.has_ready(it))
     }
 
-    /// Without workers a queue opens only one message, which would be all that the first fetch gets.
+    /// Lets the reader catch up if the queue has had no workers. Such a queue opens only one message, which would be all
+    /// that the first fetch gets.
     async fn catch_up_if_idle(&self) {
         let now = self.host.services.node.now();
         if self.take.is_some() && !self.host.state.lock().reader.has_workers(now) {
-            // The reader may plan its next read before the take is submitted.
+            // Register as a worker now, because the reader may plan its next read before the take is submitted.
             let _worker = self.host.update(|state| self.host.register_take(state));
             Box::pin(self.host.catch_up()).await;
         }
@@ -257,7 +280,8 @@ impl Part<'_> {
                 .push((leases, self.host.submit(state, answer).1));
         }
         if let Some((take, _)) = &self.take {
-            // Even a queue whose turn it is not must know that it has workers, or it would not read ahead.
+            // Register the take even in a queue that was not chosen. A queue reads ahead only if it knows that it has
+            // workers.
             let running = self.running.insert(self.host.register_take(state));
             running.waiting = takes.then(|| self.host.submit(state, Request::Take(take.clone())));
         }
@@ -275,7 +299,7 @@ impl Part<'_> {
         Ok(())
     }
 
-    /// Returns the part's place if its take gets leases.
+    /// Waits for leases, and returns the part's position in the request if its take gets any.
     async fn receive(&mut self, until: Instant) -> Result<Option<usize>, GroupError> {
         let Some(running) = &mut self.running else {
             return Ok(None);
@@ -284,7 +308,8 @@ impl Part<'_> {
         Ok((!running.grants.is_empty()).then_some(self.place))
     }
 
-    /// Gives back the records of other partitions. Only the record of a redriven copy tells the partition of its original.
+    /// Returns the records of the selected partitions, and gives the others back. A redriven copy may be leased by mistake,
+    /// because only its record reveals the partition of its original.
     fn selected(&self, mut records: Vec<LeasedRecord>) -> Vec<LeasedRecord> {
         let Some(selection) = self.selection() else {
             return records;
@@ -294,6 +319,7 @@ impl Part<'_> {
         };
         let topic = chain.current().id;
         let count = chain.partitions().max(1);
+
         let mut misrouted = Vec::new();
         records.retain_mut(|it| {
             let index = &mut it.delivered.partition;
@@ -308,6 +334,7 @@ impl Part<'_> {
             }
             is_selected
         });
+
         if !misrouted.is_empty() {
             self.host.feed(Input::Misrouted(misrouted));
         }
@@ -316,7 +343,7 @@ impl Part<'_> {
 }
 
 impl QueueHost {
-    /// Looks at the current topic, which may have grown while a take waited.
+    /// Returns true if the topic has no such partition. Checks the current topic, which may have grown while a take waited.
     fn lacks_partition(&self, index: PartitionIndex) -> bool {
         self.chain().is_some_and(|it| index.0 >= it.partitions())
     }

@@ -21,7 +21,7 @@ use crate::member::{name, new_name};
 use crate::queues::host::HostState;
 use crate::queues::{QueueHost, QueueService, QueueTable};
 
-/// The longest heartbeat interval of a member that lacks one of its topics.
+/// The longest heartbeat interval of a member that has not been assigned all its topics yet.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which a heartbeat leaves the creation of further queues to the next one.
 const CREATION_TIME_MAX: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const CREATION_TIME_MAX: Duration = Duration::from_secs(2);
 const LEAVING_GRACE: Duration = Duration::from_secs(2);
 /// The memory that a group's members may have even when the node's budget is used up.
 const MEMBERS_BYTES_MIN: usize = 16 << 10;
-/// The partitions that the description of a queue lists for all members together. Later members show only their topic.
+/// The total number of partitions that a queue's description lists for its members. Members beyond it show only their topic.
 const LISTED_PARTITIONS_MAX: u32 = 10_000;
 
 impl QueueService {
@@ -47,14 +47,17 @@ impl QueueService {
         if beat.epoch > 0 && coordinator.queues.get(&name(group)?).is_none() {
             return Ok(Err(ShareMemberError::Unknown));
         }
+
         let main = self.main_queue(coordinator, group).await?;
         self.adopt(&main).await?;
-        // A topic that only seems to be missing would later be read from its start.
+
+        // Refresh a stale catalog: a topic that wrongly seems to be missing would later be read from its start.
         let is_missing = |name: &TopicName| self.topics.by_name(name).is_none();
         if beat.topics.iter().flatten().any(is_missing) {
             let refreshed = self.topics.refresh().await;
             refreshed.map_err(broker_api::error::FetchError::from)?;
         }
+
         let subscribed = main.update(|state| {
             let guaranteed = MEMBERS_BYTES_MIN.saturating_sub(state.members.bytes());
             let room = state.free_bytes().max(guaranteed);
@@ -65,6 +68,7 @@ impl QueueService {
             Ok(subscribed) => subscribed,
             Err(error) => return Ok(Err(error)),
         };
+
         let (topics, awaited) = self
             .assignment(coordinator, &main, &id, &subscribed)
             .await?;
@@ -73,6 +77,7 @@ impl QueueService {
         if topics.len() < subscribed.len() {
             interval = interval.min(INCOMPLETE_INTERVAL);
         }
+
         let epoch = main.update(|state| state.members.assign(&id, topics.clone(), awaited));
         Ok(epoch.map(|epoch| ShareAssignment {
             epoch,
@@ -81,7 +86,8 @@ impl QueueService {
         }))
     }
 
-    /// Returns the topics that have a queue, and those that the member awaits. It reads those from their start.
+    /// Returns the topics that have a queue, and the topics that the member is still waiting for. A topic that it had to
+    /// wait for is read from its start.
     async fn assignment(
         &self,
         coordinator: &Coordinator,
@@ -92,6 +98,7 @@ impl QueueService {
         let hosts = coordinator
             .queues
             .of_topics(main, subscribed.iter().map(|(name, _)| name));
+
         let mut assigned = Vec::new();
         let mut awaited = SortedSet::new();
         let until = Instant::now() + CREATION_TIME_MAX;
@@ -106,6 +113,7 @@ impl QueueService {
                     Err(error) => return Err(error),
                 };
             }
+
             match (topic, host) {
                 (Some(topic), Some(host)) => {
                     host.renew_holder(&mut host.state.lock(), member);
@@ -120,6 +128,7 @@ impl QueueService {
                 _ => drop(awaited.insert(name.clone())),
             }
         }
+
         Ok((assigned, awaited))
     }
 }

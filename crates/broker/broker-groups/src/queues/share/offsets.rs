@@ -88,7 +88,7 @@ impl QueueHost {
         group.commits = unread.into_iter().map(commit).collect();
         let mut open = OpenByPartition::new();
         for (id, (offset, count)) in state.queue.unfinished_by_partition() {
-            // The others are redriven copies.
+            // Messages from outside the topic's chain are redriven copies.
             if chain.contains(id.topic) {
                 let (first, sum) = open.entry(id.index).or_insert((offset, 0));
                 *first = offset.min(*first);

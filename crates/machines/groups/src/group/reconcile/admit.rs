@@ -8,7 +8,7 @@ use model::TopicName;
 use model::limits::{GROUP_MEMBER_BYTES_MAX, REBALANCE_TIMEOUT_MAX};
 use sorted::SortedSet;
 
-use super::Sender;
+use super::HeartbeatSender;
 use crate::group::{Context, Group};
 use crate::member::Member;
 use crate::{
@@ -22,7 +22,7 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         request: &ReconcileRequest,
-    ) -> Result<Sender, Error> {
+    ) -> Result<HeartbeatSender, Error> {
         let id = match &request.member {
             Some(id) => id.clone(),
             None => cx.ids.next(request.instance.as_ref(), &request.client),
@@ -32,6 +32,7 @@ impl Group {
         {
             return Err(Error::GroupFull);
         }
+
         let before = replaced
             .as_ref()
             .and_then(|it| self.members.state_of(it))
@@ -55,15 +56,18 @@ impl Group {
         let needs_targets = before.is_none_or(|it| it.selection != state.selection);
         let member = Member::reconciling(id.clone(), Arc::new(state), cx.now);
         self.check_member(cx, &member, replaced.as_ref())?;
+
         replaced.iter().for_each(|old| self.remove(cx, old));
         self.members.insert(member);
         self.note_matches(&id, request.pattern.as_ref());
+
         if needs_targets {
             self.rebalance(cx);
         } else if replaced.is_some_and(|old| old != id) {
             self.store_departures(cx);
         }
-        Ok(Sender {
+
+        Ok(HeartbeatSender {
             id,
             is_changed: true,
         })
@@ -75,7 +79,7 @@ impl Group {
         cx: &mut Context<'_>,
         request: &ReconcileRequest,
         epoch: u32,
-    ) -> Result<Sender, Error> {
+    ) -> Result<HeartbeatSender, Error> {
         let (id, before) = self.sender_of(request)?;
         let mut owned = request.owned.iter().flatten();
         let has_missed_reply =
@@ -90,14 +94,14 @@ impl Group {
         );
         let is_changed = self.update(cx, &id, state)?;
         self.note_matches(&id, request.pattern.as_ref());
-        Ok(Sender { id, is_changed })
+        Ok(HeartbeatSender { id, is_changed })
     }
 
     pub(super) fn withdraw(
         &mut self,
         cx: &mut Context<'_>,
         request: &ReconcileRequest,
-    ) -> Result<Sender, Error> {
+    ) -> Result<HeartbeatSender, Error> {
         let (id, state) = self.sender_of(request)?;
         let stays = request.epoch == MemberEpoch::Restarting && state.instance.is_some();
         if stays {
@@ -112,7 +116,7 @@ impl Group {
             self.store_member(cx, &id, Vec::new());
             self.rebalance(cx);
         }
-        Ok(Sender {
+        Ok(HeartbeatSender {
             id,
             is_changed: stays,
         })
@@ -145,8 +149,8 @@ impl Group {
         }
     }
 
-    /// Returns the member that a joining one replaces. A static member of another kind cannot announce its restart, so it is
-    /// always replaced.
+    /// Returns the member that a joining one replaces. A static member that is not reconciling cannot announce its restart,
+    /// so it is always replaced.
     fn replaced_by(
         &self,
         id: &MemberId,
@@ -176,7 +180,8 @@ impl Group {
         Ok((id.clone(), state.clone()))
     }
 
-    /// Replaces a member's state in memory, and computes new targets if its selection differs. Returns true if anything does.
+    /// Replaces a member's state in memory, and computes new targets if its topic selection has changed. Returns true if any
+    /// part of the state has changed.
     fn update(
         &mut self,
         cx: &mut Context<'_>,
@@ -205,8 +210,8 @@ impl Group {
         if member.size() > GROUP_MEMBER_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        self.check_room(cx, (&member.subscription, member.size()), replaced)?;
-        self.reserve_partitions(cx, (&member.subscription, true), replaced)
+        self.check_room(cx, &member.subscription, member.size(), replaced)?;
+        self.reserve_partitions(cx, &member.subscription, true, replaced)
     }
 
     fn note_matches(&mut self, id: &MemberId, matches: Option<&PatternMatches>) {

@@ -13,7 +13,7 @@ use crate::topics::Topics;
 use crate::{GroupTargets, MemberTargets, ReconciliationState};
 
 impl Group {
-    /// Returns `None` unless the group has reconciling members, or has been empty since it had some.
+    /// Returns `None` unless the group has reconciling members, or is empty and last had such members.
     pub(in crate::group) fn reconciliation_state(&self) -> Option<ReconciliationState> {
         let mut states = self.members.iter().filter_map(Member::state);
         match self.state {
@@ -46,6 +46,7 @@ impl Group {
             .map(|it| topics.in_oldest(*it));
         let assigned: SortedSet<PartitionId> = chains.insert_all();
         let assigned: Arc<[PartitionId]> = assigned.into_iter().collect();
+
         let rejoining = MemberTargets {
             member: member.id.clone(),
             instance: member.instance.clone(),
@@ -59,6 +60,7 @@ impl Group {
             target: assigned.clone(),
             assigned,
         };
+
         let Some(state) = member.state() else {
             return rejoining;
         };

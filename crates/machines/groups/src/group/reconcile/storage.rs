@@ -13,7 +13,7 @@ use crate::record::AssignmentSource;
 use crate::{MemberId, ReconcilingMember, StateRecord, WriteId};
 
 impl Group {
-    /// Restores the reconciling members, after all others.
+    /// Restores the reconciling members. The other members must have been restored first.
     pub(in crate::group) fn restore_reconciling(
         &mut self,
         cx: &Context<'_>,
@@ -21,7 +21,7 @@ impl Group {
     ) {
         for (id, state) in stored {
             self.records.restore(id.clone(), &state);
-            // The record of a replaced member outlives it if the tombstone was lost.
+            // Skip a member that was replaced. Its record remains if its tombstone was lost.
             let instance = state.instance.as_ref();
             let is_replaced = instance.is_some_and(|it| self.members.of_instance(it).is_some());
             if !is_replaced && self.members.get(&id).is_none() {
@@ -107,19 +107,21 @@ impl Group {
         }
     }
 
-    /// Handles a failed write of a member's record. If it was the latest, the member returns to its stored state, the last that
-    /// it knows of. Returns true if so.
+    /// Handles a failed write of a member's record. If that was the member's latest write, reverts the member to its stored
+    /// state, which is the last one that the client has seen, and returns true.
     pub(in crate::group) fn revert_member(
         &mut self,
         cx: &mut Context<'_>,
-        (id, ticket): (&MemberId, WriteId),
+        id: &MemberId,
+        ticket: WriteId,
         value: MemberValue,
     ) -> bool {
         let is_latest = self.records.latest_write(id) == Some(ticket);
-        self.records.end_write(id, (ticket, false), value);
+        self.records.end_write(id, ticket, false, value);
         let Some(live) = self.members.state_of(id).filter(|_| is_latest) else {
             return false;
         };
+
         let target = live.target.clone();
         match self
             .records
