@@ -134,7 +134,7 @@ impl<K: DenseKey, V> DenseMap<K, V> {
         })
     }
 
-    /// Returns all entries in order, and frees each block once it has passed it.
+    /// Returns all entries in order, and frees each block as soon as the iterator has passed it.
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (K, V)> {
         let blocks = self.blocks.into_iter();
         blocks.flat_map(|(id, block)| keys(id, block.bits).zip(block.values))
@@ -213,7 +213,7 @@ fn keys<K: DenseKey>(
     Bits(bits).map(move |at| K::join(prefix, block * BLOCK_KEYS + u64::from(at)))
 }
 
-/// Returns the bits of a block that lie between two located keys, including these.
+/// Returns the bits of a block that lie between two located keys, both inclusive.
 fn mask<K: DenseKey>(id: BlockId<K>, first: (BlockId<K>, u64), last: (BlockId<K>, u64)) -> u64 {
     let before = if id == first.0 { first.1 - 1 } else { 0 };
     let after = if id == last.0 {

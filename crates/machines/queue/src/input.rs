@@ -17,7 +17,8 @@ use crate::{
     ShareGroupConfig,
 };
 
-/// Maximum copies in a failed topic that were redriven or discarded singly while older ones remain.
+/// The maximum number of copies in a failed topic that have been redriven or discarded individually while older copies
+/// remain.
 pub const CHOSEN_COPIES_MAX: usize = 10_000;
 
 /// Matches a reply to its request. Waiting takes are served in the order of their tokens.
@@ -33,7 +34,7 @@ pub enum Input {
     },
     /// Makes a take that is still waiting return no messages.
     EndWait(CallId),
-    /// The records between two cursors. Ignored unless `from` is still the queue's cursor.
+    /// Delivers the records that a read has found between two cursors. Ignored unless `from` is still the queue's cursor.
     Found {
         from: Cursor,
         to: Cursor,
@@ -47,11 +48,12 @@ pub enum Input {
     },
     /// This many records were deleted before the queue read them.
     Skipped(u64),
-    /// The records of a partition cannot be read from this offset on, so takes pass over them. `None` ends that.
+    /// The records of a partition cannot be read from this offset on, so takes skip them. `None` makes them readable again.
     Unreadable(PartitionId, Option<Offset>),
     /// Leases that never reached their worker. Their messages are ready again, and use no attempt.
     Undelivered(Vec<Lease>),
-    /// Like `Undelivered`, for messages that belong to these partitions, which their take has not selected.
+    /// Like `Undelivered`, for messages that turned out to belong to a partition which their take had not selected. Each
+    /// lease comes with that partition.
     Misrouted(Vec<(Lease, PartitionId)>),
     /// Share sessions whose member or node is gone. Their leases end as if they had expired.
     Abandoned(SortedSet<SessionId>),
@@ -64,7 +66,8 @@ pub enum Input {
     TopicDeleted(TopicId),
     /// Failed messages whose copies are on disk in the failed topic.
     Copied(Vec<Lease>),
-    /// Another coordinator has finished the messages before these offsets, except those that this queue has delivered.
+    /// Another coordinator has finished the messages before these offsets. Messages that this queue has delivered itself
+    /// stay open.
     DoneBefore(Vec<(PartitionId, Offset)>),
     /// Like `DoneBefore`, for ranges of open messages.
     DoneWithin(Vec<(PartitionId, Range<Offset>)>),
@@ -92,7 +95,7 @@ pub enum Request {
     Stage(Transaction, Vec<Lease>),
     EndTransaction(Transaction, Outcome),
     Configure(SettingsChange),
-    /// Makes up to `max` failed messages ready, with all their attempts.
+    /// Makes up to `max` failed messages ready, and resets their attempts.
     Redrive {
         max: usize,
     },
@@ -130,16 +133,16 @@ pub enum Request {
 /// An operator's decision about chosen messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disposal {
-    /// Makes a failed message ready with all its attempts, and ends the retry delay of a waiting one.
+    /// Makes a failed message ready and resets its attempts, or ends the retry delay of a waiting message.
     Redrive,
     Discard,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeRequest {
-    /// Random, and the same in a retry.
+    /// A random id, which stays the same when the take is retried.
     pub id: u64,
-    /// The number of earlier attempts of this take. A retry gets the messages that are leased to one of them.
+    /// The number of earlier attempts of this take. A retry gets the messages that were leased to an earlier attempt.
     pub retries: u32,
     pub consumer: Arc<str>,
     pub max: usize,
@@ -162,8 +165,9 @@ pub struct PartitionSelection {
     pub partitions: SortedSet<PartitionIndex>,
     /// A take exceeds this size only with its first message.
     pub max_bytes: usize,
-    /// The number of messages up to which a take may exceed its `max`, to get a whole [batch](crate::Queue::mark_batch). It
-    /// splits a batch only if it has nothing else. With 0, it ignores batches.
+    /// The number of messages that a take may get in total, beyond its `max`, if that completes a whole
+    /// [batch](crate::Queue::mark_batch). The take splits a batch only if it would otherwise be empty. With 0, it ignores
+    /// batches.
     pub max_with_batch: usize,
 }
 
@@ -176,10 +180,10 @@ impl PartitionSelection {
 /// A new position for some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeekRequest {
-    /// The partitions whose open messages are given up.
+    /// The partitions whose open messages are discarded.
     pub moved: SortedSet<PartitionId>,
     pub cursor: Cursor,
-    /// The offsets at which the queue begins partitions of the successors of the cursor's topic.
+    /// The offsets at which the queue will start in the partitions of the topics that succeed the cursor's topic.
     pub floors: Vec<(PartitionId, Offset)>,
 }
 
@@ -188,9 +192,9 @@ pub struct SeekRequest {
 pub enum Verdict {
     Ack,
     Nack {
-        /// `None` uses the backoff, or no delay if the attempt does not count.
+        /// The delay before the retry. `None` means the backoff, or no delay if the attempt does not count.
         delay: Option<Duration>,
-        /// False gives the attempt back, for a worker that shuts down.
+        /// False if the attempt must not count, as when a worker shuts down.
         counts: bool,
         reason: Option<Arc<str>>,
     },

@@ -52,7 +52,7 @@ impl Lease {
     }
 }
 
-// Every message passes through both conversions, so they avoid the general number routines, which are slower.
+// Every message's lease is formatted and parsed, so both conversions avoid the slower general number routines.
 impl fmt::Display for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = [b'-'; TEXT_BYTES_MAX];

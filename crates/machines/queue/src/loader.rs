@@ -9,7 +9,7 @@ use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::message::Status;
-use crate::queue::{ChosenCopies, Cursors, Floors, Superseded};
+use crate::queue::{ChosenCopies, Cursors, Floors, SupersededLeases};
 use crate::record::{Change, Definition};
 use crate::{Message, MessageNumber, ParkedRange, Queue, Record, ShareGroupConfig, Totals};
 
@@ -19,14 +19,14 @@ use crate::{Message, MessageNumber, ParkedRange, Queue, Record, ShareGroupConfig
 /// state, which repeats messages and loses none.
 #[derive(Debug, Default)]
 pub struct Loader {
-    stored: Option<Stored>,
+    stored: Option<StoredQueue>,
     /// The parts of a write whose last record has not appeared yet.
     parts: Vec<Record>,
     has_gap: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Stored {
+pub(crate) struct StoredQueue {
     pub(crate) write: u64,
     pub(crate) definition: Definition,
     pub(crate) sharing: Option<ShareGroupConfig>,
@@ -37,7 +37,7 @@ pub(crate) struct Stored {
     pub(crate) messages: SortedMap<MessageNumber, (Message, Status)>,
     pub(crate) parked: SortedMap<MessageNumber, ParkedRange>,
     pub(crate) chosen: ChosenCopies,
-    pub(crate) superseded: Superseded,
+    pub(crate) superseded: SupersededLeases,
     pub(crate) staged: crate::queue::StagedAcks,
 }
 
@@ -52,6 +52,7 @@ impl Loader {
                 return;
             }
         }
+
         let write = record.write;
         let is_snapshot = record.is_snapshot;
         let is_last = record.is_last;
@@ -59,9 +60,10 @@ impl Loader {
         if !is_last {
             return;
         }
+
         let parts = core::mem::take(&mut self.parts);
         if is_snapshot {
-            self.stored = Some(Stored::default());
+            self.stored = Some(StoredQueue::default());
             self.has_gap = false;
         }
         match &mut self.stored {
@@ -76,12 +78,12 @@ impl Loader {
         }
     }
 
-    pub(crate) fn into_stored(self) -> Option<Stored> {
+    pub(crate) fn into_stored(self) -> Option<StoredQueue> {
         self.stored.filter(|_| !self.has_gap)
     }
 
-    /// Starts the queue, unless the records held no snapshot. After a gap it gets the id `random`, so that the leases of
-    /// the missing writes cannot be mistaken for new ones.
+    /// Starts the queue, or returns `None` if the records held no snapshot. If writes are missing, the queue gets the new id
+    /// `random`, so that leases from those writes cannot be mistaken for new ones.
     pub fn start(self, now: Instant, random: u64) -> Option<Queue> {
         let mut stored = self.stored?;
         if self.has_gap {
@@ -91,7 +93,7 @@ impl Loader {
     }
 }
 
-impl Stored {
+impl StoredQueue {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Definition(definition) => self.definition = Arc::unwrap_or_clone(definition),

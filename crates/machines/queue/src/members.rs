@@ -12,7 +12,7 @@ use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBERS_MAX};
 use model::{Instant, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
-/// The approximate memory of a member, and of each mention of a topic, apart from their texts.
+/// The approximate memory of a member, and of each reference to a topic, not counting their strings.
 const MEMBER_BYTES: usize = 384;
 const TOPIC_BYTES: usize = 96;
 /// Kafka's epochs are signed.
@@ -22,12 +22,12 @@ const EPOCH_MAX: u32 = i32::MAX as u32;
 pub struct Members {
     /// Rises when a member joins or leaves, or gets another assignment.
     epoch: u32,
-    all: SortedMap<Arc<str>, Tracked>,
+    all: SortedMap<Arc<str>, MemberSession>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Tracked {
+struct MemberSession {
     member: Member,
     heard: Instant,
     user: Option<Arc<str>>,
@@ -63,7 +63,7 @@ pub struct AssignedTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     pub identity: MemberIdentity,
-    /// 0 joins.
+    /// The member's last epoch, or 0 to join.
     pub epoch: u32,
     /// `None` keeps the subscription.
     pub topics: Option<SortedSet<TopicName>>,
@@ -79,8 +79,8 @@ pub enum MemberError {
 }
 
 impl Members {
-    /// Admits a member, or renews its session. It may grow by `room` bytes. Returns its topics, each with whether it did
-    /// not exist at the last heartbeat.
+    /// Admits a member, or renews its session. The member's memory may grow by up to `room` bytes. Returns its topics, each
+    /// with a flag that is true if the topic did not exist at the last heartbeat.
     pub fn heartbeat(
         &mut self,
         now: Instant,
@@ -91,7 +91,8 @@ impl Members {
         match known {
             None if beat.epoch > 0 => return Err(MemberError::Unknown),
             None if self.all.len() >= GROUP_MEMBERS_MAX => return Err(MemberError::GroupFull),
-            // An earlier epoch means a lost response. It is harmless, because no partition is exclusive.
+            // Only a later epoch is refused. An earlier one means that a response was lost, which is harmless because no
+            // partition is exclusive.
             Some(it) if beat.epoch > it.member.epoch => return Err(MemberError::Fenced),
             _ => {}
         }
@@ -139,7 +140,7 @@ impl Members {
         true
     }
 
-    /// Names the user of a member's latest heartbeat.
+    /// Sets the user that sent a member's latest heartbeat.
     pub fn set_user(&mut self, id: &str, user: Option<Arc<str>>) {
         if let Some(tracked) = self.all.get_mut(id) {
             tracked.user = user;
@@ -178,27 +179,29 @@ impl Members {
     }
 
     fn subscribe(&mut self, now: Instant, beat: Heartbeat, room: usize) -> Result<(), MemberError> {
-        let known = self.all.get(&beat.identity.id);
+        let previous = self.all.get(&beat.identity.id);
         let mut identity = beat.identity;
         identity.rack = identity
             .rack
-            .or_else(|| known?.member.identity.rack.clone());
+            .or_else(|| previous?.member.identity.rack.clone());
         let member = Member {
             identity,
-            epoch: known.map_or(0, |it| it.member.epoch),
+            epoch: previous.map_or(0, |it| it.member.epoch),
             topics: beat.topics.unwrap_or_default(),
-            assignment: known
+            assignment: previous
                 .map(|it| it.member.assignment.clone())
                 .unwrap_or_default(),
         };
-        let before = known.map_or(0, |it| it.member.bytes());
+
+        let before = previous.map_or(0, |it| it.member.bytes());
         let room = room.min(GROUP_BYTES_MAX.saturating_sub(self.bytes));
         if member.bytes().saturating_sub(before) > room {
             return Err(MemberError::GroupFull);
         }
+
         self.bytes = self.bytes - before + member.bytes();
-        let tracked = Tracked {
-            awaited: known.map(|it| it.awaited.clone()).unwrap_or_default(),
+        let tracked = MemberSession {
+            awaited: previous.map(|it| it.awaited.clone()).unwrap_or_default(),
             member,
             heard: now,
             user: None,
@@ -208,7 +211,7 @@ impl Members {
         Ok(())
     }
 
-    fn remove_where(&mut self, is_gone: impl Fn(&Tracked) -> bool) {
+    fn remove_where(&mut self, is_gone: impl Fn(&MemberSession) -> bool) {
         let gone = self.all.iter().filter(|(_, it)| is_gone(it));
         for id in Vec::from_iter(gone.map(|(id, _)| Arc::clone(id))) {
             self.leave(&id);

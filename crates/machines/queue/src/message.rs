@@ -15,7 +15,8 @@ const ARC_BYTES: usize = 32;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageNumber(pub u64);
 
-/// A stored hash, which must never change. Two keys with the same hash merely wait for each other.
+/// The hash of a message's key. It is stored, so the hash function must never change. Two keys with the same hash merely
+/// wait for each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyHash(pub(crate) NonZeroU64);
 
@@ -47,7 +48,7 @@ pub(crate) struct Status {
     pub(crate) attempts: u32,
     /// The serial of the latest lease; 0 before the first.
     pub(crate) serial: u32,
-    /// The full duration of the current lease or retry delay. A record has the rest of the delay.
+    /// The full duration of the current lease or retry delay. In a stored record, a retry delay has only its remaining time.
     pub(crate) period_ms: u32,
     /// The take that got the latest lease.
     pub(crate) holder: Option<Arc<Holder>>,

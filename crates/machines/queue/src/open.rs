@@ -83,7 +83,8 @@ impl OpenMessages {
             .map_or(1, |(first, run)| run.len() - number.since(first))
     }
 
-    /// Returns the runs from the one that has the message `first`, or else follows it.
+    /// Returns the runs in order, starting with the run that contains the message `first`, or with the next run if none
+    /// does.
     pub(crate) fn runs_since(
         &self,
         first: MessageNumber,
@@ -220,7 +221,7 @@ impl OpenMessages {
         self.index_run(first, run);
     }
 
-    /// Makes messages a run that is a batch. Returns false unless they are part of one run.
+    /// Splits these messages off as a run, and marks it as a batch. Returns false unless they are part of one run.
     pub(crate) fn mark_batch(&mut self, first: MessageNumber, count: usize) -> bool {
         let is_in_run = self.rest_of_run(first) >= count;
         if is_in_run {
@@ -288,7 +289,7 @@ impl OpenMessages {
         Some(run)
     }
 
-    /// Applies the setting to all open messages. Leases stay, so a key may have several until they end.
+    /// Turns key order on or off for all open messages. Existing leases stay, so a key may have several until they end.
     pub(crate) fn set_key_order(&mut self, key_order: bool) {
         if key_order == self.index.key_order {
             return;
@@ -328,7 +329,8 @@ impl OpenMessages {
         !self.changed.is_empty()
     }
 
-    /// Returns ascending ranges that do not touch. No run crosses their bounds.
+    /// Returns and clears the changed messages, as ascending ranges that are not adjacent. No run crosses the bound of a
+    /// range.
     pub(crate) fn take_changed(&mut self) -> Vec<Range<MessageNumber>> {
         let mut changed = core::mem::take(&mut self.changed);
         changed.sort_unstable_by_key(|it| it.start);
@@ -342,7 +344,7 @@ impl OpenMessages {
         changed
     }
 
-    /// Returns the run that has a message, with its first number.
+    /// Returns the run that contains a message, with the run's first number.
     pub(crate) fn run_of(&self, number: MessageNumber) -> Option<(MessageNumber, &Run)> {
         let own = self.runs.get(number).map(|run| (number, run));
         let found = own.or_else(|| self.runs.range(FIRST..=number).next_back());

@@ -41,7 +41,7 @@ pub enum Error {
     InUse,
     /// Too many copies were redriven or discarded ahead of older ones.
     TooManyChosen,
-    /// The queue is being deleted, or the user of a waiting take was.
+    /// The queue is being deleted, or the user of a waiting take was deleted.
     Deleted,
     /// The request may still take effect, with the next write that succeeds.
     NotPersisted,

@@ -27,8 +27,8 @@ pub use self::sessions::SessionId;
 use self::spread::ReturningWorkers;
 pub(crate) use self::staged::StagedAcks;
 use self::storage::Storage;
-pub(crate) use self::superseded::Superseded;
-use crate::loader::Stored;
+pub(crate) use self::superseded::SupersededLeases;
+use crate::loader::StoredQueue;
 use crate::message::Status;
 use crate::open::{OpenMessages, Run};
 use crate::record::{Definition, Source};
@@ -51,7 +51,7 @@ pub struct Queue {
     open: OpenMessages,
     parking: ParkingPolicy,
     chosen: ChosenCopies,
-    superseded: Superseded,
+    superseded: SupersededLeases,
     staged: StagedAcks,
     totals: Totals,
     takes: SortedMap<CallId, TakeRequest>,
@@ -70,31 +70,33 @@ pub(crate) struct Cursors {
     failed_topic: Cursor,
 }
 
-/// The copies beyond the cursor in the failed topic that were redriven or discarded singly.
+/// The copies in the failed topic that lie beyond its cursor, and were redriven or discarded individually.
 pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
-/// The offsets at which the queue begins the partitions of successors, after a [`SeekRequest`](crate::SeekRequest).
+/// The offsets at which the queue will start in the partitions of successor topics, after a
+/// [`SeekRequest`](crate::SeekRequest).
 pub(crate) type Floors = SortedMap<PartitionId, Offset>;
 
 impl Queue {
     /// Creates a queue, which stores itself with the first write. `id` must be random.
     pub fn new(now: Instant, id: u64, settings: Settings) -> Self {
         let topic = None;
-        let stored = Stored {
+        let stored = StoredQueue {
             definition: Definition {
                 id,
                 topic,
                 settings,
             },
-            ..Stored::default()
+            ..StoredQueue::default()
         };
         Self::restored(now, stored, true)
     }
 
-    pub(crate) fn restored(now: Instant, stored: Stored, needs_snapshot: bool) -> Self {
+    pub(crate) fn restored(now: Instant, stored: StoredQueue, needs_snapshot: bool) -> Self {
         let mut open = OpenMessages::default();
         open.set_key_order(stored.definition.settings.key_order);
         open.set_max_locks(stored.sharing.as_ref().and_then(|it| it.max_locks));
+
         for (number, range) in stored.parked {
             open.set_parked(number, Some(range));
         }
@@ -106,6 +108,7 @@ impl Queue {
                 open.start_timer(number, now);
             }
         }
+
         Self {
             now,
             staged: stored.staged,
@@ -136,6 +139,7 @@ impl Queue {
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
         self.fire_timers();
+
         match input {
             Input::Request { token, request } => match self.on_request(token, request) {
                 Ok(Some(answer)) => self.storage.hold(token, answer),
@@ -186,7 +190,7 @@ impl Queue {
         }
     }
 
-    /// Applies to the messages that are found from now on.
+    /// Sets the parking policy for the messages that are found from now on.
     pub const fn set_parking(&mut self, parking: ParkingPolicy) {
         self.parking = parking;
     }
@@ -215,6 +219,7 @@ impl Queue {
         if self.storage.is_deleted() {
             return Err(Error::Deleted);
         }
+
         Ok(Some(match request {
             Request::Take(take) => return Ok(self.on_take(token, take)),
             Request::Answer { leases, verdict } => self.answer_all(&leases, &verdict),
@@ -268,7 +273,8 @@ impl Queue {
     }
 
     fn move_cursor(&mut self, to: Cursor) {
-        // A start at the unknown end of a partition must be resolved only once. A second time would skip messages.
+        // Store the offset when a start at the unknown end of a partition is resolved. Resolving it again after a restart
+        // would skip messages.
         let is_resolved = |&(index, at): &_| {
             is_unresolved(at) && at != UNRESOLVED_START && to.position(index) != Some(at)
         };
@@ -309,7 +315,8 @@ impl Queue {
         }
     }
 
-    /// Closes the messages that have had no lease since these. Returns their number.
+    /// Closes the messages for which one of `leases` is still the latest lease, and whose state matches `is_in`. Returns
+    /// their number.
     fn close_latest(&mut self, leases: &[Lease], is_in: impl Fn(MessageState) -> bool) -> u64 {
         let before = self.open.len();
         for lease in leases {
@@ -321,8 +328,8 @@ impl Queue {
         (before - self.open.len()) as u64
     }
 
-    /// Closes a partition's messages below `end`, and returns their number. Leased ones stay, because they must keep
-    /// their keys.
+    /// Closes a partition's messages below `end`, and returns their number. Leased messages stay open, because they must
+    /// keep blocking their keys.
     fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
         self.open.cut_parked(partition, end, true)
             + self.close_before_if(partition, end, |status| {

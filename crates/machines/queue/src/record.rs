@@ -49,26 +49,27 @@ pub(crate) enum Change {
     Opened(MessageNumber, Message),
     Status(MessageNumber, Status),
     Closed(MessageNumber),
-    /// The leases of a closed message below this serial are void. The serial 0 marks the highest forgotten message.
+    /// The leases of a closed message below this serial are invalid. The serial 0 marks the highest message whose entry was
+    /// forgotten.
     Superseded(MessageNumber, u32),
     /// Moves a cursor to the start of a topic.
     Topic(Source, TopicId),
     Position(Source, PartitionIndex, Offset),
-    /// Replaces or removes a parked range. From command version 17 on, like the next one.
+    /// Replaces or removes a parked range. This change and `Chosen` exist from command version 17 on.
     Parked(MessageNumber, Option<ParkedRange>),
     /// A copy in the failed topic was redriven or discarded.
     Chosen(PartitionId, Offset),
     /// Follows the status of a message whose ack is staged. From version 18 on.
     Staged(MessageNumber, Transaction),
-    /// From version 19 on, like all that follow.
+    /// The share group settings. This change and all that follow exist from version 19 on.
     Sharing(Arc<ShareGroupConfig>),
-    /// The offset at which the queue begins a partition of a successor.
+    /// The offset at which the queue will start in a partition of a successor topic.
     Floor(PartitionId, Offset),
     OpenedRun(OpenedRun),
-    /// Also has the gateway of the holder, which the encoding of a status lacks.
+    /// The status of a run, with the gateway of its holder. The encoding of a status does not include the gateway.
     StatusRun(NumberRun, Status, Option<ShareGateway>),
     ClosedRun(NumberRun),
-    /// Follows the sharing settings, whose encoding lacks it.
+    /// The limit on leases per partition. It follows `Sharing`, whose encoding does not include it.
     MaxLocks(u32),
 }
 
@@ -111,7 +112,7 @@ impl Record {
         self
     }
 
-    /// Returns the user of each lease or run of leases in the record. Its encoding lacks them.
+    /// Returns the user of each lease or run of leases in the record. The record's encoding does not include users.
     pub fn lease_users(&self) -> impl Iterator<Item = Option<&Arc<str>>> {
         self.changes.iter().filter_map(|change| match change {
             Change::Status(_, status) | Change::StatusRun(_, status, _) => {

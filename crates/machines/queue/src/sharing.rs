@@ -16,7 +16,7 @@ pub const FAILED_KEPT_MAX: u32 = 1_000;
 pub struct ShareGroupConfig {
     /// The share group for which this queue reads a further topic. `None` in the queue that has the group's name.
     pub owner: Option<Arc<str>>,
-    /// True to give up the oldest failed messages while there is no failed topic, so that they cannot fill the queue.
+    /// True to discard the oldest failed messages while there is no failed topic, so that they cannot fill the queue.
     pub caps_failed: bool,
     /// The position at which the group begins a topic.
     pub start: ShareStart,
@@ -39,7 +39,8 @@ pub enum ShareStart {
     Ago(Duration),
 }
 
-/// The node through which a share consumer fetches, in one of its boots. Its share sessions end with it.
+/// The node through which a share consumer fetches, and that node's incarnation. The node's share sessions end when it
+/// restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareGateway {
     pub node: NodeId,

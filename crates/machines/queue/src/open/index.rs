@@ -1,4 +1,5 @@
-//! The indexes of the open messages that depend on their status. A run is indexed by its first message, and counts as many.
+//! The indexes of the open messages that depend on their status. A run is indexed by its first message, but the counts
+//! include all its messages.
 
 use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
@@ -16,7 +17,7 @@ pub(super) struct Index {
     pub(super) ready: DenseSet<MessageNumber>,
     /// The number of messages in `ready`.
     pub(super) deliverable: usize,
-    /// The same messages as `ready`. `None` before the first selective take.
+    /// The messages of `ready`, grouped by partition. `None` before the first selective take.
     pub(super) lanes: Option<Lanes>,
     /// `None` unless the leases of a partition are limited.
     pub(super) locks: Option<Locks>,

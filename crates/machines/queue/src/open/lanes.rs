@@ -77,7 +77,7 @@ impl OpenMessages {
         }
     }
 
-    /// Limits the leases of each partition. Those beyond a lower limit stay.
+    /// Limits the number of leases in each partition. Existing leases stay, even if they exceed the new limit.
     pub(crate) fn set_max_locks(&mut self, max: Option<u32>) {
         self.index.has_new_ready = true;
         self.index.locks = max.map(|max| {

@@ -1,7 +1,8 @@
 //! The parked messages of busy keys. They are stored as ranges of offsets, and read again when their turn is near.
 //!
-//! A range has a place in its key's line, so it blocks the later messages. It reserves a block of message numbers, and has
-//! the last of them. The messages that leave it get the others, and so stay ahead of everything that was opened later.
+//! A range has a place in its key's line, so it blocks the key's later messages. It reserves a block of message numbers, and
+//! takes the last one itself. Messages that are unparked from it get the other numbers, and so stay ahead of everything that
+//! was opened later.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -27,7 +28,7 @@ pub struct ParkedRange {
     /// The offset after the last message.
     pub to: Offset,
     pub(crate) count: u64,
-    /// False once some of the messages were given up, so that `count` may be too high.
+    /// False once some of the messages were discarded, so that `count` may be too high.
     pub(crate) is_count_exact: bool,
     /// The number of the next message that leaves the range.
     pub(crate) next: MessageNumber,
@@ -36,14 +37,14 @@ pub struct ParkedRange {
 /// The conditions under which a queue parks messages instead of opening them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParkingPolicy {
-    /// The number of blocked messages from which a key's further ones are parked.
+    /// The number of blocked messages that a key must have before its further messages are parked.
     pub blocked_min: u64,
     /// True if a key's order holds only within each partition, as in a gossip topic.
     pub is_ordered_by_partition: bool,
 }
 
 impl ParkingPolicy {
-    /// Starts no new range.
+    /// A policy that starts no new parked range.
     pub const OFF: Self = Self {
         blocked_min: u64::MAX,
         is_ordered_by_partition: false,
@@ -51,7 +52,8 @@ impl ParkingPolicy {
 }
 
 impl ParkedRange {
-    /// Reserves the numbers from `next` on, and returns the range's own.
+    /// Reserves a block of message numbers, starting at `next`. Returns the last one, which is the number of the range
+    /// itself.
     pub(crate) const fn reserve(&mut self, next: &mut MessageNumber) -> MessageNumber {
         self.next = *next;
         next.0 += BLOCK;
@@ -77,6 +79,7 @@ impl OpenMessages {
         let Some(blocked) = self.index.blocked.get(&key) else {
             return false;
         };
+
         let from = message.offset;
         let to = message.offset.saturating_add(1);
         if let Some((number, range)) = self.last_range(key, message.partition, parking)
@@ -102,6 +105,7 @@ impl OpenMessages {
         } else {
             return false;
         }
+
         true
     }
 
@@ -155,8 +159,11 @@ impl OpenMessages {
         }
     }
 
-    /// Removes the offsets below `end` from a partition's ranges. Returns the number of messages in those that are gone.
-    /// Unless `is_loss`, the messages that are missing from the others later do not count as lost.
+    /// Removes the offsets below `end` from a partition's ranges. Returns the number of messages in the ranges that were
+    /// removed entirely.
+    ///
+    /// A range that is only shortened will turn out to lack messages when it is unparked. Those count as lost only if
+    /// `is_loss`.
     pub(crate) fn cut_parked(&mut self, partition: PartitionId, end: Offset, is_loss: bool) -> u64 {
         let ranges = self
             .parked

@@ -18,7 +18,7 @@ pub(crate) struct Run {
     /// The first message.
     pub(crate) message: Message,
     /// Boxed, because with order by key most runs have one message.
-    rest: Option<Box<Rest>>,
+    rest: Option<Box<RunTail>>,
     pub(crate) status: Status,
     /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
     pub(crate) deadline: Option<Instant>,
@@ -27,7 +27,7 @@ pub(crate) struct Run {
 }
 
 #[derive(Debug)]
-struct Rest {
+struct RunTail {
     /// Never empty. At least half of the capacity is used.
     messages: VecDeque<Message>,
     is_batch: bool,
@@ -45,7 +45,7 @@ impl Run {
     pub(crate) fn new(message: Message, rest: &[Message], status: Status) -> Self {
         Self {
             message,
-            rest: Rest::of(rest.to_vec().into()),
+            rest: RunTail::of(rest.to_vec().into()),
             status,
             deadline: None,
             origin: None,
@@ -95,7 +95,8 @@ impl Run {
         places.filter_map(move |place| Some((first.after(place), self.entry(place)?)))
     }
 
-    /// Keeps the first `count` messages, which are at least one and not all, and returns the others. Copies the smaller part.
+    /// Keeps the first `count` messages, and returns the others as a new run. Both parts must be non-empty. Only the smaller
+    /// part is copied.
     pub(super) fn split_off(&mut self, count: usize) -> Option<Self> {
         let mut kept = self.rest.take()?.messages;
         let mut later = if 2 * count <= kept.len() {
@@ -104,10 +105,10 @@ impl Run {
         } else {
             kept.split_off(count - 1)
         };
-        self.rest = Rest::of(kept);
+        self.rest = RunTail::of(kept);
         Some(Self {
             message: later.pop_front()?,
-            rest: Rest::of(later),
+            rest: RunTail::of(later),
             status: self.status.clone(),
             deadline: self.deadline,
             origin: None,
@@ -115,7 +116,7 @@ impl Run {
     }
 }
 
-impl Rest {
+impl RunTail {
     fn of(mut messages: VecDeque<Message>) -> Option<Box<Self>> {
         if messages.is_empty() {
             return None;

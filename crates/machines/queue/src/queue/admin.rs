@@ -69,7 +69,7 @@ impl Queue {
         let count = messages.len() as u64;
         messages.into_iter().for_each(|it| self.open_one(it));
         self.move_failed_cursor(cursor, is_at_end);
-        // Retention may have deleted copies, so the gauge restarts at the end of the topic.
+        // Retention may have deleted copies, so reset the gauge when the end of the failed topic is reached.
         self.totals.in_failed_topic = if is_at_end {
             0
         } else {
@@ -87,7 +87,8 @@ impl Queue {
         QueueReply::Count(failed.len() as u64 + core::mem::take(&mut self.totals.in_failed_topic))
     }
 
-    /// Skips the messages that the disposal does not apply to, so that a repeated request has no effect.
+    /// Redrives or discards individual messages. Skips those that the disposal does not apply to, so that a repeated request
+    /// has no effect.
     pub(super) fn dispose(
         &mut self,
         disposal: Disposal,
@@ -97,6 +98,7 @@ impl Queue {
         if self.chosen.len() + copies.len() > CHOSEN_COPIES_MAX {
             return Err(Error::TooManyChosen);
         }
+
         let mut count = 0;
         for number in open {
             match (disposal, self.open.get(*number).map(|it| it.status.state)) {
@@ -111,6 +113,7 @@ impl Queue {
             }
             count += 1;
         }
+
         for copy in copies {
             if self.chosen.insert((copy.partition, copy.offset)) {
                 if disposal == Disposal::Redrive {
@@ -121,6 +124,7 @@ impl Queue {
                 count += 1;
             }
         }
+
         Ok(QueueReply::Count(count))
     }
 
@@ -134,7 +138,8 @@ impl Queue {
         });
     }
 
-    /// A stored chosen copy before the cursor is harmless, so forgetting one needs no write.
+    /// Moves the cursor in the failed topic, and forgets the chosen copies before it. That needs no write, because a stored
+    /// entry before the cursor is harmless.
     fn move_failed_cursor(&mut self, cursor: Cursor, is_at_end: bool) {
         self.chosen.retain(|(id, offset)| {
             if id.topic == cursor.topic() {
@@ -155,7 +160,8 @@ impl Queue {
         Ok(QueueReply::Done)
     }
 
-    /// The queue may have read beyond `end` since the host looked it up. Those messages stay.
+    /// Discards the messages before `end` that are neither leased nor failed. The queue may have read beyond `end` since the
+    /// host looked it up, and those messages stay.
     pub(super) fn purge(&mut self, end: &Cursor) -> QueueReply {
         let is_pending =
             |status: &Status| !matches!(status.state, MessageState::Leased | MessageState::Failed);
@@ -205,7 +211,8 @@ impl Queue {
             if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < mark {
                 cursor.set(id.index, mark);
             }
-            // A message that was delivered here stays, because this queue's own mark may have passed over it.
+            // A message that this queue has delivered stays open. The mark may be this queue's own, which skips failed and
+            // waiting messages.
             self.close_before_if(id, mark, |status| status.serial == 0);
             self.open.cut_parked(id, mark, false);
         }

@@ -24,7 +24,8 @@ impl Queue {
             let result = self.answer(*first, count, verdict);
             results.resize(results.len() + count, result);
         }
-        // An unknown lease may come from this coordinator's successor. Only a write proves that there is none.
+        // An unknown lease may have been issued by a coordinator that has replaced this one. Only a successful write proves
+        // that none has.
         let is_unknown = |it: &_| matches!(it, Err(LeaseError::Invalid | LeaseError::Foreign));
         if results.iter().any(is_unknown) {
             self.storage.require_write();
@@ -32,7 +33,8 @@ impl Queue {
         QueueReply::Answered(results)
     }
 
-    /// Answers for `count` messages of one run, from that of `lease` on. Only an ack or an extension may name several.
+    /// Applies a verdict to `count` messages of one run, starting with the message of `lease`. Only an ack or an extension
+    /// may cover several messages.
     fn answer(&mut self, lease: Lease, count: usize, verdict: &Verdict) -> Result<(), LeaseError> {
         let number = lease.number;
         if lease.queue != self.definition.id {
@@ -46,12 +48,14 @@ impl Queue {
             Ordering::Greater => return Err(LeaseError::Invalid),
             Ordering::Equal => {}
         }
+
         if self.staged.contains_key(&number) {
             // A worker may still be extending the lease while its transaction runs.
             return matches!(verdict, Verdict::Extend { .. })
                 .then_some(())
                 .ok_or(LeaseError::Ended);
         }
+
         let is_being_copied =
             status.state == MessageState::Failed && self.definition.settings.failed_topic.is_some();
         match (verdict, status.state) {
@@ -89,10 +93,11 @@ impl Queue {
                 if !status.has_expired => {}
             _ => return Err(LeaseError::Ended),
         }
+
         Ok(())
     }
 
-    /// Accepts the repeat of an ack.
+    /// Handles a verdict for a message that is not open. Only the repeat of an ack succeeds.
     fn answer_closed(&self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
         if lease.number >= self.next {
             Err(LeaseError::Invalid)
@@ -154,7 +159,7 @@ impl Queue {
         }
     }
 
-    /// Makes a message ready after `delay`, or fails it after its last attempt. It keeps its key during the delay.
+    /// Makes a message ready after `delay`, or fails it after its last attempt. During the delay it keeps blocking its key.
     fn end_lease(
         &mut self,
         number: MessageNumber,

@@ -7,7 +7,7 @@ use sorted::SortedMap;
 use wire::Cursor;
 
 use super::{ChosenCopies, Cursors, Floors, Queue};
-use crate::loader::Stored;
+use crate::loader::StoredQueue;
 use crate::message::Status;
 use crate::record::{Change, Definition, Source};
 use crate::{
@@ -23,14 +23,14 @@ pub struct SavedQueue {
     totals: Totals,
     cursors: Cursors,
     /// Oldest first.
-    messages: Vec<Saved>,
+    messages: Vec<SavedMessage>,
     chosen: ChosenCopies,
     sharing: Option<ShareGroupConfig>,
     floors: Floors,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Saved {
+enum SavedMessage {
     Open(Message, Status),
     Parked(ParkedRange),
 }
@@ -61,16 +61,19 @@ impl Queue {
         }
     }
 
-    /// Gives the messages new numbers, so that no earlier lease names one of them. Waiting takes stay.
+    /// Replaces the state by a saved one. The messages get new numbers, so that no earlier lease refers to one of them.
+    /// Waiting takes stay.
     pub(super) fn restore(&mut self, saved: SavedQueue) -> Result<QueueReply, Error> {
         if self.definition.topic.is_some() && self.definition.topic != saved.topic {
             return Err(Error::WrongTopic);
         }
+
         let replaced = Vec::from_iter(self.open.iter().map(|(number, _)| number));
         replaced.into_iter().for_each(|it| self.close(it, false));
         for number in Vec::from_iter(self.open.parked().keys().copied()) {
             self.open.set_parked(number, None);
         }
+
         self.open.set_key_order(saved.settings.key_order);
         self.definition.topic = saved.topic;
         self.definition.settings = saved.settings;
@@ -79,9 +82,10 @@ impl Queue {
         self.chosen = saved.chosen;
         self.floors = saved.floors;
         self.set_sharing(saved.sharing);
+
         for saved in saved.messages {
             match saved {
-                Saved::Open(message, status) => {
+                SavedMessage::Open(message, status) => {
                     let is_waiting = status.state == MessageState::Waiting;
                     self.open.insert(self.next, message, status);
                     if is_waiting {
@@ -89,11 +93,12 @@ impl Queue {
                     }
                     self.next.0 += 1;
                 }
-                Saved::Parked(mut range) => self
+                SavedMessage::Parked(mut range) => self
                     .open
                     .set_parked(range.reserve(&mut self.next), Some(range)),
             }
         }
+
         self.storage.require_snapshot();
         Ok(QueueReply::Done)
     }
@@ -123,6 +128,7 @@ impl SavedQueue {
             let positions = Vec::from_iter(cursor.positions().iter().map(clamp));
             *cursor = new_id(topic).map_or_else(Cursor::awaiting, |id| Cursor::new(id, positions));
         }
+
         let moved = |id: PartitionId| {
             Some(PartitionId {
                 topic: new_id(id.topic)?,
@@ -130,10 +136,11 @@ impl SavedQueue {
             })
         };
         self.messages.retain_mut(|saved| {
-            let (Saved::Open(Message { partition, .. }, _)
-            | Saved::Parked(ParkedRange { partition, .. })) = saved;
+            let (SavedMessage::Open(Message { partition, .. }, _)
+            | SavedMessage::Parked(ParkedRange { partition, .. })) = saved;
             moved(*partition).inspect(|id| *partition = *id).is_some()
         });
+
         self.chosen = self
             .chosen
             .iter()
@@ -156,7 +163,7 @@ impl SavedQueue {
             || self
                 .messages
                 .iter()
-                .any(|it| matches!(it, Saved::Parked(_)))
+                .any(|it| matches!(it, SavedMessage::Parked(_)))
     }
 
     /// Returns the state as the records of a snapshot.
@@ -166,21 +173,23 @@ impl SavedQueue {
             topic: self.topic.clone(),
             settings: self.settings.clone(),
         };
+
         let mut next = MessageNumber::default();
         let totals = self.totals;
         let mut messages = Vec::new();
         for saved in self.messages.iter().cloned() {
             match saved {
-                Saved::Open(message, status) => {
+                SavedMessage::Open(message, status) => {
                     messages.push(Change::Opened(next, message));
                     messages.extend((status.serial > 0).then_some(Change::Status(next, status)));
                     next.0 += 1;
                 }
-                Saved::Parked(mut range) => {
+                SavedMessage::Parked(mut range) => {
                     messages.push(Change::Parked(range.reserve(&mut next), Some(range)));
                 }
             }
         }
+
         let mut changes = alloc::vec![
             Change::Definition(definition.into()),
             Change::Counters { next, totals }
@@ -193,6 +202,7 @@ impl SavedQueue {
             let cursor = self.cursors.of(source);
             super::storage::write_cursor(source, cursor, &mut Cursor::awaiting(), &mut changes);
         }
+
         Record::split(1, true, changes)
     }
 
@@ -200,7 +210,7 @@ impl SavedQueue {
     pub fn from_records(records: Vec<Record>) -> Option<Self> {
         let mut loader = crate::Loader::default();
         records.into_iter().for_each(|it| loader.apply(it));
-        let stored: Stored = loader.into_stored()?;
+        let stored: StoredQueue = loader.into_stored()?;
         Some(Self {
             topic: stored.definition.topic,
             settings: stored.definition.settings,
@@ -217,12 +227,13 @@ impl SavedQueue {
 fn in_order(
     open: impl Iterator<Item = (MessageNumber, (Message, Status))>,
     parked: &SortedMap<MessageNumber, ParkedRange>,
-) -> Vec<Saved> {
-    let open = open.map(|(number, (message, status))| (number, Saved::Open(message, status)));
+) -> Vec<SavedMessage> {
+    let open =
+        open.map(|(number, (message, status))| (number, SavedMessage::Open(message, status)));
     let next = MessageNumber::default();
     let parked = parked
         .iter()
-        .map(|(number, it)| (*number, Saved::Parked(ParkedRange { next, ..*it })));
+        .map(|(number, it)| (*number, SavedMessage::Parked(ParkedRange { next, ..*it })));
     SortedMap::from_iter(open.chain(parked))
         .into_values()
         .collect()

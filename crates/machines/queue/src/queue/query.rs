@@ -114,7 +114,7 @@ impl Queue {
         self.open.counts_by_partition()
     }
 
-    /// Returns an upper bound on the memory of reasons, consumer names, and the remains of closed messages.
+    /// Returns an upper bound on the memory of failure reasons, consumer names, and the entries kept for closed messages.
     pub fn status_bytes(&self) -> usize {
         self.open.status_bytes() + (self.superseded.len() + self.chosen.len()) * SMALL_ENTRY_BYTES
     }
@@ -145,7 +145,7 @@ impl Queue {
         self.deliverable() >= READ_AHEAD || self.open.ready_bytes() >= READ_AHEAD_BYTES
     }
 
-    /// Returns the room that reading ahead leaves free, so that a backlog cannot keep redriven copies out.
+    /// Returns the capacity that reading ahead leaves free, so that a backlog cannot block a redrive.
     fn room_for_redrive(&self) -> usize {
         let shared = match self.deliverable() {
             0 => self.room(),
@@ -159,9 +159,9 @@ impl Queue {
         self.marks(self.open.first_offsets())
     }
 
-    /// Like [`Self::done_before`], but passes over messages that have failed or wait for a retry. They can stay open for
-    /// days, and another coordinator would repeat all later ones. This queue remains responsible for them, so its state
-    /// must be durable. The search starts at the `known` marks.
+    /// Like [`Self::done_before`], but also counts messages that have failed or wait for a retry. Such messages can stay
+    /// open for days, and another coordinator would otherwise repeat all later ones. This queue remains responsible for
+    /// them, so its state must be durable. The search starts at the `known` marks.
     pub fn attempted_before(
         &self,
         known: &SortedMap<PartitionId, Offset>,

@@ -1,4 +1,4 @@
-//! The leases that share consumers hold through a session at a node, and their release when either is gone.
+//! The leases that share consumers hold through a session at a node. They are released when the member or the node is gone.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ impl Queue {
         sessions
     }
 
-    /// Ends the leases of these sessions as if they had expired. Staged acks keep theirs.
+    /// Ends the leases of these sessions as if they had expired. Leases whose acks are staged stay.
     pub(super) fn abandon(&mut self, sessions: &SortedSet<SessionId>) {
         let takes = self.takes_of_sessions();
         let takes = takes.filter(|(_, session)| sessions.contains(session));

@@ -24,7 +24,7 @@ impl Queue {
         self.sharing.as_ref()
     }
 
-    /// Returns the offsets at which the queue begins partitions of successors.
+    /// Returns the offsets at which the queue will start in the partitions of successor topics.
     pub fn floors(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
         self.floors.iter().map(|(id, at)| (*id, *at))
     }
@@ -56,8 +56,8 @@ impl Queue {
         wanted.filter(|it| self.open.may_lock(*it)).collect()
     }
 
-    /// Keeps `count` messages together that were just found, because the host has them as one stored batch. Returns the number
-    /// of the first, unless some were not opened or are ordered by key. The mark is not stored.
+    /// Keeps `count` newly found messages together, because the host has them as one stored batch. Returns the number of the
+    /// first message, or `None` if some were not opened or are ordered by key. The mark is not stored.
     pub fn mark_batch(
         &mut self,
         partition: PartitionId,
@@ -96,7 +96,7 @@ impl Queue {
         Ok(QueueReply::Done)
     }
 
-    /// Removes the messages below their floors from those that were just found, and moves the cursor past the others.
+    /// Removes the messages below their partition's floor from `found`, and raises the cursor to the floors.
     pub(super) fn apply_floors(&mut self, found: &mut Vec<Message>) {
         if self.floors.is_empty() {
             return;
@@ -111,7 +111,7 @@ impl Queue {
         }
     }
 
-    /// Gives up the oldest failed messages of a queue that has too many.
+    /// Discards the oldest failed messages of a queue that has too many.
     pub(super) fn cap_failed(&mut self) {
         let kept = FAILED_KEPT_MAX.min(self.definition.settings.max_open / 2);
         let excess = self.open.counts().failed.saturating_sub(kept.into());
@@ -123,7 +123,8 @@ impl Queue {
         }
     }
 
-    /// Closes failed messages whose records are deleted. They do not count as lost, because the queue may give them up.
+    /// Closes failed messages whose records are deleted. They do not count as lost, because the queue may discard failed
+    /// messages anyway.
     pub(super) fn forget_failed_before(&mut self, partition: PartitionId, end: Offset) {
         if self.caps_failed() {
             self.close_before_if(partition, end, |status| {

@@ -8,7 +8,8 @@ use model::Instant;
 /// The time for which a worker that was served counts as about to take again.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The workers that are between two takes. Without them, the first to return would get all that has arrived since.
+/// The workers that are between two takes. If they were not counted, the first worker to return would get all the messages
+/// that have arrived since.
 ///
 /// They only make takes smaller. No message is held back for them, so a slow worker delays no other.
 #[derive(Debug, Default)]
@@ -28,7 +29,7 @@ impl ReturningWorkers {
         self.served_at.push_back(now);
     }
 
-    /// Removes the latest entry, so that those of departed workers expire even while the others keep taking.
+    /// Removes the newest entry, so that the entries of departed workers expire even while other workers keep taking.
     pub(super) fn on_take(&mut self) {
         self.served_at.pop_back();
     }

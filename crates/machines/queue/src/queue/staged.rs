@@ -39,7 +39,8 @@ impl Queue {
         QueueReply::Answered(results)
     }
 
-    /// Also gives up the acks that earlier transactions of the producer have staged after their ends.
+    /// Applies or drops a transaction's staged acks. Also drops any acks that the producer's earlier transactions staged
+    /// after they had ended.
     pub(super) fn end_transaction(
         &mut self,
         transaction: Transaction,

@@ -18,7 +18,8 @@ use crate::{
     ShareGroupConfig,
 };
 
-/// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
+/// The number of open messages that delay the snapshot after a failed write by 1 ms. The cost of a snapshot grows with the
+/// open messages, and so does the delay.
 const MESSAGES_PER_RETRY_MS: u64 = 500;
 
 type Reply = (CallId, QueueReply);
@@ -29,19 +30,20 @@ pub(super) struct Storage {
     write: u64,
     written_next: MessageNumber,
     written_cursors: Cursors,
-    due: Due,
+    due: RequiredWrite,
     /// The replies that wait for the write in flight; `None` if there is no such write.
     in_flight: Option<Vec<Reply>>,
     /// The replies that wait for the next write.
     held: Vec<Reply>,
-    /// The earliest time of the write after a failed one. Only a request causes it, so a full disk is not retried in a loop.
+    /// The earliest time for the next write after a failed one. Only a request triggers that write, so a full disk is not
+    /// retried in a loop.
     retry_at: Option<Instant>,
     is_deleted: bool,
 }
 
 /// The write that is needed even if no message has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Due {
+enum RequiredWrite {
     Nothing,
     /// A delta that includes the definition.
     Delta,
@@ -60,9 +62,9 @@ impl Storage {
             written_next: next,
             written_cursors: cursors,
             due: if needs_snapshot {
-                Due::Snapshot
+                RequiredWrite::Snapshot
             } else {
-                Due::Nothing
+                RequiredWrite::Nothing
             },
             in_flight: None,
             held: Vec::new(),
@@ -80,11 +82,11 @@ impl Storage {
     }
 
     pub(super) fn require_write(&mut self) {
-        self.due = self.due.max(Due::Delta);
+        self.due = self.due.max(RequiredWrite::Delta);
     }
 
     pub(super) const fn require_snapshot(&mut self) {
-        self.due = Due::Snapshot;
+        self.due = RequiredWrite::Snapshot;
     }
 
     pub(super) fn delete(&mut self) {
@@ -107,11 +109,11 @@ impl Queue {
         }
         storage.retry_at = None;
         let held = core::mem::take(&mut storage.held);
-        if storage.due == Due::Nothing && !self.open.has_changes() {
+        if storage.due == RequiredWrite::Nothing && !self.open.has_changes() {
             return self.confirm(held);
         }
         storage.in_flight = Some(held);
-        let due = core::mem::replace(&mut storage.due, Due::Nothing);
+        let due = core::mem::replace(&mut storage.due, RequiredWrite::Nothing);
         let changed = self.open.take_changed();
         let output = if self.storage.is_deleted {
             Output::Erase
@@ -129,7 +131,8 @@ impl Queue {
         let delay = Duration::from_millis(self.open.len() as u64 / MESSAGES_PER_RETRY_MS);
         self.storage.retry_at = Some(self.now.after(delay));
         self.storage.require_snapshot();
-        // A deletion that is still held gets a write of its own.
+        // If the failed write was the deletion, the queue stays. A deletion whose reply is still held gets a write of its
+        // own.
         self.storage.is_deleted &= !self.storage.held.is_empty();
         for (token, answer) in replies {
             if let QueueReply::Leased(grants) = answer {
@@ -144,7 +147,7 @@ impl Queue {
     fn confirm(&mut self, replies: Vec<Reply>) {
         for (token, mut answer) in replies {
             if let QueueReply::Leased(grants) = &mut answer {
-                // The grants have all messages of each run that they name, in order.
+                // For each run that the grants cover, they contain all its messages, in order.
                 let mut rest_of_run = 0;
                 let mut is_live = false;
                 grants.retain(|GrantedLease { lease, .. }| {
@@ -163,14 +166,19 @@ impl Queue {
         }
     }
 
-    fn next_write(&mut self, due: Due, mut changed: Vec<Range<MessageNumber>>) -> Vec<Record> {
-        let is_snapshot = due == Due::Snapshot;
+    fn next_write(
+        &mut self,
+        due: RequiredWrite,
+        mut changed: Vec<Range<MessageNumber>>,
+    ) -> Vec<Record> {
+        let is_snapshot = due == RequiredWrite::Snapshot;
         let mut changes = Vec::new();
         let (mut ranges, mut unparked) = self.open.take_parking_changes();
-        if due != Due::Nothing {
+        if due != RequiredWrite::Nothing {
             changes.push(Change::Definition(Arc::new(self.definition.clone())));
             changes.extend(self.sharing.iter().flat_map(ShareGroupConfig::changes));
         }
+
         if is_snapshot {
             self.storage.written_next = MessageNumber::default();
             self.storage.written_cursors = Cursors::default();
@@ -184,7 +192,8 @@ impl Queue {
             changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
             changes.extend(self.superseded.entries());
         }
-        // A write that closes many messages lacks the entries that are forgotten already.
+
+        // Always write the horizon: if this write closes many messages, some of their entries are already forgotten.
         changes.extend(self.superseded.horizon());
         changes.push(Change::Counters {
             next: self.next,
@@ -192,10 +201,12 @@ impl Queue {
         });
         let parked = |number| Change::Parked(number, self.open.parked().get(&number).copied());
         changes.extend(ranges.into_iter().map(parked));
+
         let mut changes = Changes {
             list: changes,
             has_runs: self.sharing.is_some(),
         };
+
         let written = core::mem::replace(&mut self.storage.written_next, self.next);
         unparked.retain(|it| *it < written);
         let unparked = unparked
@@ -207,10 +218,12 @@ impl Queue {
         for numbers in changed {
             self.add_states(numbers, &mut changes);
         }
+
         for source in [Source::Topic, Source::FailedTopic] {
             let written = self.storage.written_cursors.of_mut(source);
             write_cursor(source, self.cursors.of(source), written, &mut changes.list);
         }
+
         self.storage.write += 1;
         Record::split(self.storage.write, is_snapshot, changes.list)
     }

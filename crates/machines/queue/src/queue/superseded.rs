@@ -1,7 +1,7 @@
 //! Distinguishes a repeated ack from a late one after its message has closed.
 //!
 //! Most messages are acknowledged with their only lease, and need no entry. The number of entries is bounded, so the queue
-//! also keeps a *horizon*, up to which a missing entry proves nothing.
+//! also keeps a *horizon*. For messages up to the horizon, a missing entry may simply have been forgotten.
 
 use alloc::collections::VecDeque;
 use core::ops::Range;
@@ -12,11 +12,11 @@ use crate::record::Change;
 use crate::{Lease, MessageNumber};
 
 const ENTRIES_MAX: usize = 4096;
-/// The serial with which the horizon is stored. It voids no lease, so a release without horizons ignores it.
+/// The serial that marks a stored entry as the horizon. It invalidates no lease, so a release without horizons ignores it.
 const HORIZON_SERIAL: u32 = 0;
 
 #[derive(Debug, Default)]
-pub(crate) struct Superseded {
+pub(crate) struct SupersededLeases {
     /// The lowest valid serial of recently closed messages.
     valid: SortedMap<MessageNumber, u32>,
     /// The keys of `valid`, in the order in which their messages closed.
@@ -25,7 +25,7 @@ pub(crate) struct Superseded {
     horizon: Option<MessageNumber>,
 }
 
-impl Superseded {
+impl SupersededLeases {
     pub(super) fn len(&self) -> usize {
         self.valid.len()
     }
@@ -47,7 +47,8 @@ impl Superseded {
         is_acked: bool,
     ) {
         let valid = latest.saturating_add((!is_acked).into());
-        // The horizon can pass a slow message right after its ack, which must still be repeatable.
+        // Also keep an entry for an acked message that the horizon may soon pass. Without one, a repeat of its ack would be
+        // refused.
         let highest = self.valid.keys().next_back().copied().max(self.horizon);
         let numbers = (0..count).map(|it| first.after(it));
         for number in numbers.take_while(|it| valid > 1 || is_acked && Some(*it) < highest) {

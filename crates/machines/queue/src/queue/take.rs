@@ -53,7 +53,7 @@ impl Queue {
         if self.definition.settings.paused || self.takes.is_empty() {
             return;
         }
-        // Takes that have selected nothing need no second look until something changes.
+        // Takes that found nothing to lease need not be checked again until a message becomes ready.
         let has_new_ready = self.open.take_has_new_ready();
         let mut next = match (self.first_unserved.take(), has_new_ready) {
             (_, true) => CallId(0),
@@ -81,7 +81,8 @@ impl Queue {
         !self.definition.settings.paused && self.open.oldest_lane(selection).is_some()
     }
 
-    /// Gives leases back, and lets only the takes that select these partitions have their messages.
+    /// Gives leases back, and records each message's partition, so that only takes that select that partition get the
+    /// message.
     pub(super) fn reroute(&mut self, misrouted: Vec<(Lease, PartitionId)>) {
         for (lease, origin) in misrouted {
             self.open
@@ -121,6 +122,7 @@ impl Queue {
         let selection = take.selection.as_ref();
         let mut bytes_left =
             selection.map_or(TAKE_BYTES_MAX, |it| it.max_bytes.min(TAKE_BYTES_MAX));
+
         let mut grants = Vec::new();
         let mut lane = None;
         while grants.len() < take.max
@@ -132,6 +134,7 @@ impl Queue {
             if (is_alone || count == 0) && !grants.is_empty() {
                 break;
             }
+
             self.open
                 .update_run(first, count.max(1), |Run { status, .. }| {
                     debug_assert_eq!(
@@ -147,16 +150,18 @@ impl Queue {
                     status.has_expired = false;
                 });
             self.grant(first, &mut grants);
+
             // The first message may exceed the limit on bytes, but no other may follow it.
             if is_alone || count == 0 {
                 break;
             }
         }
+
         grants
     }
 
-    /// Returns true if a message must be leased alone, because its earlier attempts may have failed for another one that
-    /// crashed the worker.
+    /// Returns true if a message is about to get its last retry. It is then leased alone, because its earlier attempts may
+    /// have failed only because another message crashed the worker.
     fn is_last_retry(&self, run: &Run) -> bool {
         let attempts = run.status.attempts;
         attempts > 0 && attempts.saturating_add(1) >= self.definition.settings.max_attempts
@@ -190,7 +195,8 @@ impl Queue {
 }
 
 impl TakeRequest {
-    /// Returns the number of a run's messages that the take gets, when it has `granted` others and may lock `locks` more.
+    /// Returns the number of a run's messages that the take gets. It already has `granted` messages, and the partition
+    /// allows `locks` more leases.
     fn share_of(&self, run: &Run, granted: usize, locks: usize, bytes_left: &mut usize) -> usize {
         let selection = self.selection.as_ref().filter(|_| run.is_batch());
         let max_with_batch = selection.map_or(0, |it| it.max_with_batch);

@@ -11,10 +11,11 @@ use super::Queue;
 use crate::Error;
 
 impl Queue {
-    /// Leaves no mention of the users, except in leases whose acks are staged.
+    /// Refuses the users' waiting takes and releases their leases. Afterwards only leases whose acks are staged refer to the
+    /// users.
     pub(super) fn release_users(&mut self, users: &SortedSet<String>) {
         let is_deleted = |user: Option<&Arc<str>>| user.is_some_and(|it| users.contains(&**it));
-        // Their nodes may not know of the deletion yet, so these takes would get the released messages.
+        // Refuse the takes first. Their nodes may not know of the deletion yet, so they would get the released messages.
         let takes = self.takes.iter();
         let takes = takes.filter(|(_, it)| is_deleted(it.user.as_ref()));
         for token in Vec::from_iter(takes.map(|(token, _)| *token)) {

@@ -1,4 +1,4 @@
-//! Collects the changes of a write. Those of consecutive messages share one change, which is a *run*.
+//! Collects the changes of a write. Changes of consecutive messages are merged into one change, called a *run*.
 
 use alloc::vec;
 use alloc::vec::Vec;
