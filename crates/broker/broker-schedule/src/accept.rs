@@ -17,10 +17,11 @@ use model::{Header, PartitionIndex, Record, TopicName};
 use wire::BatchBuilder;
 
 use super::Scheduler;
-use super::time::Bounds;
+use super::time::TimeBounds;
 
 const DELAY_MAX: Duration = Duration::from_secs(DELAY_DAYS_MAX * 24 * 3600);
-/// Today's times in seconds. As milliseconds they lie in 1970, and would deliver a message at once.
+/// The range of present-day Unix times in seconds. Read as milliseconds, such a time lies in 1970, and would deliver a
+/// message at once.
 const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// Leaves room in the largest batch for the other fields of an entry, and for the wider lengths of its headers.
 const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX - 16 * 1024;
@@ -38,11 +39,13 @@ impl Scheduler {
         if messages.is_empty() {
             return Err(PublishError::Empty.into());
         }
+
         let topic = self.topics.topic_to_publish(name, permit).await?;
         if let Some(principal) = permit.principal() {
             let records = messages.iter_mut().map(|it| &mut it.record);
             self.publish.stamp(&topic, principal.user(), records);
         }
+
         let is_local = match (topic.needs_leaders(), acks) {
             (true, Acks::Copies(_)) => {
                 return Err(TopicError::Setting(InvalidSetting::CopiesWithoutGossip).into());
@@ -54,10 +57,12 @@ impl Scheduler {
         if !is_local && self.topics.is_provisional(topic.id) {
             return Err(TopicError::Unavailable(Outage::NoMajority).into());
         }
+
         let now = self.clock.for_acceptance().await;
         let now = now.ok_or(TopicError::Unavailable(Outage::ClocksUnknown))?;
         let random: [u8; 12] = self.node.random_bytes();
         let prefix: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+
         let numbered = messages.into_iter().zip(0_u32..);
         let checked = numbered.map(|(message, number)| {
             self.check(&topic, message, now, || {
@@ -68,7 +73,7 @@ impl Scheduler {
         self.store_all(&topic, checked, is_local).await
     }
 
-    /// Stores the messages of a backup in `__scheduled`. Those that wait there already are skipped.
+    /// Stores the messages of a backup in `__scheduled`. Skips those that are already waiting there.
     pub async fn restore(
         &self,
         topic: &Topic,
@@ -81,7 +86,7 @@ impl Scheduler {
         &self,
         topic: &Topic,
         message: DelayedMessage,
-        now: Bounds,
+        now: TimeBounds,
         new_id: impl FnOnce() -> String,
     ) -> Result<ScheduledMessage, ScheduleError> {
         let DelayedMessage {
@@ -97,6 +102,7 @@ impl Scheduler {
             DeliveryTime::At(time) if time <= now.latest.after(DELAY_MAX) => time.max(now.earliest),
             DeliveryTime::After(_) | DeliveryTime::At(_) => return Err(ScheduleError::TooFar),
         };
+
         let id = take_id(&mut record)?.unwrap_or_else(new_id);
         let message = ScheduledMessage {
             partition: self.check_partition(topic, partition)?,
@@ -104,9 +110,10 @@ impl Scheduler {
             deliver_at,
             record,
         };
+
+        // Build the batch of the later publish only to check that the message fits in it.
         let record = to_publish(&message);
-        let max = topic.max_message_bytes();
-        let max = max.min(MESSAGE_BYTES_MAX);
+        let max = topic.max_message_bytes().min(MESSAGE_BYTES_MAX);
         let mut batch = BatchBuilder::with_capacity(deliver_at, record.size() + 64, max);
         batch.push(&record).map_err(|error| unfit(error, max))?;
         Ok(message)
@@ -142,8 +149,8 @@ impl Scheduler {
         is_local: bool,
     ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
         let target = self.target_of(topic);
-        let of = messages.len();
-        let mut receipts = Vec::with_capacity(of);
+        let total = messages.len();
+        let mut receipts = Vec::with_capacity(total);
         let mut rest = messages.into_iter().peekable();
         while rest.peek().is_some() {
             let mut part = Vec::new();
@@ -154,18 +161,20 @@ impl Scheduler {
                 bytes += message.size();
                 part.push(message);
             }
+
             match self.store(&target, part, is_local, false).await {
                 Ok(stored) => receipts.extend(stored),
                 Err(error) if receipts.is_empty() => return Err(error),
                 Err(error) => {
                     return Err(ScheduleError::Publish(PublishError::Partial {
                         acknowledged: receipts.len(),
-                        of,
+                        of: total,
                         cause: error.to_string(),
                     }));
                 }
             }
         }
+
         Ok(receipts)
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps a log of scheduled messages at about twice the size of its waiting messages.
 //!
-//! Compaction reads the oldest entries, appends those that still count, and deletes the part that it has read. It works
-//! in small steps, so that other writes continue. A crash in between leaves only harmless repetitions.
+//! Compaction reads the oldest entries, appends the live ones again, and deletes the part that it has read. It works in
+//! small steps, so that other writes continue. A crash in between leaves only harmless duplicates.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -35,17 +35,19 @@ impl Shard {
         }
     }
 
-    /// Advances `start`, before which no entry counts any more.
+    /// Runs one pass of compaction, and advances `start`. All entries before `start` are obsolete.
     async fn compact_once(&self, start: &mut Offset) -> Result<(), String> {
         for _ in 0..CHUNKS_PER_PASS {
             let Some(end) = self.end_if_wasteful(*start, 0) else {
                 break;
             };
+
             let chunk = self.log.stored.read_chunk(*start..end).await;
             let chunk = chunk.map_err(|error| error.to_string())?;
             let records = chunk.records.into_iter();
             let entries = records.map(|(offset, record)| Ok((offset, decode(record)?.0)));
             let entries: Vec<(Offset, Entry)> = entries.collect::<Result<_, String>>()?;
+
             // This also waits for earlier writes, such as the removals that made the other entries obsolete.
             let copied = self.change(|index| {
                 let entries = entries.into_iter();
@@ -53,6 +55,7 @@ impl Shard {
                 kept.collect()
             });
             copied.await.map_err(|error| error.to_string())?;
+
             *start = chunk.next;
             let mut state = self.state.lock();
             state.log_bytes = if *start >= state.next {
@@ -61,6 +64,7 @@ impl Shard {
                 state.log_bytes.saturating_sub(chunk.bytes)
             };
         }
+
         let _no_reads = self.deleting.write().await;
         self.log.stored.delete_before(*start).await
     }
@@ -73,7 +77,7 @@ impl Shard {
     }
 }
 
-/// Returns the entry to append before the one at `offset` may be deleted, if any.
+/// Returns the entry that must be appended before the entry at `offset` may be deleted, if any.
 fn to_keep(index: &Index, offset: Offset, entry: Entry) -> Option<Entry> {
     let Entry::Release { target, .. } = entry else {
         return index.is_waiting(offset, &entry).then_some(entry);

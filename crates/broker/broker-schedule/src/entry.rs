@@ -17,7 +17,7 @@ const FRAMING_BYTES: u64 = 80;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
-    /// A message waits. Compaction repeats the entry unchanged.
+    /// Adds a waiting message. Compaction copies the entry unchanged.
     Add {
         target: TargetTopic,
         sequence: u64,
@@ -37,7 +37,7 @@ pub enum Entry {
     Discard { topic: TopicId },
 }
 
-/// The facts that remove a message from the index without reading it again.
+/// The fields that are needed to remove a message from the index without reading it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredMessageRef {
     pub(super) position: SchedulePosition,
@@ -46,7 +46,7 @@ pub struct StoredMessageRef {
     pub(super) size: u64,
 }
 
-/// Messages that may have been published. It ends when all of them are removed.
+/// A set of messages that may have been published. The release ends when all of them are removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     /// Sorted.
@@ -54,7 +54,7 @@ pub struct Release {
     pub(super) ends: TopicEndOffsets,
 }
 
-/// The end offsets of some partitions at one moment. Messages that were published to them later lie above.
+/// The end offsets of some partitions at one moment. Messages that were published later lie at or after these offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicEndOffsets {
     pub(super) topic: TopicId,
@@ -62,21 +62,21 @@ pub struct TopicEndOffsets {
 }
 
 #[derive(Debug)]
-struct Stored;
+struct EntryFormat;
 
-impl Format for Stored {
+impl Format for EntryFormat {
     const NAME: &str = "the log of scheduled messages";
 }
 
 impl Entry {
     pub fn encode(&self) -> Bytes {
-        let mut out = Writer::<Stored>::with_capacity(128);
+        let mut out = Writer::<EntryFormat>::with_capacity(128);
         out.u8(VERSION).put(self).finish().into()
     }
 
     /// Copies the bytes, so that the entry does not keep a whole read buffer alive.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Reader::<Stored>::new(bytes).version(VERSION)?.last()
+        Reader::<EntryFormat>::new(bytes).version(VERSION)?.last()
     }
 }
 
@@ -98,7 +98,7 @@ pub fn reread_scheduled(bytes: &[u8]) -> Option<Bytes> {
     Entry::decode(bytes).ok().map(|entry| entry.encode())
 }
 
-wire::coded! { Stored:
+wire::coded! { EntryFormat:
     enum Entry {
         1 => Add { target, sequence, message },
         2 => Remove { topic, messages },

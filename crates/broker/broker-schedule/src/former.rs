@@ -1,4 +1,4 @@
-//! Takes over the delayed messages that this node had as a member of a cluster which was lost.
+//! Takes over the delayed messages that this node stored while it was a member of a cluster that has since been lost.
 
 use std::sync::Arc;
 
@@ -31,6 +31,8 @@ impl Scheduler {
             log: LOCAL_LOG,
             offsets: bounds.start..bounds.end,
         };
+
+        // The first pass builds the index, which tells the second pass which messages are still waiting.
         let mut index = Index::default();
         let mut unread = range.clone();
         while let Some(entries) = self.next_entries(&mut unread).await? {
@@ -38,6 +40,7 @@ impl Scheduler {
                 index.apply(offset, &entry, 0);
             }
         }
+
         while let Some(entries) = self.next_entries(&mut range).await? {
             let mut by_topic = SortedMap::<TopicName, Vec<_>>::new();
             for (offset, entry) in entries {
@@ -49,6 +52,7 @@ impl Scheduler {
                     by_topic.entry(target.name).or_default().push(message);
                 }
             }
+
             for (name, messages) in by_topic {
                 let topic = topic_of(name).await.map_err(|it| it.to_string())?;
                 self.restore(&topic, messages)
@@ -56,6 +60,7 @@ impl Scheduler {
                     .map_err(|it| it.to_string())?;
             }
         }
+
         Ok(())
     }
 

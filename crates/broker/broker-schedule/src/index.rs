@@ -30,7 +30,7 @@ pub(super) struct TopicIndex {
     /// Keyed by a hash of the id, so a match must be confirmed on disk.
     by_id: SortedSet<(u64, Offset)>,
     message_bytes: u64,
-    /// The size of the largest message since the topic last had none.
+    /// The size of the largest message since the topic was last empty.
     pub(super) largest: u64,
     /// The unfinished release, with the offset of its entry.
     pub(super) release: Option<(Release, Offset)>,
@@ -251,7 +251,7 @@ impl TopicIndex {
         if self.by_time.is_empty() {
             self.message_bytes = 0;
         }
-        // Test first: a cancellation never touches the release, and must not cost a pass over it.
+        // Check first, because a cancellation never affects the release, and must not cost a pass over its positions.
         if messages.iter().any(|it| self.is_released(it.position)) {
             let removed: HashSet<SchedulePosition> =
                 messages.iter().map(|it| it.position).collect();

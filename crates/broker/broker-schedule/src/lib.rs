@@ -134,7 +134,7 @@ impl Scheduler {
         })
     }
 
-    /// Records for a drain whether the local log may have messages. Returns the previous value.
+    /// Records whether the local log may have messages, which a drain of this node checks. Returns the previous value.
     fn set_holds_messages(&self, holds: bool) -> bool {
         self.gossip.holds_scheduled.swap(holds, Ordering::SeqCst)
     }

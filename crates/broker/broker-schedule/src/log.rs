@@ -52,8 +52,8 @@ impl Log {
         self.stored.replica().is_none()
     }
 
-    /// Fails if a write is known to be unable to commit, so that the index stays in step with the log. The log may use the
-    /// disk's headroom, which [`Scheduler`] denies to new messages.
+    /// Fails if it is already known that a write could not commit, so that the index stays in step with the log. The log may
+    /// use the disk's headroom; it is [`Scheduler`] that refuses new messages when the disk is full.
     pub(super) fn check_writable(&self) -> Result<(), PublishError> {
         if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());

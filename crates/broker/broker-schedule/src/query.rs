@@ -19,18 +19,18 @@ const CONCURRENT_CALLS_MAX: usize = 8;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// A node's local log, or `None` for `__scheduled`.
-type Holder = Option<NodeId>;
+type LogLocation = Option<NodeId>;
 
 /// A message's place in a list. Sequence numbers count per log, so the holder breaks ties.
-type Place = (SchedulePosition, Holder);
+type ListPosition = (SchedulePosition, LogLocation);
 
 /// The pages of several logs, merged as they arrive.
 #[derive(Default)]
-struct Merge {
-    messages: SortedMap<Place, ScheduledMessage>,
+struct MergedPages {
+    messages: SortedMap<ListPosition, ScheduledMessage>,
     total: u64,
-    /// The place after which some messages are missing.
-    complete_until: Option<Place>,
+    /// The last place up to which the merged list is complete. Later messages may be missing.
+    complete_until: Option<ListPosition>,
 }
 
 impl Scheduler {
@@ -43,8 +43,10 @@ impl Scheduler {
         if !(1..=SCHEDULED_PAGE_MAX).contains(&max) {
             return Err(ScheduleError::PageSize);
         }
-        let after = after.map(|text| parse_place(text).ok_or(ScheduleError::InvalidPage));
-        let after = after.transpose()?;
+        let after = after
+            .map(|text| parse_place(text).ok_or(ScheduleError::InvalidPage))
+            .transpose()?;
+
         let topic = self.topics.find_topic(name).await?;
         let target = &self.target_of(&topic);
         let topic = &*topic;
@@ -61,7 +63,8 @@ impl Scheduler {
             (holder, self.ask(holder, topic, target, operation).await)
         });
         let mut pages = pages.run_in_order(CONCURRENT_CALLS_MAX);
-        let mut merge = Merge::default();
+
+        let mut merge = MergedPages::default();
         let mut is_incomplete = false;
         while let Some((holder, page)) = pages.next().await {
             match page {
@@ -70,6 +73,7 @@ impl Scheduler {
                 Err(_) => is_incomplete = true,
             }
         }
+
         Ok(ScheduledPage {
             messages: merge.messages.into_values().collect(),
             total: merge.total,
@@ -83,28 +87,35 @@ impl Scheduler {
         if id.len() > ID_BYTES_MAX {
             return Err(ScheduleError::Unknown);
         }
+
         let target = &self.target_of(&topic);
         let topic = &*topic;
         let ask = |holder| {
             let id = id.to_owned();
             self.ask(holder, topic, target, ScheduleOperation::Cancel { id })
         };
+
         let catalog = self.node.catalog();
-        let is_away =
-            |holder: &Holder| holder.is_some_and(|it| catalog.is_edge(it) && !self.node.is_up(it));
+        let is_away = |holder: &LogLocation| {
+            holder.is_some_and(|it| catalog.is_edge(it) && !self.node.is_up(it))
+        };
         let (away, present): (Vec<_>, Vec<_>) =
             self.nodes_holding(topic).into_iter().partition(is_away);
         let local = stream::iter(present).map(ask);
         let mut outcomes: Vec<_> = local.run_in_order(CONCURRENT_CALLS_MAX).collect().await;
-        // Last, because messages move from the local logs to `__scheduled`.
+
+        // Ask `__scheduled` last, because messages move there from the local logs.
         outcomes.push(ask(None).await);
         let is_cancelled = outcomes.iter().any(Result::is_ok);
         // An edge node that is away matters only if the message is nowhere else.
         if let Some(edge) = away.first().filter(|_| !is_cancelled) {
             outcomes.push(ask(*edge).await);
         }
-        let errors = outcomes.into_iter().filter_map(Result::err);
-        let errors = errors.filter(|error| *error != ScheduleError::Unknown);
+
+        let errors = outcomes
+            .into_iter()
+            .filter_map(Result::err)
+            .filter(|error| *error != ScheduleError::Unknown);
         match errors.min_by_key(|error| *error != ScheduleError::Delivering) {
             None if is_cancelled => Ok(()),
             None => Err(ScheduleError::Unknown),
@@ -119,7 +130,7 @@ impl Scheduler {
     }
 
     /// Returns the nodes whose local logs may hold messages of a topic: all, if it is or was a gossip topic.
-    fn nodes_holding(&self, topic: &Topic) -> Vec<Holder> {
+    fn nodes_holding(&self, topic: &Topic) -> Vec<LogLocation> {
         let catalog = self.node.catalog();
         let is_gossip = |id| catalog.topic_by_id(id).map(|it| it.mode) == Some(Mode::Gossip);
         let is_gossiped = catalog.ids_of(topic.id).into_iter().any(is_gossip);
@@ -129,7 +140,7 @@ impl Scheduler {
 
     async fn ask(
         &self,
-        holder: Holder,
+        holder: LogLocation,
         topic: &Topic,
         target: &TargetTopic,
         operation: ScheduleOperation,
@@ -140,13 +151,13 @@ impl Scheduler {
         let exists = || SCHEDULED.exists_in(&self.node.catalog());
         let is_list = matches!(operation, ScheduleOperation::List { .. });
         if !exists() && (!is_list || self.node.cluster.has_majority()) {
-            // Another node may just have created it.
+            // Another node may just have created `__scheduled`.
             self.topics.refresh().await?;
         }
         if !exists() {
             return of_empty_log(&operation);
         }
-        // A gossip topic must stay usable during a partition.
+        // Do not retry for a gossip topic, which must stay usable during a network partition.
         let retry_for = if topic.needs_leaders() {
             FAILOVER_TIMEOUT
         } else {
@@ -156,8 +167,8 @@ impl Scheduler {
     }
 }
 
-impl Merge {
-    fn add(&mut self, holder: Holder, page: ScheduleResponse, max: usize) {
+impl MergedPages {
+    fn add(&mut self, holder: LogLocation, page: ScheduleResponse, max: usize) {
         let ScheduleResponse::Listed {
             messages,
             total,
@@ -166,6 +177,7 @@ impl Merge {
         else {
             return;
         };
+
         self.total += total;
         let mut last = None;
         for (sequence, message) in messages {
@@ -173,12 +185,14 @@ impl Merge {
             last = Some((position, holder));
             self.messages.insert((position, holder), message);
         }
+
         let mut bytes = 0;
         let mut numbered = self.messages.iter().zip(1..);
         let full_at = numbered.find(|((_, message), count)| {
             bytes += message.size();
             (*count >= max || bytes >= PAGE_BYTES) && *count < self.messages.len()
         });
+
         let ends = [
             self.complete_until,
             last.filter(|_| has_more),
@@ -191,13 +205,13 @@ impl Merge {
     }
 }
 
-fn format_place((position, holder): Place) -> String {
+fn format_place((position, holder): ListPosition) -> String {
     let holder = holder.map_or(0, |node| u32::from(node.0) + 1);
     let time = position.deliver_at.as_millis();
     format!("{time}-{}-{holder}", position.sequence)
 }
 
-fn parse_place(text: &str) -> Option<Place> {
+fn parse_place(text: &str) -> Option<ListPosition> {
     let (time, rest) = text.split_once('-')?;
     let (sequence, holder) = rest.split_once('-')?;
     let position = SchedulePosition {

@@ -1,9 +1,11 @@
 //! Publishes messages when they are due. Each topic has its own task, so an unavailable topic delays no other.
 //!
-//! A round takes a topic's first due messages through three durable steps: it records a [`Release`] with the topic's
-//! end offsets, publishes the messages with their ids, and removes them. The first step ends the time in which they can
-//! be cancelled, and fences a deposed leader. After a crash or a failed publish, the next round searches the topic from
-//! those offsets, and publishes only what is missing. The ids cover a publish that is still in flight by then.
+//! A round takes a topic's first due messages through three durable steps: it records a [`Release`] with the topic's end
+//! offsets, publishes the messages with their ids, and removes them. After the first step the messages can no longer be
+//! cancelled. That step also fences a deposed leader.
+//!
+//! After a crash or a failed publish, the next round searches the topic from the recorded offsets, and publishes only the
+//! missing messages. If the earlier publish is still in flight by then, the ids deduplicate it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -61,6 +63,7 @@ impl Scheduler {
         loop {
             progress.mark_seen();
             applied.mark_seen();
+
             let revision = self.topics.applied.revision();
             let mut activated = Vec::new();
             if checked_revision.replace(revision) != Some(revision) {
@@ -69,11 +72,14 @@ impl Scheduler {
                 let activate = |it: &TargetTopic| shard.with_index(|index| index.activate(it.id));
                 activated.extend(changed.iter().filter_map(activate));
             }
+
             let now = self.clock.earliest();
             let pause = {
                 let mut state = shard.state.lock();
                 activated.extend(std::iter::from_fn(|| state.index.activate_due(now?)));
-                if shard.log.is_local() && state.index.is_empty() && state.committed == state.next {
+                let is_drained =
+                    shard.log.is_local() && state.index.is_empty() && state.committed == state.next;
+                if is_drained {
                     self.set_holds_messages(false);
                 }
                 match (state.index.next_due(), now) {
@@ -84,6 +90,7 @@ impl Scheduler {
                     )),
                 }
             };
+
             tasks.extend(activated.into_iter().map(|it| self.serve_topic(shard, it)));
             tokio::select! {
                 biased;
@@ -129,7 +136,9 @@ impl Scheduler {
             let discard = Entry::Discard { topic: target.id };
             let messages = shard.with_index(|it| it.topic(target.id).map_or(0, |it| it.messages()));
             shard.change(|_| vec![discard]).await?;
-            if shard.log.is_local() && messages > 0 && !self.node.other_hubs().is_empty() {
+            let has_lost_messages =
+                shard.log.is_local() && messages > 0 && !self.node.other_hubs().is_empty();
+            if has_lost_messages {
                 self.node.counts.discarded.add(messages);
                 tracing::warn!(
                     topic = %target.name, messages,
@@ -138,6 +147,7 @@ impl Scheduler {
             }
             return Ok(false);
         };
+
         let bytes = shard.with_index(|index| {
             let topic = index.topic(target.id);
             topic.map_or(0, |it| it.bytes().min(ROUND_BYTES + it.largest))
@@ -146,6 +156,7 @@ impl Scheduler {
         if self.release_round(shard, target, &topic).await? {
             return Ok(true);
         }
+
         if self.must_transfer(shard, target, &topic) {
             self.transfer_round(shard, target, &topic).await
         } else {
@@ -173,24 +184,29 @@ impl Scheduler {
                 due.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
             }
         };
+
         let max_bytes = unfinished.as_ref().map_or(ROUND_BYTES, |_| u64::MAX);
         let read = shard.read(select, max_bytes, |it| it).await?;
         let mut messages: Vec<StoredMessage> = read.into_iter().map(|(_, it)| it).collect();
         if messages.is_empty() && unfinished.is_none() {
             return Ok(false);
         }
-        // A release that must fail would end the time for cancelling, and its retries would use up the headroom.
+
+        // Do not begin a release that is bound to fail: its messages could no longer be cancelled, and its retries would use
+        // up the disk's headroom.
         let is_stored_here =
             !topic.needs_leaders() || topic.indexes().any(|it| topic.led(it).is_some());
         if is_stored_here && self.node.health() == Health::Full {
             return Err(PublishError::Full);
         }
+
         let unreadable = |error| PublishError::LeaderUnavailable(Outage::from(error));
         let ends = self.ends_of(topic, &messages).await.map_err(unreadable)?;
         if let Some(release) = &unfinished {
             let delivered = self.take_delivered(topic, &release.ends, &mut messages);
             remove(shard, target, &delivered.await.map_err(unreadable)?).await?;
         }
+
         let begun = shard.change(|index| {
             // A message may have been cancelled since it was read.
             messages.retain(|it| index.offset_at(target.id, it.position()).is_some());
@@ -200,8 +216,10 @@ impl Scheduler {
             vec![Entry::Release { target, release }]
         });
         begun.await?;
-        let parts = by_partition(topic, messages).into_iter();
-        let parts = parts.map(|(index, part)| self.deliver(shard, target, topic, index, part));
+
+        let parts = by_partition(topic, messages)
+            .into_iter()
+            .map(|(index, part)| self.deliver(shard, target, topic, index, part));
         let outcomes = tasks::join_all(parts).await;
         outcomes.into_iter().try_for_each(|it| it).map(|()| true)
     }
@@ -222,7 +240,8 @@ impl Scheduler {
                 partition,
                 records: part.iter().map(|it| to_publish(&it.message)).collect(),
             };
-            // Their sizes were checked when they were accepted, and the topic's limit may have fallen since.
+            // Ignore the topic's size limit. The messages were checked when they were accepted, and the limit may have been
+            // lowered since.
             let published = self.publish.publish_with_ids(
                 topic,
                 publish,
@@ -234,9 +253,11 @@ impl Scheduler {
                 Ok(published) => (published.receipts.into_iter(), published.refusal),
                 Err(refusal) => (Vec::new().into_iter(), Some(refusal)),
             };
+
             let stored = part.extract_if(.., |_| receipts.next().flatten().is_some());
             let stored: Vec<StoredMessage> = stored.collect();
             remove(shard, target, &stored).await?;
+
             let Some(refusal) = refusal else { continue };
             if ![ErrorCode::MessageTooLarge, ErrorCode::IdReused].contains(&refusal.code()) {
                 return Err(refusal);
@@ -250,10 +271,11 @@ impl Scheduler {
                 }
             }
         }
+
         Ok(())
     }
 
-    /// Schedules a refused message again, so that it is neither lost nor in the way of later ones.
+    /// Reschedules a message that its topic has refused, so that it is not lost and does not block later messages.
     async fn postpone(
         &self,
         shard: &Shard,

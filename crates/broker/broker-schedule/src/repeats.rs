@@ -1,5 +1,5 @@
-//! Recognises delayed messages that their topic has already stored. Their delivery would store nothing, so the receipt
-//! must call them duplicates.
+//! Recognises delayed messages that their topic has already stored. Delivering them would store nothing, so their receipts
+//! must report them as duplicates.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use super::accept::to_publish;
 use super::placement::chosen;
 use crate::rpc::TargetTopic;
 
-/// A message that is due later than this finds its id forgotten.
+/// The longest time for which a topic remembers an id. A message that is due later cannot be deduplicated.
 const REMEMBERED_MAX: Duration = ID_WINDOW.saturating_add(Duration::from_secs(60));
-/// Scheduling works while the topic is unavailable, so it does not wait long for the answer.
+/// The timeout of the lookup. It is short, because scheduling must work while the topic is unavailable.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Scheduler {
@@ -28,6 +28,7 @@ impl Scheduler {
         let Some(topic) = self.topics.by_name(&target.name) else {
             return repeats;
         };
+
         let forgotten = self.node.time().after(REMEMBERED_MAX);
         let mut by_partition = SortedMap::<_, (Vec<usize>, Vec<_>)>::new();
         for (at, message) in messages.iter().enumerate() {
@@ -37,6 +38,7 @@ impl Scheduler {
                 records.push(to_publish(message));
             }
         }
+
         let lookups = async {
             for (partition, (places, records)) in by_partition {
                 let publish = Publish {

@@ -6,19 +6,20 @@ use memory::FairPool;
 use super::Scheduler;
 use crate::rpc::TargetTopic;
 
-/// A node holds one message for this many bytes of its memory limit.
+/// The bytes of its memory limit that a node needs for each waiting message that it accepts.
 const MEMORY_PER_MESSAGE: u64 = 500;
 const MESSAGES_MAX: u64 = 8_000_000;
 /// Limits the time that a restart or a failover takes to load the messages.
 const BYTES_MAX: u64 = 2 << 30;
-/// Small holders may exceed both limits by this fraction.
+/// The reserve for users with few messages is this fraction (1/n) of each limit, on top of the limit.
 const RESERVE_DIVISOR: usize = 16;
 
 /// A number of messages, and their size.
 pub(super) type Amounts = [u64; 2];
 
 impl Scheduler {
-    /// Returns the amounts that a topic may add. They are exact only if `wanted` needs the reserve.
+    /// Returns the messages and bytes that a topic may still add. If `wanted` fits without the reserve, the result leaves
+    /// the reserve out.
     pub(super) fn room(&self, target: &TargetTopic, wanted: Amounts) -> Amounts {
         let shards = self.shards.all();
         let limits = self.limits();
@@ -33,12 +34,15 @@ impl Scheduler {
         if fits(wanted, open) {
             return open;
         }
-        let pools = limits.map(|it| it as usize);
-        let pools = pools.map(|it| FairPool::with_reserve(it, it / RESERVE_DIVISOR));
+
+        let pools = limits
+            .map(|it| it as usize)
+            .map(|it| FairPool::with_reserve(it, it / RESERVE_DIVISOR));
         let shares_of = |topic: &TargetTopic| {
             let holder = self.topics.holder_of(topic.id, &topic.name);
             pools.each_ref().map(|it| it.holder(&holder).share())
         };
+
         let held = shards
             .iter()
             .flat_map(|it| it.with_index(|it| it.amounts()));

@@ -1,4 +1,4 @@
-//! Takes a request to the node that holds its log, and creates the logs on first use.
+//! Routes a request to the node that holds its log, and creates the logs on first use.
 
 use std::time::Duration;
 
@@ -41,12 +41,15 @@ impl Scheduler {
         is_local: bool,
         is_transfer: bool,
     ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
-        let asked = messages.iter().map(|it| (it.id.clone(), it.deliver_at));
-        let asked: Vec<_> = asked.collect();
+        let asked: Vec<_> = messages
+            .iter()
+            .map(|it| (it.id.clone(), it.deliver_at))
+            .collect();
         let operation = ScheduleOperation::Add {
             messages,
             is_transfer,
         };
+
         let response = if is_local {
             SCHEDULED
                 .ensure_local_log(&self.node, &self.remote, VERSION_OF_QUEUES)
@@ -61,16 +64,19 @@ impl Scheduler {
             let called = self.call_leader(target, &operation, FAILOVER_TIMEOUT);
             called.await?
         };
+
         let ScheduleResponse::Added { originals, copies } = response else {
             return Err(PublishError::OutcomeUnknown(Outage::UnexpectedOutcome).into());
         };
-        let receipts = asked.into_iter().zip(originals);
-        let receipts = receipts.map(|((id, deliver_at), original)| ScheduleReceipt {
-            id,
-            deliver_at: original.unwrap_or(deliver_at),
-            copies,
-            duplicate: original.is_some(),
-        });
+        let receipts = asked
+            .into_iter()
+            .zip(originals)
+            .map(|((id, deliver_at), original)| ScheduleReceipt {
+                id,
+                deliver_at: original.unwrap_or(deliver_at),
+                copies,
+                duplicate: original.is_some(),
+            });
         Ok(receipts.collect())
     }
 
@@ -122,15 +128,18 @@ impl Scheduler {
             target: target.clone(),
             operation,
         };
+
         if node == self.node.id() {
             return self.serve(request).await;
         }
+
         let _memory = self.node.budget.reserve_remote(node, bytes).await?;
         let limit = if is_read {
             self.remote.request_timeout(node)
         } else {
             COMMIT_TIMEOUT
         };
+
         let request = Request::Scheduled(request);
         let error = match self.remote.request(node, revision, request, limit).await {
             Ok(Response::Scheduled(outcome)) => return outcome,
@@ -153,6 +162,7 @@ impl Scheduler {
         if log == ScheduleLog::Local && !self.shards.has_local_log() {
             return of_empty_log(&operation);
         }
+
         let bytes = operation.bytes() as u64;
         let shard = self.shard(log).await?;
         match operation {
@@ -190,8 +200,8 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a write to the local log of a drained node. Sets the flag first, so that a drain either sees it or has
-    /// begun before the check.
+    /// Rejects a write to the local log of a drained node. The flag that the log holds messages is set before the check. So
+    /// either a drain sees the flag, or the check sees the drain.
     fn check_drain(&self, log: ScheduleLog, topic: TopicId) -> Result<(), ScheduleError> {
         if log != ScheduleLog::Local {
             return Ok(());

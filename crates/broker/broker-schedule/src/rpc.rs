@@ -93,8 +93,8 @@ impl SchedulePosition {
 }
 
 impl ScheduleOperation {
-    /// Returns true if the operation may be sent again after an unknown outcome. A repeated cancellation would report
-    /// its own success as an unknown message.
+    /// Returns true if the operation may be sent again after an unknown outcome. A cancellation may not: if the first
+    /// attempt succeeded, the second would report an unknown message.
     pub const fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Cancel { .. })
     }

@@ -56,13 +56,13 @@ pub(super) struct State {
     pub(super) committed: Offset,
     /// The number of disks that have the log up to `committed`.
     copies: u16,
-    /// The size of the part of the log that compaction has not passed.
+    /// The size of the part of the log that compaction has not processed yet.
     pub(super) log_bytes: u64,
     /// `None` once the shard is closed.
     writes: Option<mpsc::UnboundedSender<Write>>,
 }
 
-/// The facts that tell a repeated message from another one with the same id.
+/// The fields that distinguish a retry of a message from a different message with the same id.
 struct Fingerprint {
     id: String,
     deliver_at: Timestamp,
@@ -85,6 +85,7 @@ impl Shard {
         let index = replayed.state;
         let bounds = replayed.offsets;
         let log_bytes = replayed.bytes;
+
         let (writes, receiver) = mpsc::unbounded_channel();
         let progress = RevisionCounter::default();
         progress.raise(bounds.end.get());
@@ -135,8 +136,10 @@ impl Shard {
         work(&mut self.state.lock().index)
     }
 
-    /// Stores the messages that are neither waiting yet nor among the `repeats`. `admit` gets their number, and runs under
-    /// the lock. It also gets the result of `room`, which runs just before, because it takes the locks of all shards.
+    /// Stores the messages that are neither waiting already nor among the `repeats`.
+    ///
+    /// `admit` runs under the shard's lock, and gets the number of new messages and the result of `room`. `room` runs just
+    /// before that lock is taken, because it locks all shards.
     pub(super) async fn add(
         &self,
         target: &TargetTopic,
@@ -148,6 +151,7 @@ impl Shard {
     ) -> Result<ScheduleResponse, ScheduleError> {
         let bytes = messages.iter().map(ScheduledMessage::size).sum();
         let memory = Arc::new(self.log.node.budget.reserve_local(bytes).await?);
+
         let mut known = HashMap::new();
         let (originals, end) = loop {
             let unread = |index: &Index| -> Vec<Offset> {
@@ -170,9 +174,11 @@ impl Shard {
                     break (originals, end);
                 }
             }
+
             let read = self.read(unread, u64::MAX, Fingerprint::of).await?;
             known.extend(read);
         };
+
         drop(memory);
         let copies = self.until_committed(end).await?;
         Ok(ScheduleResponse::Added { originals, copies })
@@ -209,6 +215,7 @@ impl Shard {
         let read = self.read(select, u64::MAX, |it| it.reference()).await?;
         let read = read.into_iter().map(|(_, message)| message);
         let mut messages: Vec<StoredMessageRef> = read.filter(|it| it.id == id).collect();
+
         let (is_found, end) = {
             let mut state = self.state.lock();
             let read = messages.len();
@@ -227,6 +234,7 @@ impl Shard {
                 (false, self.fence(&mut state, topic)?)
             }
         };
+
         self.until_committed(end).await?;
         is_found.then_some(()).ok_or(ScheduleError::Unknown)
     }
@@ -269,8 +277,8 @@ impl Shard {
         self.until_committed(end).await.map(drop)
     }
 
-    /// Returns the offset that must be committed before a response may rely on the index. A replicated log gets an
-    /// empty entry, because a deposed leader has a stale index, and cannot commit.
+    /// Returns the offset that must be committed before a response may rely on the index. A replicated log gets an empty
+    /// entry for this purpose: a deposed leader, whose index is stale, cannot commit it.
     fn fence(&self, state: &mut State, topic: TopicId) -> Result<Offset, PublishError> {
         if self.log.is_local() {
             return Ok(state.next);
@@ -292,6 +300,7 @@ impl Shard {
         }
         let writes = state.writes.clone().ok_or_else(deposed)?;
         self.log.check_writable()?;
+
         let now = self.log.node.time();
         let first = state.next;
         let mut builders = Vec::<BatchBuilder>::new();
@@ -311,6 +320,7 @@ impl Shard {
             })?;
             builders.push(builder);
         }
+
         let mut entries = entries.iter().zip(sizes);
         for batch in builders.into_iter().filter_map(BatchBuilder::build) {
             let header = batch.header();
@@ -323,6 +333,7 @@ impl Shard {
                     return Err(PublishError::OutcomeUnknown(why));
                 }
             };
+
             for (entry, size) in entries.by_ref().take(header.record_count as usize) {
                 state.index.apply(state.next, entry, size);
                 state.next = state.next.saturating_add(1);
@@ -331,6 +342,7 @@ impl Shard {
             // Without a receiver the shard is about to be stopped, which fails this write's caller.
             let _ = writes.send((append, state.next));
         }
+
         Ok(state.next)
     }
 
@@ -363,8 +375,8 @@ impl Coordinator for Shard {
     }
 }
 
-/// Returns, for each message, the time of the message that it repeats, and the entries for those that repeat none.
-/// `known` must cover all waiting messages that may have one of the ids.
+/// Separates repeats from new messages. Returns for each message the delivery time of the message that it repeats, if any,
+/// and the entries for the new ones. `known` must cover all waiting messages that may have one of the ids.
 fn new_entries(
     index: &Index,
     known: &HashMap<Offset, Fingerprint>,
@@ -377,21 +389,25 @@ fn new_entries(
     let mut entries = Vec::new();
     let mut added: HashMap<&str, &ScheduledMessage> = HashMap::new();
     for (at, message) in messages.iter().enumerate() {
-        let waiting = index.offsets_of(target.id, &message.id);
-        let waiting = waiting.filter_map(|offset| known.get(&offset));
-        let waiting = waiting.filter(|it| it.id == message.id);
+        let waiting = index
+            .offsets_of(target.id, &message.id)
+            .filter_map(|offset| known.get(&offset))
+            .filter(|it| it.id == message.id);
         let earlier = added.get(message.id.as_str());
         let same_id: Vec<(u64, Timestamp)> = (waiting.map(|it| (it.content, it.deliver_at)))
             .chain(earlier.map(|it| (content_hash(&it.record), it.deliver_at)))
             .collect();
-        let mut same = same_id.iter();
-        let original = same.find(|(content, _)| *content == content_hash(&message.record));
-        let original = original.map(|(_, deliver_at)| *deliver_at);
-        let original = original.or_else(|| repeats.contains(&at).then_some(message.deliver_at));
+
+        let original = same_id
+            .iter()
+            .find(|(content, _)| *content == content_hash(&message.record))
+            .map(|(_, deliver_at)| *deliver_at)
+            .or_else(|| repeats.contains(&at).then_some(message.deliver_at));
         originals.push(original);
         if original.is_some() {
             continue;
         }
+
         if !same_id.is_empty() && !is_transfer {
             return Err(ScheduleError::IdReused);
         }
@@ -402,6 +418,7 @@ fn new_entries(
             message: message.clone(),
         });
     }
+
     Ok((originals, entries))
 }
 
@@ -415,7 +432,7 @@ impl Fingerprint {
     }
 }
 
-/// A retry may have another timestamp, and another order of headers.
+/// Hashes a record's contents. Ignores the timestamp and the order of the headers, which may differ in a retry.
 fn content_hash(record: &Record) -> u64 {
     if broker_api::has_foreign_id(record) {
         return 0;

@@ -12,21 +12,21 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// The time that a request waits for the first comparison of clocks. Longer than the interval between two.
+/// The time that a request waits for the first comparison of clocks. It is longer than the interval between two comparisons.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A bound that steps back by less than this has only been measured again.
+/// A bound that moves back by less than this is treated as measurement noise.
 const JITTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct ScheduleClock {
     node: Arc<Node>,
     watchdog: Arc<Watchdog>,
-    last_accepted: Mutex<Bounds>,
+    last_accepted: Mutex<TimeBounds>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Bounds {
+pub(super) struct TimeBounds {
     pub(super) earliest: Timestamp,
     pub(super) latest: Timestamp,
 }
@@ -46,12 +46,13 @@ impl ScheduleClock {
         self.watchdog.cluster_time().map(|(earliest, _)| earliest)
     }
 
-    /// Returns the time for a new message. It does not step back with each comparison of clocks, which would reorder
-    /// messages with equal delays. Waits for the first comparison, unless this node is isolated.
-    pub(super) async fn for_acceptance(&self) -> Option<Bounds> {
+    /// Returns the time bounds for a new message. Small backward steps from comparing clocks are ignored, because they would
+    /// reorder messages with equal delays. Waits for the first comparison, unless this node is isolated.
+    pub(super) async fn for_acceptance(&self) -> Option<TimeBounds> {
         let until = Instant::now() + COMPARISON_TIMEOUT;
         let may_wait =
             || self.node.cluster.has_majority() && !self.node.is_closed() && Instant::now() < until;
+
         let now = loop {
             // If the clocks compared so far disagree, the message would be late by their difference.
             let is_disputed = |earliest: Timestamp, latest| {
@@ -59,12 +60,13 @@ impl ScheduleClock {
             };
             match self.watchdog.cluster_time() {
                 Some((earliest, latest)) if is_disputed(earliest, latest) && may_wait() => {}
-                Some((earliest, latest)) => break Bounds { earliest, latest },
+                Some((earliest, latest)) => break TimeBounds { earliest, latest },
                 None if may_wait() => {}
                 None => return None,
             }
             sleep(POLL_INTERVAL).await;
         };
+
         let steady = |last: Timestamp, now: Timestamp| {
             if last < now.after(JITTER) {
                 last.max(now)
@@ -73,7 +75,7 @@ impl ScheduleClock {
             }
         };
         let mut last = self.last_accepted.lock();
-        *last = Bounds {
+        *last = TimeBounds {
             earliest: steady(last.earliest, now.earliest),
             latest: steady(last.latest, now.latest),
         };
