@@ -1,4 +1,5 @@
-//! Appends the batches of a transaction, and stages its offsets. The first write to each place asks the coordinator.
+//! Appends the batches of a transaction, and stages its offsets. The first write to each participant needs the coordinator's
+//! permission.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use wire::transaction::Serial;
 use crate::route::unavailable;
 use crate::{Transactions, rpc};
 
-/// A permit is void after a change of the leader or of the topic.
+/// The number of admissions that one append may request. An admission becomes invalid when the leader or the topic changes.
 const ADMISSIONS_MAX: usize = 3;
 
 impl Transactions {
@@ -70,7 +71,7 @@ impl Transactions {
         }
     }
 
-    /// Has the leader of a log admit a transaction, whose batches it stores under the id `producer`.
+    /// Asks the leader of a log to admit a transaction, whose batches it will store under the id `producer`.
     async fn admit(
         &self,
         log: PartitionId,

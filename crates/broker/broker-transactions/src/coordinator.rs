@@ -37,19 +37,20 @@ struct Machine {
     answers: SortedMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
     id_memory: PoolShare,
-    /// A share of its own, which stays small enough for the pool's reserve when ids fill the rest.
+    /// The memory of participants. It is a separate share, which stays small enough to use the pool's reserve when ids have
+    /// filled the rest.
     participant_memory: PoolShare,
     decisions: mpsc::UnboundedSender<Decision>,
 }
 
-type Loaded = (
+type LoadedCoordinator = (
     Arc<Coordinator>,
     PendingWrites,
     mpsc::UnboundedReceiver<Decision>,
 );
 
 impl Coordinator {
-    pub(crate) async fn load(node: Arc<Node>, log: StateLog) -> Result<Loaded, String> {
+    pub(crate) async fn load(node: Arc<Node>, log: StateLog) -> Result<LoadedCoordinator, String> {
         let state = (CoordinatorLoader::default(), Arc::clone(&node.tenants));
         let replayed = log.replay(state, |(loader, tenants), _, record| {
             let decoded = StateRecord::decode(record.value.as_deref().unwrap_or_default());
@@ -58,11 +59,13 @@ impl Coordinator {
                 .map_err(|it| it.to_string())
         });
         let replayed = replayed.await?;
+
         let (log, written) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let seed = u64::from_ne_bytes(node.random_bytes());
         let (loader, tenants) = replayed.state;
         let mut coordinator = loader.start(node.now(), Options::new(log.index()), seed);
         coordinator.set_tenants(tenants);
+
         let (decisions, decided) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
@@ -104,7 +107,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns a commit during a pause. That is checked under the lock, so that the pause sees every commit before it.
+    /// Submits a request. While commits are paused, hands a commit back as the error instead. The pause is checked under the
+    /// machine's lock, so that it sees every commit that was submitted before it.
     fn submit(
         &self,
         request: Request,
@@ -115,6 +119,7 @@ impl Coordinator {
         if request.is_commit() && pauses.until().is_some() {
             return Err(Box::new(request));
         }
+
         if !self.stopped.initialized() {
             let room = GrowthAllowance {
                 new_ids: self.node.budget.transactions.unreserved(),
@@ -123,6 +128,7 @@ impl Coordinator {
             machine.coordinator.set_room(room);
             let memory = budget_of(&self.node.budget.transactions, room.new_ids);
             machine.coordinator.set_sender(current_tenant(), memory);
+
             machine.last_token += 1;
             let token = CallId(machine.last_token);
             let time = self.node.time();
@@ -134,6 +140,7 @@ impl Coordinator {
             };
             self.step(&mut machine, input);
         }
+
         Ok(receiver)
     }
 
@@ -170,6 +177,7 @@ impl Coordinator {
         if self.stopped.initialized() {
             return;
         }
+
         let before = machine.coordinator.deadline();
         machine.coordinator.handle(self.node.now(), input);
         while let Some(output) = machine.coordinator.poll() {
@@ -186,10 +194,12 @@ impl Coordinator {
                 Output::Mark(decision) => drop(machine.decisions.send(decision)),
             }
         }
+
         machine.id_memory.set(machine.coordinator.id_bytes());
         machine
             .participant_memory
             .set(machine.coordinator.participant_bytes());
+
         let after = machine.coordinator.deadline();
         if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
             self.deadline_moved.notify_one();

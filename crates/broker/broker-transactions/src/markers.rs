@@ -1,7 +1,8 @@
 //! Sends the outcome of a transaction to its participants until all have it, and writes the markers that arrive.
 //!
-//! Each round takes the leader epochs from a catalog in which this node is the coordinator. So a deposed coordinator cannot
-//! address a marker to an epoch that began after its successor has moved on to the next transaction.
+//! Each round takes the participants' leader epochs from a catalog in which this node is the coordinator. A deposed
+//! coordinator therefore cannot address a marker to a leader epoch that began after its successor moved on to the next
+//! transaction.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -116,6 +117,7 @@ impl Transactions {
             if !own.is_some_and(|it| it.partition == coordinator && it.node == self.node.id()) {
                 return pending().await;
             }
+
             let calls = by_leader(&catalog, &mut logs)
                 .into_iter()
                 .map(|(node, logs)| {
@@ -129,12 +131,14 @@ impl Transactions {
                 });
             let unmarked = join_all(calls).await.into_iter().flatten();
             logs.extend(unmarked.map(|it| (it.id(), it.producer)));
+
             if logs.iter().any(|(id, _)| catalog.partition(*id).is_none())
                 && let Ok(fresh) = self.node.cluster.fresh().await
             {
                 // The topic was deleted.
                 logs.retain(|(id, _)| fresh.partition(*id).is_some());
             }
+
             if !logs.is_empty() {
                 self.back_off(&mut backoff).await;
             }
@@ -177,14 +181,16 @@ impl Transactions {
 
     /// Returns for each log whether it has its marker.
     pub(crate) async fn write_markers(&self, markers: &Markers) -> Vec<bool> {
-        // Otherwise the next admission could ask a deposed coordinator, which takes this transaction for open.
+        // Learn of the sender's epoch first. Otherwise the next admission could ask a deposed coordinator, which still
+        // considers this transaction open.
         let known = TRANSACTIONS
             .state(&self.node.catalog(), markers.coordinator.index)
             .map(|it| it.leader_epoch);
         if known < Some(markers.coordinator.epoch) {
             self.remote.refresh().await;
         }
-        // A deposed coordinator's marker may be older than a transaction whose serial a restart has lost.
+        // Accept markers only from the current coordinator. One from a deposed coordinator may be older than an open
+        // transaction, and the log cannot tell if it has lost that transaction's serial in a restart.
         if known != Some(markers.coordinator.epoch) {
             return Vec::new();
         }
@@ -205,7 +211,8 @@ impl Transactions {
         match replica.mark(&*self.node.store, epoch, transaction, markers.outcome) {
             Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
             Ok(None) => Some(()),
-            // A closed log without batches of the transaction gets no marker, so the catalog must vouch for its leader.
+            // A closed log without batches of the transaction gets no marker. With no write to prove it, the catalog must
+            // confirm that this node is still the leader.
             Err(PublishError::Superseded) => self
                 .node
                 .is_epoch_now(replica.id, epoch)

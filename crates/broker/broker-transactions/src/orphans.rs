@@ -1,7 +1,7 @@
 //! Aborts orphaned transactions, which no coordinator knows. They would block readers indefinitely.
 //!
-//! A log has one only after its coordinator has lost data. A group also has one if offsets arrived after their marker.
-//! Participants never abort by their own clock: they ask about each transaction that stays open.
+//! A log has an orphan only if the coordinator has lost data. A group also has one if offsets arrived after their marker.
+//! Participants never abort a transaction on their own timeout; they ask the coordinator about each one that stays open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const PARTICIPANTS_PER_REQUEST_MAX: usize = 10_000;
 
 /// An open transaction, as its participant sees it.
-enum Suspect {
+enum OrphanCandidate {
     Log(Arc<Replica>, OpenTransaction),
     Group(GroupName, groups::Transaction),
 }
@@ -43,19 +43,20 @@ impl Transactions {
         if !TRANSACTIONS.exists_in(&self.node.catalog()) {
             return;
         }
+
         let before = std::mem::take(seen);
         let mut suspects = SortedMap::<_, Vec<_>>::new();
         let logs = self
             .topics
             .transactional_replicas()
             .into_iter()
-            .filter(|it| it.serves());
-        let logs = logs.flat_map(|log| {
-            let open = log.open_transactions().into_iter();
-            open.map(move |it| Suspect::Log(Arc::clone(&log), it))
-        });
+            .filter(|it| it.serves())
+            .flat_map(|log| {
+                let open = log.open_transactions().into_iter();
+                open.map(move |it| OrphanCandidate::Log(Arc::clone(&log), it))
+            });
         let staged = self.groups.staged_transactions().into_iter();
-        for suspect in logs.chain(staged.map(|(group, it)| Suspect::Group(group, it))) {
+        for suspect in logs.chain(staged.map(|(group, it)| OrphanCandidate::Group(group, it))) {
             let key = suspect.key();
             if before.contains(&key) {
                 suspects
@@ -65,6 +66,7 @@ impl Transactions {
             }
             seen.insert(key);
         }
+
         let mut questions = Vec::new();
         for (index, suspects) in &suspects {
             let chunks = suspects.chunks(PARTICIPANTS_PER_REQUEST_MAX);
@@ -73,16 +75,18 @@ impl Transactions {
         join_all(questions).await;
     }
 
-    async fn resolve_at(&self, coordinator: PartitionIndex, suspects: &[Suspect]) {
+    async fn resolve_at(&self, coordinator: PartitionIndex, suspects: &[OrphanCandidate]) {
         let request = Request::Resolve(suspects.iter().map(|it| it.key().0).collect());
         let Ok(Reply::Orphans(orphans)) = self.call_at(coordinator, &request).await else {
             return;
         };
         let orphans = SortedSet::from_iter(orphans);
+
         for suspect in suspects.iter().filter(|it| orphans.contains(&it.key().0)) {
             match suspect {
-                Suspect::Log(log, open) => {
-                    // A deposed leader has missed the real marker, and cannot commit this one.
+                OrphanCandidate::Log(log, open) => {
+                    // A deposed leader may merely have missed the real marker. That is safe, because it cannot commit this
+                    // abort.
                     if let Ok(Some(marked)) = log.abort_orphan(&*self.node.store, *open)
                         && let Ok(Ok(Ok(_))) = timeout(INTERVAL, marked).await
                     {
@@ -90,7 +94,7 @@ impl Transactions {
                         tracing::warn!(partition = %log.id, first = %open.first, "aborted a transaction that its coordinator has lost");
                     }
                 }
-                Suspect::Group(group, transaction) => {
+                OrphanCandidate::Group(group, transaction) => {
                     let request =
                         TransactionRequest::End(*transaction, group.clone(), Outcome::Abort);
                     // After a failure, the next round finds the offsets again.
@@ -100,13 +104,13 @@ impl Transactions {
         }
     }
 
-    /// Repairs the damage that a start has met in a log with transactions, and replays the log again.
+    /// Repairs the damage that was found at startup in a log with transactions, and replays the log again.
     async fn replay_damaged(&self) {
         for log in self.topics.transactional_replicas() {
             let Some(at) = log.damaged_transactions() else {
                 continue;
             };
-            // With other replicas, the failure may be theirs, and pass.
+            // If the log has other replicas, the repair may have failed because of them, and may succeed later.
             let is_beyond_repair =
                 !self.replication.repair(log.id, at).await && !log.is_replicated();
             let id = log.id;
@@ -122,7 +126,7 @@ impl Transactions {
     }
 }
 
-impl Suspect {
+impl OrphanCandidate {
     /// Returns the participant, and a number that tells its transactions apart.
     fn key(&self) -> (Participant, u64) {
         let (target, producer, number) = match self {

@@ -1,7 +1,7 @@
 //! Pauses the commits of a cluster, so that a backup finds each transaction either in all its participants or in none.
 //!
-//! A pause exists only in the memory of the coordinators' nodes, and expires automatically. Its holder learns
-//! afterwards whether it lasted.
+//! A pause exists only in the memory of the coordinators' nodes, and expires automatically. The caller that requested it
+//! learns on resuming whether it lasted until then.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use wire::transaction::Outcome;
 
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// Shorter than the time that a coordinator has for a reply.
+/// The longest pause. It is shorter than the time that a coordinator has for a reply.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The wait for the markers of the commits that precede a pause.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

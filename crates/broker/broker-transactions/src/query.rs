@@ -100,6 +100,7 @@ impl Transactions {
             partitions.into_iter().partition(|it| topic.is_local(*it));
         let local = local_producers(topic, local).into_iter();
         let mut all = SortedMap::from_iter(local.map(|(index, it)| (index, Ok(it))));
+
         let request = |partitions| rpc::Request::Producers {
             topic: topic.id,
             partitions,
@@ -120,6 +121,7 @@ impl Transactions {
                 }
             }
         }
+
         all
     }
 

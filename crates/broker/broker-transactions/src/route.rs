@@ -20,11 +20,13 @@ use crate::{TRANSACTIONS, Transactions, rpc};
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be given up.
+/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be dropped from the
+/// in-sync set.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Transactions {
-    /// Returns the node to which a client should send the requests of an id. Before the first transaction that is this one.
+    /// Returns the node to which a client should send the requests of an id. Before the cluster's first transaction, returns
+    /// this node.
     pub fn coordinator_node(&self, id: &TransactionalId) -> Result<NodeId, TransactionError> {
         let catalog = self.node.catalog();
         // Clients of an edge node know no other node, so it forwards their requests.
@@ -43,7 +45,8 @@ impl Transactions {
         TRANSACTIONS.is_cut_off(&self.node, id.as_bytes())
     }
 
-    /// Creates `__transactions` unless it exists, which ends the possibility of a rollback. Returns true if it was missing.
+    /// Creates `__transactions` unless it exists, and returns true if it was missing. Afterwards the cluster can no longer
+    /// be rolled back to an earlier release.
     pub async fn prepare(&self) -> Result<bool, TransactionError> {
         if TRANSACTIONS.exists_in(&self.node.catalog()) {
             return Ok(false);
@@ -126,7 +129,8 @@ impl Transactions {
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or_else(|| unavailable(self.why_not_running()))?;
-        // Clients give up after these, and a deposed coordinator would send them for what its successor has allowed.
+        // These errors are fatal for clients, so confirm leadership first. A deposed coordinator would return them for
+        // requests that its successor has allowed.
         let is_final = matches!(
             replied,
             Err(Error::Fenced | Error::UnknownProducer | Error::InvalidState | Error::NotOpen)
@@ -159,7 +163,8 @@ impl Transactions {
         })
     }
 
-    /// Returns the cause of a missing coordinator. One stops at a failed write, so a full disk causes a restart loop.
+    /// Returns the reason why a coordinator is not running. A coordinator stops at a failed write, so a full disk causes a
+    /// restart loop.
     fn why_not_running(&self) -> Outage {
         match self.node.store.health() {
             Health::Full => TopicError::Full.into(),

@@ -24,7 +24,7 @@ pub enum Request {
         coordinator: PartitionEpoch,
         request: transactions::Request,
     },
-    /// Like `Coordinator`, with the user to whom a new id counts.
+    /// Like `Coordinator`, but names the user whose quota a new id counts against.
     CoordinatorFor {
         user: String,
         coordinator: PartitionEpoch,

@@ -31,7 +31,7 @@ use crate::Transactions;
 use crate::route::unavailable;
 
 /// The batches of a request for one partition.
-struct Part {
+struct PartitionBatches {
     topic: Arc<Topic>,
     partition: PartitionIndex,
     batches: Vec<NumberedBatch>,
@@ -46,8 +46,10 @@ struct Attempt {
 }
 
 impl Transactions {
+    /// Runs a request as one transaction.
+    ///
     /// `topics` has each topic that a message names, or the reason why the request is invalid now. A repeat of a committed
-    /// transaction gets its receipts anyway, because the topics may have changed since.
+    /// transaction gets its receipts even then, because the topics may have changed since the commit.
     pub async fn transact(
         self: &Arc<Self>,
         id: TransactionalId,
@@ -62,11 +64,13 @@ impl Transactions {
             }
             Err(error) => (Vec::new(), Some(error)),
         };
+
         let TransactRequest {
             messages, input, ..
         } = request;
         drop(messages);
         let input = input.filter(|_| refusal.is_none());
+
         self.prepare().await?;
         let targets = targets_of(&parts, input.as_ref());
         let mut attempt = Attempt {
@@ -81,6 +85,7 @@ impl Transactions {
             attempt: attempt.number,
             targets,
         };
+
         let (producer, serial) = match self.begin(begin).await? {
             Reply::Begun(producer, serial) => (producer, serial),
             Reply::Committed(stored) => {
@@ -98,6 +103,7 @@ impl Transactions {
             let _aborted = attempt.finish(None).await;
             return Err(refusal);
         }
+
         let staged_by = Transaction {
             producer: producer.id,
             serial,
@@ -107,12 +113,14 @@ impl Transactions {
             producer,
             enrols: false,
         };
+
         let writes = self.write(&transaction, parts, input.map(|it| (staged_by, it)));
         let written = timeout(REQUEST_TIMEOUT, writes).await;
         match written.unwrap_or_else(|_| Err(timed_out())) {
             Ok(receipts) => attempt.commit(receipts).await,
             Err(error) => {
-                // The client's next request must not meet what this one has staged.
+                // Abort before responding, so that the client's next request does not conflict with what this one has
+                // staged.
                 let _aborted = attempt.finish(None).await;
                 Err(as_aborted(error))
             }
@@ -123,7 +131,7 @@ impl Transactions {
         &self,
         request: &TransactRequest,
         topics: Vec<Arc<Topic>>,
-    ) -> Result<Vec<Part>, TransactError> {
+    ) -> Result<Vec<PartitionBatches>, TransactError> {
         let mut by_topic = sorted::SortedMap::<_, Vec<_>>::new();
         for (number, it) in request.messages.iter().enumerate() {
             by_topic
@@ -137,7 +145,7 @@ impl Transactions {
             for (partition, batches) in self.publish.build_for_transaction(&topic, messages).await?
             {
                 let topic = Arc::clone(&topic);
-                parts.push(Part {
+                parts.push(PartitionBatches {
                     topic,
                     partition,
                     batches,
@@ -162,7 +170,7 @@ impl Transactions {
     async fn write(
         &self,
         transaction: &TransactionContext,
-        parts: Vec<Part>,
+        parts: Vec<PartitionBatches>,
         input: Option<(Transaction, TransactInput)>,
     ) -> Result<Vec<Receipt>, TransactError> {
         let stage = async {
@@ -184,7 +192,7 @@ impl Transactions {
     async fn append_part(
         &self,
         transaction: &TransactionContext,
-        part: Part,
+        part: PartitionBatches,
     ) -> Result<Vec<(usize, Receipt)>, TransactionError> {
         let mut receipts = Vec::new();
         let placed = Notify::new();
@@ -204,6 +212,7 @@ impl Transactions {
             };
             let appended = Box::pin(self.append(&part.topic, append, transaction)).await?;
             let first = appended.ok_or(unavailable(Outage::UnexpectedOutcome))?;
+
             for (index, (number, timestamp)) in (0..).zip(messages) {
                 let receipt = Receipt {
                     offset: first.offset.saturating_add(index),
@@ -218,6 +227,7 @@ impl Transactions {
                 receipts.push((number, receipt));
             }
         }
+
         Ok(receipts)
     }
 }
@@ -225,7 +235,7 @@ impl Transactions {
 impl Attempt {
     async fn commit(mut self, receipts: Vec<Receipt>) -> Result<TransactResponse, TransactError> {
         match self.finish(Some(encode_receipts(&receipts))).await {
-            // The commit is on disk, and a partition that is slow to take its marker gets it later.
+            // The commit is on disk. A partition that is slow to store its marker gets it later.
             Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(TransactResponse {
                 receipts,
                 is_repeat: false,
@@ -266,7 +276,7 @@ impl Drop for Attempt {
     }
 }
 
-fn targets_of(parts: &[Part], input: Option<&TransactInput>) -> Vec<ParticipantTarget> {
+fn targets_of(parts: &[PartitionBatches], input: Option<&TransactInput>) -> Vec<ParticipantTarget> {
     let logs = parts
         .iter()
         .map(|it| ParticipantTarget::Log(it.topic.partition_id(it.partition)));
@@ -280,7 +290,7 @@ fn timed_out() -> TransactError {
     )
 }
 
-/// Replaces the errors that would report an unknown outcome or a fatal failure, although a retry is safe.
+/// Converts errors that would report an unknown outcome or a fatal failure. The transaction was aborted, so a retry is safe.
 fn as_aborted(error: TransactError) -> TransactError {
     use model::ErrorCode::{OutOfOrderSequence, OutcomeUnknown, ProducerFenced};
     match error.code() {

@@ -15,7 +15,7 @@ use quota::{Budget, Holding, Quota, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
 use wire::transaction::{Outcome, Serial};
 
-use self::requests::Handled;
+use self::requests::RequestOutcome;
 use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
 use crate::outbox::Outbox;
 use crate::{
@@ -23,14 +23,14 @@ use crate::{
     SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
 };
 
-/// The memory of an id beside its text: its entry and its timer, in chunks that are two thirds full.
+/// The memory of an id apart from its text: its entry and its timer, assuming that the maps' chunks are two thirds full.
 const ID_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// The coordinator's number, which its producer ids carry.
+    /// The coordinator's partition index, which is encoded in the producer ids that it issues.
     pub index: PartitionIndex,
-    /// The last epoch of a producer id.
+    /// The highest epoch that a producer id may reach.
     pub epoch_max: ProducerEpoch,
 }
 
@@ -38,7 +38,8 @@ pub struct Options {
 #[derive(Debug, Clone, Copy)]
 pub struct GrowthAllowance {
     pub new_ids: usize,
-    /// More than `new_ids`, so that a flood of ids does not stop the transactions of the others.
+    /// The bytes for participants. Larger than `new_ids`, so that a flood of new ids does not block the transactions of
+    /// existing ones.
     pub participants: usize,
 }
 
@@ -53,7 +54,7 @@ pub struct Coordinator {
     /// The participants of each unfinished transaction.
     unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
     requests: SortedMap<TransactionalId, SingleRequest>,
-    /// The producers that requests can borrow, each with the serial of its last transaction.
+    /// The producers that single-request transactions can borrow, each with the serial of its last transaction.
     spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
     timers: SortedSet<(Instant, TransactionalId)>,
@@ -76,7 +77,7 @@ struct Entry {
     timer: Option<Instant>,
     /// The write that holds `state`.
     written: WriteId,
-    /// The id, and the participants of its transaction.
+    /// The quota usage of the id, and of the participants of its transaction.
     holding: Holding,
 }
 
@@ -224,11 +225,11 @@ impl Coordinator {
     fn serve(&mut self, held: HeldRequest) {
         let id = held.request.id();
         let result = match self.dispatch(&held.request, held.time, &held.sender) {
-            Ok(Handled::Done(reply)) => Ok(reply),
-            Ok(Handled::Later) => return self.held.push_back(held),
+            Ok(RequestOutcome::Done(reply)) => Ok(reply),
+            Ok(RequestOutcome::Later) => return self.held.push_back(held),
             Err(error) => Err(error),
         };
-        // Even a refusal may reveal a change, which a failed write would undo.
+        // Even a refusal waits for the id's latest write, because it may reveal a change that a failed write would undo.
         let entry = id.and_then(|id| self.ids.get(id));
         let after = entry.map_or_else(|| self.out.last(), |it| it.written);
         let token = held.token;
@@ -278,7 +279,8 @@ impl Coordinator {
         }
     }
 
-    /// Aborts the open transaction and starts a new epoch. If the producer `may_continue`, it gets that epoch by asking.
+    /// Aborts the open transaction and starts a new epoch. If `may_continue`, the current producer can still obtain the new
+    /// epoch with its next request.
     fn abort_and_fence(
         &mut self,
         id: &TransactionalId,
@@ -350,7 +352,7 @@ impl Coordinator {
 
     /// Changes an id's state in memory, and starts the timer of its phase.
     fn set(&mut self, id: &TransactionalId, state: TransactionalIdState) {
-        // Share the text of the known key instead of the request's.
+        // Reuse the stored key, so that the id's text is kept only once.
         let (id, written, mut holding) = match self.remove(id) {
             Some((known, entry)) => (known, entry.written, entry.holding),
             None => (
@@ -359,6 +361,7 @@ impl Coordinator {
                 Holding::new(Tenant::default(), Quota::TransactionalIds),
             ),
         };
+
         if holding.bytes() == 0 || !state.phase.is_unfinished() {
             let request = self.requests.get(&id).map_or(0, SingleRequest::bytes);
             holding.set(usize::from(!id.is_of_request()), bytes_of(&id) + request);
@@ -367,6 +370,7 @@ impl Coordinator {
             let participants = self.unfinished.remove(&id).unwrap_or_default();
             self.participant_bytes -= participants.iter().map(Participant::bytes).sum::<usize>();
         }
+
         let timer = match state.phase {
             Phase::Open => Some(self.now.after(state.timeout)),
             Phase::Ending(_) => None,
@@ -374,6 +378,7 @@ impl Coordinator {
             Phase::Empty | Phase::Ended(_) => Some(self.now.after(ID_RETENTION)),
         };
         self.timers.extend(timer.map(|at| (at, id.clone())));
+
         self.id_bytes += bytes_of(&id);
         let entry = Entry {
             state,

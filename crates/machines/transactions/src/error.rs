@@ -15,7 +15,7 @@ pub enum Error {
         "the transaction is not open, does not include this partition or group, or has the opposite outcome"
     )]
     InvalidState,
-    /// Carries the serial of the id's latest transaction.
+    /// Contains the serial of the id's latest transaction.
     #[error("the previous transaction has not reached all its partitions yet; try again")]
     Concurrent(Serial),
     #[error("a transaction's timeout is 1 ms to {} s (the limit is fixed), and within the user's quota", TIMEOUT_MAX.as_secs())]

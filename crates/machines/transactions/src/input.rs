@@ -24,7 +24,8 @@ pub enum Input {
     Marked(TransactionalId),
     /// This write and all earlier ones are on disk.
     Persisted(WriteId),
-    /// Aborts the open transactions of these users, and forgets their other ids. Those that are ending need another such input.
+    /// Aborts the open transactions of these users, and forgets their other ids. An id whose transaction is still ending is
+    /// forgotten only by a later input of this kind.
     UsersDeleted(sorted::SortedSet<alloc::string::String>),
     /// Fires the timers that are due. Every other input does this first, too.
     Tick,
@@ -32,8 +33,9 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Starts a new incarnation, after aborting the open transaction. A producer that names its `current` one is refused
-    /// if another has taken the id. Returns [`Reply::Producer`](crate::Reply::Producer).
+    /// Starts a new incarnation of the producer, after aborting the open transaction. A producer that names its `current`
+    /// incarnation is refused if another producer has taken over the id. Returns
+    /// [`Reply::Producer`](crate::Reply::Producer).
     Init {
         id: TransactionalId,
         timeout: Duration,
@@ -45,9 +47,10 @@ pub enum Request {
     End(EndRequest),
     /// Begins the transaction of a single request, or returns the receipts of the one that it repeats.
     Begin(BeginRequest),
-    /// Commits that transaction with its receipts, or aborts it without. Returns [`Reply::Committed`](crate::Reply::Committed)
-    /// or [`Error::Fenced`](crate::Error::Fenced) when all participants have their markers, and
-    /// [`Error::Concurrent`](crate::Error::Concurrent) if that takes long although the outcome is on disk.
+    /// Commits the transaction of a single request if there are receipts, and otherwise aborts it. Returns
+    /// [`Reply::Committed`](crate::Reply::Committed) or [`Error::Fenced`](crate::Error::Fenced) when all participants have
+    /// their markers. Returns [`Error::Concurrent`](crate::Error::Concurrent) if the outcome is on disk, but the markers
+    /// take too long.
     Finish {
         id: TransactionalId,
         attempt: u64,
@@ -67,7 +70,7 @@ pub struct BeginRequest {
     pub digest: [u8; 16],
     /// Random, and different for each time that the client sends the request.
     pub attempt: u64,
-    /// Without repeats.
+    /// The participants, without duplicates.
     pub targets: Vec<ParticipantTarget>,
 }
 
@@ -84,8 +87,8 @@ pub struct EnrolRequest {
 pub enum EnrolMode {
     /// Adds the participants, and begins a transaction unless one is open.
     Add,
-    /// Requires that the open transaction has the participants. A log in one of their `predecessors` will do, because the
-    /// topic may have changed since the client added it.
+    /// Requires that the open transaction already has the participants. A log of one of the `predecessors` also counts,
+    /// because the topic may have been replaced since the client added it.
     Verify { predecessors: Vec<TopicId> },
 }
 

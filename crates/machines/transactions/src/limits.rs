@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 pub const ID_BYTES_MAX: usize = 1024;
-/// Flink asks for an hour by default.
+/// The longest transaction timeout. Flink asks for an hour by default.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 pub const PARTICIPANTS_MAX: usize = 100_000;
 /// The time after its last transaction for which an id is remembered.

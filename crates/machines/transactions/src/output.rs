@@ -24,7 +24,8 @@ pub enum Output {
         write: WriteId,
         records: Vec<StateRecord>,
     },
-    /// Send the outcome to each participant until it has it, and report [`Input::Marked`](crate::Input::Marked).
+    /// Send the outcome to each participant, retrying until all have stored it, and then report
+    /// [`Input::Marked`](crate::Input::Marked).
     Mark(Decision),
 }
 

@@ -39,7 +39,7 @@ impl CoordinatorLoader {
                 }
                 *known = state;
             }
-            // Without a state, the record precedes a rewrite of the log, which repeats it.
+            // If the id has no state yet, this record precedes a rewrite of the log, which contains the participants again.
             StateRecord::Enrolled { id, participants } => {
                 if let Some((_, known)) = self.ids.get_mut(&id) {
                     known.extend(participants);

@@ -15,7 +15,8 @@ use crate::limits::ID_BYTES_MAX;
 /// The number of coordinators in a cluster.
 pub const COORDINATORS: u32 = 32;
 
-/// Precedes the user and the id of a single request. No producer's id begins with it.
+/// The first character of a single request's id, before the user and the client's id. No producer's transactional id begins
+/// with it.
 const REQUEST_MARK: char = '\0';
 
 /// The name that a producer keeps across restarts, or the id of a single request.
@@ -38,7 +39,7 @@ pub struct Producer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransactionalIdState {
     pub producer: Producer,
-    /// The incarnation that `producer` continues, whose holder may not have learned of the change.
+    /// The previous incarnation, if `producer` continues it. The client may not have learned of the change yet.
     pub previous: Option<Producer>,
     pub timeout: Duration,
     /// The number of the latest transaction.
@@ -165,7 +166,7 @@ impl SingleRequest {
 }
 
 impl Participant {
-    /// Returns the memory in chunks that are half full.
+    /// Returns the participant's memory, assuming that the set's chunks are half full.
     pub(crate) fn bytes(&self) -> usize {
         let name = match &self.target {
             ParticipantTarget::Log(_) => 0,

@@ -12,9 +12,9 @@ const VERSION_WITHOUT_NODES: u8 = 1;
 const VERSION: u8 = 2;
 
 #[derive(Debug)]
-struct Stored;
+struct ReceiptFormat;
 
-impl Format for Stored {
+impl Format for ReceiptFormat {
     const NAME: &str = "the receipts of a transaction";
     const VARINTS: bool = true;
 }
@@ -27,7 +27,7 @@ struct StoredReceipt {
     copies: u16,
 }
 
-wire::coded! { Stored:
+wire::coded! { ReceiptFormat:
     struct StoredReceipt { partition, offset, timestamp, leader_epoch, copies }
 }
 
@@ -39,7 +39,7 @@ pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
         leader_epoch: it.leader_epoch,
         copies: it.copies,
     });
-    Writer::<Stored>::default()
+    Writer::<ReceiptFormat>::default()
         .u8(VERSION)
         .put(&Vec::from_iter(stored))
         .put(&Vec::from_iter(receipts.iter().map(|it| it.nodes.to_vec())))
@@ -47,7 +47,7 @@ pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
 }
 
 pub fn decode_receipts(bytes: &[u8]) -> Option<Vec<Receipt>> {
-    let from = Reader::<Stored>::new(bytes.get(1..)?);
+    let from = Reader::<ReceiptFormat>::new(bytes.get(1..)?);
     let (stored, nodes): (Vec<StoredReceipt>, Vec<Vec<NodeId>>) = match *bytes.first()? {
         VERSION_WITHOUT_NODES => (from.last().ok()?, Vec::new()),
         VERSION => from.last().ok()?,
@@ -67,7 +67,8 @@ pub fn decode_receipts(bytes: &[u8]) -> Option<Vec<Receipt>> {
     Some(receipts.collect())
 }
 
-/// Hashes what a request means, so that it is recognised through any door. As with message ids, timestamps do not count.
+/// Hashes the contents of a request, independent of its encoding, so that a repeat is recognised through any door. As with
+/// message ids, timestamps are ignored.
 pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
     let mut hash = Context::new(&SHA256);
     let mut add = |field: Option<&[u8]>| {

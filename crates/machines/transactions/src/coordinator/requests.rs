@@ -15,7 +15,7 @@ use crate::{
     Producer, Reply, Request, StateRecord, TransactionalId, TransactionalIdState,
 };
 
-pub(super) enum Handled {
+pub(super) enum RequestOutcome {
     Done(Reply),
     /// The request must be served again when the markers of its id's transaction are written.
     Later,
@@ -27,7 +27,7 @@ impl Coordinator {
         request: &Request,
         time: Timestamp,
         sender: &Tenant,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         match request {
             Request::Init {
                 id,
@@ -53,26 +53,30 @@ impl Coordinator {
         timeout: Duration,
         current: Option<Producer>,
         sender: &Tenant,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         let quota = sender.limit(Quota::TransactionTimeoutMs);
         let max = quota.map_or(TIMEOUT_MAX, Duration::from_millis);
         if timeout.is_zero() || timeout > max.min(TIMEOUT_MAX) {
             return Err(Error::InvalidTimeout);
         }
+
         let Some(state) = self.state_of(id) else {
             return self.create(id, timeout, sender);
         };
+
         // The epoch has changed without the producer's knowledge: a reply was lost, or its transaction timed out.
         let is_behind = current.is_some() && current == state.previous;
         if !is_behind && current.is_some_and(|it| it != state.producer) {
             return Err(Error::Fenced);
         }
+
         if state.phase == Phase::Open {
             self.abort_and_fence(id, state, current.is_some());
         }
         if state.phase.is_unfinished() {
-            return Ok(Handled::Later);
+            return Ok(RequestOutcome::Later);
         }
+
         let producer = if is_behind {
             state.producer
         } else {
@@ -87,7 +91,7 @@ impl Coordinator {
         };
         self.store(id, state, &[]);
         self.assign(id, sender);
-        Ok(Handled::Done(Reply::Producer(producer)))
+        Ok(RequestOutcome::Done(Reply::Producer(producer)))
     }
 
     fn create(
@@ -95,7 +99,7 @@ impl Coordinator {
         id: &TransactionalId,
         timeout: Duration,
         sender: &Tenant,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         self.admit(id, sender)?;
         let state = TransactionalIdState {
             producer: self.new_producer(),
@@ -107,16 +111,16 @@ impl Coordinator {
         };
         self.store(id, state, &[]);
         self.assign(id, sender);
-        Ok(Handled::Done(Reply::Producer(state.producer)))
+        Ok(RequestOutcome::Done(Reply::Producer(state.producer)))
     }
 
-    fn enrol(&mut self, enrol: &EnrolRequest, time: Timestamp) -> Result<Handled, Error> {
+    fn enrol(&mut self, enrol: &EnrolRequest, time: Timestamp) -> Result<RequestOutcome, Error> {
         let known = self.state_of(&enrol.id).ok_or(Error::UnknownProducer)?;
         check_current(&known, enrol.producer)?;
         let state = match (known.phase, &enrol.enrolment) {
             (Phase::Open, _) => known,
             (_, EnrolMode::Verify { .. }) => return Err(Error::InvalidState),
-            (Phase::Ending(_), EnrolMode::Add) => return Ok(Handled::Later),
+            (Phase::Ending(_), EnrolMode::Add) => return Ok(RequestOutcome::Later),
             (Phase::Empty | Phase::Ended(_), EnrolMode::Add) => TransactionalIdState {
                 previous: None,
                 serial: Serial(known.serial.0 + 1),
@@ -127,7 +131,7 @@ impl Coordinator {
         };
         let added = self.new_participants(enrol)?;
         self.store(&enrol.id, state, &added);
-        Ok(Handled::Done(Reply::Enrolled(state.serial)))
+        Ok(RequestOutcome::Done(Reply::Enrolled(state.serial)))
     }
 
     /// Returns the participants that the transaction lacks, if it may get them.
@@ -154,24 +158,26 @@ impl Coordinator {
         }
     }
 
-    fn end(&mut self, end: &EndRequest) -> Result<Handled, Error> {
+    fn end(&mut self, end: &EndRequest) -> Result<RequestOutcome, Error> {
         let mut state = self.state_of(&end.id).ok_or(Error::UnknownProducer)?;
         if state.previous == Some(end.producer) {
             return end_again(&state, end);
         }
         check_current(&state, end.producer)?;
+
         let is_repeated = state.phase.outcome() == Some(end.outcome);
         match (end.protocol, state.phase) {
             (EndProtocol::SameEpoch(serial), Phase::Open) if serial != Some(state.serial) => {
                 return Err(Error::Concurrent(state.serial));
             }
             (EndProtocol::SameEpoch(_), Phase::Open) => self.decide(&end.id, state, end.outcome),
-            // A deposed coordinator would take the end of a later transaction for a repeat.
+            // Write a barrier to confirm leadership. A deposed coordinator could mistake the end of a later transaction for
+            // a repeat.
             (EndProtocol::SameEpoch(_), _) if is_repeated => {
                 self.unwritten.push(StateRecord::Barrier);
                 self.store(&end.id, state, &[]);
             }
-            (EndProtocol::NextEpoch, Phase::Ending(_)) => return Ok(Handled::Later),
+            (EndProtocol::NextEpoch, Phase::Ending(_)) => return Ok(RequestOutcome::Later),
             (EndProtocol::NextEpoch, phase)
                 if phase == Phase::Open || end.outcome == Outcome::Abort =>
             {
@@ -187,36 +193,38 @@ impl Coordinator {
             }
             _ => return Err(Error::InvalidState),
         }
-        Ok(Handled::Done(Reply::Producer(state.producer)))
+
+        Ok(RequestOutcome::Done(Reply::Producer(state.producer)))
     }
 
-    fn abort(&mut self, id: &TransactionalId) -> Result<Handled, Error> {
+    fn abort(&mut self, id: &TransactionalId) -> Result<RequestOutcome, Error> {
         let state = self.state_of(id).filter(|it| it.phase == Phase::Open);
         let state = state.ok_or(Error::NotOpen)?;
         self.abort_and_fence(id, state, true);
-        Ok(Handled::Done(Reply::Producer(state.producer)))
+        Ok(RequestOutcome::Done(Reply::Producer(state.producer)))
     }
 
-    fn resolve(&mut self, participants: &[Participant]) -> Handled {
+    fn resolve(&mut self, participants: &[Participant]) -> RequestOutcome {
         let mut orphans = SortedSet::from_iter(participants);
         for enrolled in self.unfinished.values().flatten() {
             orphans.remove(enrolled);
         }
         if !orphans.is_empty() {
-            // A deposed coordinator would not know the latest transactions.
+            // Write a barrier to confirm leadership. A deposed coordinator would not know the latest transactions.
             self.out.persist([StateRecord::Barrier].into());
         }
-        Handled::Done(Reply::Orphans(orphans.into_iter().cloned().collect()))
+        RequestOutcome::Done(Reply::Orphans(orphans.into_iter().cloned().collect()))
     }
 }
 
 /// Answers a request of the previous epoch, whose transaction is already decided.
-fn end_again(state: &TransactionalIdState, end: &EndRequest) -> Result<Handled, Error> {
-    // A client that keeps its epoch could not continue after an abort. After a commit, it has achieved what it asked for.
+fn end_again(state: &TransactionalIdState, end: &EndRequest) -> Result<RequestOutcome, Error> {
+    // A client that keeps its epoch could not continue after an abort, so it must be fenced. After a commit it has got what
+    // it asked for, so it may succeed.
     let may_succeed = end.protocol == EndProtocol::NextEpoch || end.outcome == Outcome::Commit;
     match state.phase.outcome() {
         Some(outcome) if outcome == end.outcome && may_succeed => {
-            Ok(Handled::Done(Reply::Producer(state.producer)))
+            Ok(RequestOutcome::Done(Reply::Producer(state.producer)))
         }
         Some(Outcome::Commit) if end.protocol == EndProtocol::NextEpoch => Err(Error::InvalidState),
         // Includes a commit after a timeout. Kafka Streams recovers from being fenced, but not from an invalid state (KAFKA-20785).

@@ -1,7 +1,7 @@
 //! Transactions that one request of a client runs from start to end.
 //!
-//! The request's id takes the place of a transactional id, and keeps the receipts of a commit for repeats. The producer is
-//! borrowed, so that logs do not have to remember a new one for each request.
+//! The request's id serves as the transactional id, and keeps the receipts of a commit so that repeats get them too. The
+//! producer is borrowed from a pool, so that logs do not have to remember a new one for each request.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use quota::Tenant;
 use wire::transaction::{Outcome, Serial};
 
 use super::Coordinator;
-use super::requests::Handled;
+use super::requests::RequestOutcome;
 use crate::limits::{PARTICIPANTS_MAX, REQUEST_TIMEOUT};
 use crate::{
     BeginRequest, Error, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
@@ -23,28 +23,29 @@ impl Coordinator {
         begin: &BeginRequest,
         time: Timestamp,
         sender: &Tenant,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         let Some((state, known)) = self.state_of(&begin.id).zip(self.requests.get(&begin.id))
         else {
             return self.open_for(begin, time, sender);
         };
         Ok(match state.phase {
             Phase::Open if known.attempt == begin.attempt => {
-                Handled::Done(Reply::Begun(state.producer, state.serial))
+                RequestOutcome::Done(Reply::Begun(state.producer, state.serial))
             }
-            Phase::Open | Phase::Ending(_) => Handled::Later,
+            Phase::Open | Phase::Ending(_) => RequestOutcome::Later,
             _ if known.digest != begin.digest => return Err(Error::IdReused),
-            _ => Handled::Done(Reply::Committed(known.receipts.clone())),
+            _ => RequestOutcome::Done(Reply::Committed(known.receipts.clone())),
         })
     }
 
-    /// Commits with these receipts, or aborts without. Replies when all participants have their markers.
+    /// Commits the transaction if there are receipts, and otherwise aborts it. Replies when all participants have their
+    /// markers.
     pub(super) fn finish(
         &mut self,
         id: &TransactionalId,
         attempt: u64,
         receipts: Option<&[u8]>,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         let known = self.requests.get(id).filter(|it| it.attempt == attempt);
         let (state, known) = self.state_of(id).zip(known).ok_or(Error::Fenced)?;
         match (state.phase, receipts) {
@@ -56,14 +57,14 @@ impl Coordinator {
             }
             (Phase::Ending(Outcome::Commit), _) => {}
             (Phase::Ended(Outcome::Commit), _) => {
-                return Ok(Handled::Done(Reply::Committed(Vec::new())));
+                return Ok(RequestOutcome::Done(Reply::Committed(Vec::new())));
             }
             _ => return Err(Error::Fenced),
         }
-        Ok(Handled::Later)
+        Ok(RequestOutcome::Later)
     }
 
-    /// Takes back the producer of a transaction that has ended. After an abort, the id is free again.
+    /// Returns the producer of an ended transaction to the pool. After an abort, the request id can be used again.
     pub(super) fn release(&mut self, id: &TransactionalId, state: TransactionalIdState) {
         let next = self.next_incarnation(state.producer);
         self.spare.push((next, state.serial));
@@ -86,11 +87,12 @@ impl Coordinator {
         begin: &BeginRequest,
         time: Timestamp,
         sender: &Tenant,
-    ) -> Result<Handled, Error> {
+    ) -> Result<RequestOutcome, Error> {
         if begin.targets.len() > PARTICIPANTS_MAX {
             return Err(Error::TooManyParticipants);
         }
         self.admit(&begin.id, sender)?;
+
         let (producer, last) = self
             .spare
             .pop()
@@ -112,10 +114,11 @@ impl Coordinator {
             attempt: begin.attempt,
             receipts: Vec::new(),
         };
+
         self.store_request(&begin.id, request);
         self.store(&begin.id, state, &Vec::from_iter(participants));
         self.assign(&begin.id, sender);
-        Ok(Handled::Done(Reply::Begun(producer, state.serial)))
+        Ok(RequestOutcome::Done(Reply::Begun(producer, state.serial)))
     }
 
     /// Changes a request in memory, and puts its record first in the next write.

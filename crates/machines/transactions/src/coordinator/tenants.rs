@@ -1,4 +1,4 @@
-//! Counts transactional ids towards their users, and forgets idle ones to make room.
+//! Counts transactional ids against their users' quotas, and forgets idle ids to make room.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -12,17 +12,18 @@ use super::{Coordinator, bytes_of};
 use crate::limits::{ID_IDLE_MIN, ID_RETENTION, TIMEOUT_MAX};
 use crate::{Error, Phase, TransactionalId};
 
-/// The number of the oldest idle ids among which one is chosen.
+/// The number of idle ids, oldest first, that are searched for one to forget.
 const CANDIDATES_MAX: usize = 4096;
 
 impl Coordinator {
-    /// Names the sender of the next request, and the state of the node's memory for transactions.
+    /// Sets the sender of the next request, and the state of the node's memory budget for transactions.
     pub fn set_sender(&mut self, sender: Tenant, memory: Budget) {
         self.sender = sender;
         self.memory = memory;
     }
 
-    /// Lets the coordinator forget the idle ids of the node's largest user in favour of others.
+    /// Sets the registry of tenants. With it, the coordinator can make room for others by forgetting idle ids of the user
+    /// that holds the most memory.
     pub fn set_tenants(&mut self, tenants: Arc<dyn TenantRegistry>) {
         self.tenants = Some(tenants);
     }
@@ -85,7 +86,7 @@ impl Coordinator {
     }
 
     fn longest_idle(&self, tenant: &Tenant) -> Option<TransactionalId> {
-        // The timers of open transactions and of single requests are all earlier.
+        // Start after the timers of open transactions and of single requests, which are all earlier than this.
         let first = self.now.after(TIMEOUT_MAX + ID_IDLE_MIN);
         let last = self.now.after(ID_RETENTION - ID_IDLE_MIN);
         let timers = self.timers.range((first, TransactionalId("".into()))..);
