@@ -26,7 +26,7 @@ pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest time for which a node's first coordinator waits for the others.
+/// The longest time for which the first coordinator that starts on a node waits for the node's other coordinators.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of one log, in memory.
@@ -121,12 +121,14 @@ impl<C: Coordinator> CoordinatorHost<C> {
         if let Some(coordinator) = self.serving(index).await {
             return Ok(coordinator);
         }
+
         let mut started = self.started.watcher();
         let mut changes = self.node.cluster.changes();
         let until = Instant::now() + timeout;
         loop {
             started.mark_seen();
             changes.mark_unchanged();
+
             if let Some(coordinator) = self.serving(index).await {
                 return Ok(coordinator);
             }
@@ -139,6 +141,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
             if let Some(why) = blocker() {
                 return Err(NoCoordinatorReason::Blocked(why));
             }
+
             self.wanted.notify_one();
             tokio::select! {
                 biased;
@@ -150,7 +153,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         }
     }
 
-    /// Returns a running coordinator. After the node's start, first waits for the others, because a quota counts what all hold.
+    /// Returns a running coordinator. Shortly after the node's start, first waits for its other coordinators, because quotas
+    /// count the state of all of them.
     async fn serving(&self, index: PartitionIndex) -> Option<Arc<C>> {
         let until = *self.first_start.get()? + START_TIMEOUT;
         if index != LOCAL_PARTITION && Instant::now() < until && self.get(index).is_some() {
@@ -202,6 +206,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         let shutdown = RevisionCounter::default();
         let mut served = SortedSet::new();
         let mut tasks = JoinSet::new();
+
         loop {
             applied.mark_seen();
             let topic = self.topics.any_by_id(self.topic.id);
@@ -217,6 +222,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
                     });
                 }
             }
+
             tokio::select! {
                 biased;
                 () = stopped.changed() => break,
@@ -225,6 +231,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
                 () = self.wanted.notified() => {}
             }
         }
+
         shutdown.advance();
         self.stop();
         while tasks.join_next().await.is_some() {}
@@ -255,13 +262,15 @@ impl<C: Coordinator> CoordinatorHost<C> {
                     continue;
                 }
             };
+
             let outcome = tokio::select! {
                 biased;
-                // Only a replay distinguishes what the earlier account held.
+                // Only a replay of the log can tell the deleted account's state from that of the new account.
                 () = reused_names.changed() => Err("a deleted user's name was reused".to_owned()),
                 outcome = driver => outcome,
                 never = self.end_in_time(&coordinator, shutdown) => match never {},
             };
+
             self.remove(&coordinator);
             coordinator.stop();
             pause = Duration::ZERO;

@@ -109,7 +109,7 @@ impl StateLog {
         self.leader.as_ref().map(|(_, epoch)| *epoch)
     }
 
-    /// Returns true if no other node has become the leader, which the cluster must confirm unless there is no other replica.
+    /// Returns true if no other node has become the leader. If the log has other replicas, asks the cluster to confirm this.
     pub async fn is_confirmed(&self) -> bool {
         match &self.leader {
             Some((replica, epoch)) if replica.is_replicated() => {
@@ -181,8 +181,8 @@ impl StateLog {
         }
     }
 
-    /// Appends a batch. With `at`, which a local log requires, it is refused unless it would start at that offset. `memory`
-    /// is dropped after the local write.
+    /// Appends a batch. If `at` is given, the append is refused unless the batch would start at that offset. A local log
+    /// requires `at`. `memory` is dropped after the local write.
     pub fn append(
         &self,
         batch: Batch,

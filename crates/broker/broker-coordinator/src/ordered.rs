@@ -60,7 +60,7 @@ pub struct LogValue {
     pub value: Vec<u8>,
     /// The tenant that a header of the record names.
     pub tenant: Tenant,
-    /// Facts that older releases ignore.
+    /// A header with additional data, which older releases ignore.
     pub header: Option<Header>,
 }
 
@@ -94,7 +94,8 @@ impl OrderedLog {
         self.append(Purpose::Rewrite(start), values);
     }
 
-    /// Reports committed writes, and has a log that has grown rewritten. Ends with the first failure.
+    /// Reports committed writes to `owner`, and asks it to rewrite the log when that has grown enough. Returns the first
+    /// failure.
     pub async fn report_writes(&self, mut writes: PendingWrites, owner: &dyn LogOwner) -> String {
         while let Some(write) = writes.0.recv().await {
             if let Err(why) = self.report(write, owner).await {
@@ -141,6 +142,7 @@ impl OrderedLog {
                     .as_deref(),
             )
         });
+
         let mut next = self.next.lock();
         let append = |batch: wire::Batch| {
             // The offsets stay used if the append is refused, so that all later ones are refused too.
@@ -149,8 +151,10 @@ impl OrderedLog {
             self.growth.add(batch.bytes().len() as u64);
             self.log.append(batch, Some(at), ())
         };
-        let appends = batches(self.node.time(), records).map_err(PublishError::from);
-        let appends = appends.and_then(|it| it.into_iter().map(append).collect());
+
+        let appends = batches(self.node.time(), records)
+            .map_err(PublishError::from)
+            .and_then(|it| it.into_iter().map(append).collect());
         let _ = self.writes.send(Write { purpose, appends });
     }
 }

@@ -1,4 +1,4 @@
-//! The way of a request to its coordinator, which may move at any time.
+//! Sends requests to their coordinator, which may move at any time.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use model::NodeId;
 use tokio::time::Instant;
 
-/// A coordinator can also become ready without a change of the catalog.
+/// The longest wait for a catalog change before a retry. A coordinator can also become ready without such a change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The address of a coordinator.
@@ -56,7 +56,7 @@ impl Failover {
         self.wait_after(Instant::now(), node)
     }
 
-    /// Like [`Self::wait`], for a long poll. It is repeated if it was `started` within the period.
+    /// Like [`Self::wait`], for a long poll. The poll is retried if its last attempt was `started` within the period.
     pub fn wait_after(self, started: Instant, node: &Node) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let may_repeat = started < self.until && !node.is_closed();

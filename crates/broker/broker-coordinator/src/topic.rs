@@ -28,7 +28,7 @@ pub struct StateTopic {
     pub id: TopicId,
     pub name: &'static str,
     pub partitions: u32,
-    /// A log outside the topic and without replicas, which gets a coordinator on each node that has created it.
+    /// The id of a log outside the topic, without replicas. Each node that has created this log runs a coordinator for it.
     pub local_log: Option<PartitionId>,
 }
 
@@ -137,7 +137,8 @@ impl StateTopic {
         }
     }
 
-    /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced `version`.
+    /// Creates the local log unless it exists. Requires the cluster to be at `version`. Without a majority, it is enough
+    /// that all nodes have announced that version.
     pub async fn ensure_local_log(
         &self,
         node: &Node,
