@@ -22,7 +22,8 @@ const RESTARTED: &str = "_HARK_RESTARTED";
 /// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
 const AMPLE_BYTES: u64 = 4 << 30;
 
-/// Sets whether new memory may use transparent huge pages. A single live byte pins 2 MiB, so a node runs without them.
+/// Sets whether new memory may use transparent huge pages. A node runs without them, because a single live byte keeps a
+/// whole page of 2 MiB resident.
 pub fn allow_huge_pages(is_allowed: bool) {
     NATIVE.allow_huge_pages(is_allowed);
 }
@@ -40,6 +41,7 @@ pub fn limit_malloc_arenas() {
     if limit.bytes >= AMPLE_BYTES && limit.source != LimitSource::AddressSpace {
         return;
     }
+
     let mut arguments = env::args_os();
     let Ok(program) = env::current_exe() else {
         return;
@@ -54,6 +56,7 @@ pub fn limit_malloc_arenas() {
     {
         return;
     }
+
     let mut restart = Command::new(program);
     restart.arg0(name).args(arguments);
     // If exec fails, continue with the default number of arenas.

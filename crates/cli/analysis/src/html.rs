@@ -20,6 +20,7 @@ impl Report {
             Verdict::Partial | Verdict::Unchecked => "unchecked",
         };
         let topic = self.runs.first().map_or("", |run| &run.topic);
+
         let page = html! {
             (DOCTYPE)
             html lang="en" {

@@ -7,7 +7,8 @@ use thiserror::Error;
 use crate::Tally;
 use crate::event::FORMAT;
 
-/// About a hundred times the longest real event, which is a full batch of minimum-size messages.
+/// The maximum length of a line. It is about a hundred times the longest real event, which is a full batch of
+/// minimum-size messages.
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Error)]
@@ -34,7 +35,7 @@ impl Tally {
         self.read_lines(name, &mut log)
     }
 
-    /// Has no type parameter, so that this crate compiles the decoder, with optimisation.
+    /// Does the work of `read`. It is not generic, so that the decoder is compiled in this crate, with optimisation.
     fn read_lines(&mut self, name: &str, mut log: &mut dyn BufRead) -> Result<(), LogError> {
         self.begin_log(name);
         let mut line = Vec::new();

@@ -93,6 +93,7 @@ impl Plot<'_> {
         let y = |at| self.y.place(at, BOTTOM, TOP);
         let has_values = |line: &&Line| line.points.iter().any(|(_, value)| value.is_some());
         let lines = Vec::from_iter(self.lines.iter().filter(has_values));
+
         html! {
             figure {
                 figcaption {

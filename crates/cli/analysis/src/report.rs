@@ -93,7 +93,7 @@ pub(crate) struct ReceiverRow {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// `name` for the tables, which refer to the node by its name.
+    /// The receiver's name as the tables show it. Unlike `name`, it refers to the node by the node's name.
     #[serde(skip)]
     pub label: String,
     pub received: u64,
@@ -110,16 +110,19 @@ impl Tally {
         let millis = |time: u64| time.saturating_sub(began) / 1000;
         let senders = || self.senders.values();
         let receivers = || self.receivers.values();
-        let sum = |of: fn(&Sender) -> u64| senders().map(of).fold(0, u64::saturating_add);
+        let sum = |field: fn(&Sender) -> u64| senders().map(field).fold(0, u64::saturating_add);
+
         let mut sending = Ranges::default();
         for active in senders().filter_map(|it| it.active.clone()) {
             sending.insert(active);
         }
         let seconds = sending.count().max(1) as f64 / 1e6;
+
         let mut waits = [LatencyHistogram::default(), LatencyHistogram::default()];
         let [acknowledgements, deliveries] = &mut waits;
         senders().for_each(|it| acknowledgements.add(&it.waits));
         receivers().for_each(|it| deliveries.add(&it.waits));
+
         let following = receivers().filter(|it| it.waits.quantile(0.0).is_some());
         let outage = |it: std::ops::Range<u64>| Outage {
             from_ms: millis(it.start),
@@ -127,6 +130,7 @@ impl Tally {
         };
         let pairs = self.deliveries();
         let unchecked = self.unchecked();
+
         Report {
             verdict: self.verdict(&pairs, &unchecked),
             duration_ms: millis(ended),

@@ -56,6 +56,7 @@ impl Report {
             "{} messages, perhaps published",
             grouped(self.unacknowledged)
         );
+
         let has_senders = !self.senders.is_empty();
         let rows = [
             ("duration", Some(seconds(self.duration_ms))),
@@ -124,6 +125,7 @@ impl Report {
     fn delivery_table(&self) -> Section {
         let mut deliveries = Vec::from_iter(&self.deliveries);
         deliveries.order_by_key(|it| (it.correct, it.is_checked));
+
         let header = [
             "sender",
             "receiver",
@@ -133,8 +135,8 @@ impl Report {
             "duplicated",
             "reordered",
         ];
-        let labels = self.receivers.iter().map(|it| (&it.name, &it.label));
-        let labels = SortedMap::from_iter(labels);
+        let labels = SortedMap::from_iter(self.receivers.iter().map(|it| (&it.name, &it.label)));
+
         section("Deliveries", header, deliveries, |it| {
             let result = match (it.correct, it.first_missing) {
                 (true, _) if it.is_checked => "correct".to_owned(),
@@ -147,6 +149,7 @@ impl Report {
                 }
                 (false, None) => "WRONG".to_owned(),
             };
+
             let [received, missing, duplicated, reordered] =
                 [it.received, it.missing, it.duplicated, it.reordered].map(grouped);
             let sender = it.sender.clone();

@@ -177,18 +177,22 @@ impl Tally {
     fn on_acknowledged(&mut self, run: u32, batch: &Acknowledged) {
         self.waited(batch.since..batch.at);
         self.timeline.at(batch.at).acknowledged.note(&batch.waits);
+
         let sender = self.sender(run, batch.sender);
         let count = batch.waits.len() as u64;
         sender.acknowledged += count;
         add(&mut sender.bytes, batch.bytes);
+
         let longest_wait = batch.waits.iter().copied().max().unwrap_or(0);
         let made = batch.since.min(batch.at.saturating_sub(longest_wait));
         let active = sender.active.get_or_insert(made..batch.at);
         *active = active.start.min(made)..active.end.max(batch.at);
         sender.waits.note(&batch.waits);
+
         let series = sender.series.entry(batch.partition).or_default();
         let numbers = batch.first..batch.first.saturating_add(count);
         series.end = series.end.max(numbers.end);
+
         let is_due =
             |last: &BatchSample| batch.at.saturating_sub(last.acknowledged) >= SAMPLE_INTERVAL;
         let mark = BatchSample {

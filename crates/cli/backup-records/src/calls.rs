@@ -12,19 +12,19 @@ use model::ErrorCode;
 use terminal::exit::{Failure, Outcome};
 use wire::Batch;
 
-/// Covers a failover and the restart of a node.
+/// The retry period of a call. It covers a failover and the restart of a node.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const BRIEF_RETRY_FOR: Duration = Duration::from_secs(1);
-/// Allows for a node that waits for a commit or a repair, or reveals many topics.
+/// The timeout of a call. It allows for a node that waits for a commit or a repair, or makes many restored topics visible.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Added to the timeout for each user or rule to restore. That call cannot be split or always be retried, because the
 /// first users may lock this client out.
 const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
 
-/// The size after which a call ends.
+/// The size at which a call is full, and further batches go into the next one.
 const CALL_BYTES: usize = 2 << 20;
 
-/// The way to a cluster: HTTP for the commands, and function calls in the simulator.
+/// The connection to a cluster: HTTP for the commands, and function calls in the simulator.
 pub trait Transport: Debug + Send + Sync {
     /// Sends a call, and repeats it after transient errors for as long as `backoff` allows.
     fn send<'a>(
@@ -52,7 +52,8 @@ pub fn call<'a>(
     transport.send(request, Backoff::lasting(RETRY_FOR))
 }
 
-/// Sends the calls of a backup. It waits for one failover only, because what has not returned by then may stay away.
+/// Sends the calls of a backup. It uses the full retry period only until one call has exhausted it, because a node that
+/// has not returned by then may stay down.
 #[derive(Debug)]
 pub struct BackupClient {
     transport: Arc<dyn Transport>,
@@ -86,7 +87,8 @@ impl BackupClient {
     }
 }
 
-/// Makes the first call of a backup. Without a majority, returns what the server last knew, and true.
+/// Describes the cluster, as the first call of a backup. Also returns whether the description may be stale: if the
+/// cluster has no majority, it is the state that the server last knew.
 pub async fn describe_source(client: &Client) -> Outcome<(ClusterSummary, bool)> {
     let failure = match describe_cluster(client, false).await {
         Ok(cluster) => return Ok((cluster, false)),

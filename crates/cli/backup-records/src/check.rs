@@ -23,7 +23,7 @@ const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
 pub type Delivered = SortedSet<String>;
 
 /// The delayed messages that were due, by id, each with the earliest timestamp that its record can have.
-type Due = SortedMap<String, Timestamp>;
+type DueMessages = SortedMap<String, Timestamp>;
 
 pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Vec<Delivered>> {
     let bytes = topics
@@ -83,7 +83,7 @@ async fn check_topic(
     topic: &CopiedTopic,
     meter: &Meter,
 ) -> Outcome<Delivered> {
-    let mut due = Due::new();
+    let mut due = DueMessages::new();
     let mut delivered = Delivered::new();
     for file in topic.delayed.iter().copied() {
         let messages: Vec<DelayedMessage> = directory.run(move |it| it.read(&file)).await?;
@@ -100,6 +100,7 @@ async fn check_topic(
         }));
         meter.add_bytes(file.bytes);
     }
+
     let due = std::sync::Arc::new(due);
     let chunks = topic.logs.iter().flat_map(|log| {
         let starts = [Offset::ZERO]
@@ -111,11 +112,13 @@ async fn check_topic(
         let due = due.clone();
         directory.run(move |it| Ok((chunk.file.bytes, check_chunk(it, from, &chunk, &due)?)))
     });
+
     let mut checks = checks.buffered(FILES_AT_ONCE);
     while let Some((bytes, ids)) = checks.try_next().await? {
         meter.add_bytes(bytes);
         delivered.extend(ids);
     }
+
     meter.finish_topic();
     Ok(delivered)
 }
@@ -125,7 +128,7 @@ fn check_chunk(
     directory: &Directory,
     mut from: Offset,
     chunk: &ChunkFile,
-    due: &Due,
+    due: &DueMessages,
 ) -> Outcome<Vec<String>> {
     let batches = directory.read_batches(&chunk.file)?;
     let mut ids = Vec::new();
@@ -149,7 +152,7 @@ fn check_chunk(
     (from == chunk.end).then_some(ids).ok_or_else(out_of_order)
 }
 
-fn due_id(record: &Record, due: &Due) -> Option<String> {
+fn due_id(record: &Record, due: &DueMessages) -> Option<String> {
     let id = record
         .headers
         .iter()

@@ -29,7 +29,8 @@ use crate::{Keys, hex, random};
 
 const MANIFEST: &str = "manifest";
 const MANIFEST_COPY: &str = "manifest.copy";
-/// A prefix. The problems are not in the manifest, so that release 0.3.0 can read it.
+/// The prefix of the file that lists a run's problems. They are not in the manifest, so that release 0.3.0 can still
+/// read the manifest.
 const PROBLEMS: &str = "problems.";
 const UNFINISHED: &str = "unfinished";
 const DATA: &str = "data";
@@ -209,7 +210,7 @@ impl Directory {
         })
     }
 
-    /// Returns true if a file has its size, and its key is known. Does not read it.
+    /// Returns true if a file exists with the expected size, and its encryption key is available. Does not read the file.
     pub fn has(&self, file: &DataFile) -> bool {
         let has_key = |key| {
             self.keys
@@ -273,12 +274,14 @@ impl Directory {
             .filter(|(rest, sum)| crc32c::crc32c(rest) == u32::from_be_bytes(**sum));
         let parts = checked.and_then(|(rest, _)| rest.strip_prefix(MAGIC)?.split_first());
         let (flag, contents) = parts.ok_or_else(|| self.damaged(name, "has a wrong checksum"))?;
+
         let is_encrypted = *flag != 0;
         let contents = if is_encrypted {
             self.decrypt(name, contents)?.into()
         } else {
             bytes.slice_ref(contents)
         };
+
         match archive::decode(&contents) {
             Ok(value) => Ok(Opened {
                 value,

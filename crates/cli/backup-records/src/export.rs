@@ -71,6 +71,7 @@ fn read(
                 take(delivered)
             }
         })?;
+
         for missing in unreadable {
             let index = missing.partition.index;
             let from = missing.from;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use seglog::Sealer;
 
-/// The size at which a file ends.
+/// The size at which a data file is full, and a new one begins.
 pub const FILE_BYTES: usize = 8 << 20;
 
 /// The keys that encrypt a backup.

@@ -25,7 +25,8 @@ use crate::meter::Meter;
 /// missed one would bring the deleted key back.
 const COMPACTED_AGE_MAX: Duration = Duration::from_secs(3 * 24 * 3600);
 
-/// The offsets that derive from the time begin above this one, which no partition reaches by counting.
+/// A partition that has lost its only replica restarts at an offset that is derived from the time. Such offsets begin
+/// above this value, which no partition reaches by appending.
 const RESTART_OFFSET_MIN: u64 = 1 << 40;
 
 /// The state that the copies of all logs in a run share.
@@ -39,7 +40,8 @@ pub struct LogCopier {
     /// The logs that have new files since that run.
     pub changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
     pub logs_at_once: Semaphore,
-    /// True if compaction has made the run copy records beyond its cut, which may be a part of a transaction.
+    /// True if compaction has forced the run to copy records beyond its cut. The backup may then hold only a part of a
+    /// transaction.
     pub is_past_cut: Cell<bool>,
     /// The ways in which the backup is incomplete or inconsistent.
     pub problems: RefCell<SortedSet<String>>,
@@ -78,7 +80,8 @@ struct LogCopy {
     pending: PendingBatches,
     /// The offset up to which the log is in files.
     written: Offset,
-    /// True once a batch was left out for its transaction. The next run continues there, and replaces the later files.
+    /// True once a batch was left out because the cut excludes its transaction. The next run continues at that batch,
+    /// and replaces the later files.
     is_provisional: bool,
 }
 
@@ -134,19 +137,21 @@ impl LogCopier {
             .acquire()
             .await
             .while_doing("copy a log")?;
+
         let earlier = self.earlier_copy(plan).await?;
         let mut copying = LogCopy::after(earlier.unwrap_or_else(|| plan.nothing_copied()));
         let mut start = plan.log.start;
         let mut end = plan.log.end;
         let mut next = copying.written.max(start);
         let mut superseding = Offset::ZERO;
+
         while next < end {
             let (mut page, superseding_end) = self.read(plan, next).await?;
             let overlaps = |it: &Batch| {
                 it.header().base_offset < next.min(copying.pending.end().unwrap_or(copying.written))
             };
             if page.batches.first().is_some_and(overlaps) {
-                // Compaction has joined batches that the backup has in part.
+                // Compaction has merged batches of which the backup has only some, so the copy starts over.
                 copying = LogCopy::after(plan.nothing_copied());
                 next = start;
                 continue;
@@ -154,6 +159,7 @@ impl LogCopier {
             if page.next <= next {
                 break;
             }
+
             if page.is_damaged {
                 let topic = &plan.topic;
                 let index = plan.id.index;
@@ -162,7 +168,9 @@ impl LogCopier {
                     "no replica can read offsets {next} to {to} of '{topic}', partition {index}; the backup lacks them"
                 ));
             }
-            // The record that has replaced a compacted one may lie beyond the planned end, and beyond the cut.
+
+            // If compaction has removed records here, the records that superseded them may lie beyond the planned end,
+            // and beyond the cut. The copy is extended to include them.
             if plan.is_compacted && records_in(&page.batches) < page.next.since(next) {
                 superseding = superseding.max(superseding_end.unwrap_or_default());
                 end = end.max(superseding_end.unwrap_or(page.end));
@@ -170,6 +178,7 @@ impl LogCopier {
             if page.start > next {
                 start = page.start;
             }
+
             page.batches.retain(|it| it.header().base_offset < end);
             let is_excluded = |it: &BatchHeader| {
                 it.base_offset >= superseding
@@ -178,10 +187,12 @@ impl LogCopier {
             let read_until = page.batches.last().map(Batch::next_offset);
             self.add(&mut copying, page.batches, is_excluded).await?;
             next = page.next.min(end).max(read_until.unwrap_or_default());
+
             if copying.pending.bytes >= FILE_BYTES {
                 self.write(&mut copying, next).await?;
             }
         }
+
         self.write(&mut copying, next).await?;
         if plan
             .cut
@@ -190,6 +201,7 @@ impl LogCopier {
         {
             self.is_past_cut.set(true);
         }
+
         copying.log.chunks.retain(|it| it.end > start);
         let saved = SavedLog {
             start,
@@ -231,7 +243,7 @@ impl LogCopier {
                  drop them with --full",
             )));
         }
-        // The nodes that have the end of an origin log may be away.
+        // An origin log can be shorter than its earlier copy while the nodes that have its last records are unreachable.
         let is_whole = plan.log.end >= earlier.next;
         if is_whole && plan.is_compacted && plan.at > earlier.since.after(COMPACTED_AGE_MAX) {
             return Ok(None);
@@ -246,23 +258,27 @@ impl LogCopier {
         Ok(has_files.then_some(earlier))
     }
 
-    /// Returns false if the log has another history than the one that was copied.
+    /// Returns false if the log has diverged from the earlier copy, so that the copy cannot be continued.
     async fn is_continued(&self, plan: &LogPlan, earlier: &CopiedLog) -> Result<bool, CopyError> {
         let Some((base, checksum)) = earlier.last.filter(|_| !earlier.chunks.is_empty()) else {
             return Ok(true);
         };
+
         let start = plan.log.start.get();
         let is_origin_log = plan.ends.is_some();
         if plan.log.end < earlier.next {
-            // The offsets of an origin log are never reused, so the backup keeps its end until the nodes return.
+            // The offsets of an origin log are never reused, so the backup keeps its later records until the nodes that
+            // have them return.
             return Ok(is_origin_log);
         }
+
         if base < plan.log.start {
             // A partition that has lost its only replica restarts at an offset that derives from the time.
             let has_restarted =
                 start >= RESTART_OFFSET_MIN && start.is_multiple_of(OFFSETS_PER_EPOCH);
             return Ok(is_origin_log || !has_restarted || plan.log.start <= earlier.next);
         }
+
         let (page, _) = self.read(plan, base).await?;
         let there = page
             .batches
@@ -270,7 +286,8 @@ impl LogCopier {
             .filter(|it| it.header().base_offset == base);
         let is_removed =
             page.start > base || page.is_damaged || plan.is_compacted && page.next > base;
-        // A batch that two origin logs have is read in only one of them, which may change.
+        // A mismatch proves nothing for an origin log. A batch that is in two origin logs is read from only one of
+        // them, and which one may change.
         Ok(there.is_some_and(|it| checksum_of(it) == checksum) || is_removed || is_origin_log)
     }
 
@@ -330,7 +347,8 @@ impl LogCopier {
 }
 
 impl Cut {
-    /// A log that is newer than the cut has none of its transactions.
+    /// Returns the cut of one log. A log that was created after the cut gets an empty one, which includes none of its
+    /// transactions.
     fn of(&self, log: PartitionId) -> LogCut {
         let start = Offset::ZERO;
         let end = Offset::ZERO;

@@ -16,7 +16,7 @@ fn in_topic(name: &TopicName) -> impl FnOnce(Failure) -> Failure {
     move |it| Failure::new(it.exit, format!("topic '{name}': {it}"))
 }
 
-/// Returns the value of `--topic` that selects this state of a topic among several.
+/// Returns `NAME@TIME`, the value of `--topic` that selects this saved state of a topic if the backup has several.
 fn selector_of(copied: &CopiedTopic) -> String {
     let time = system::rfc3339(copied.copied.as_millis());
     format!("{}@{time}", copied.topic.name)

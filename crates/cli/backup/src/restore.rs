@@ -29,7 +29,7 @@ use tokio::sync::Semaphore;
 use user_input::settings::Settings;
 
 use self::groups::Relocation;
-use self::select::Selected;
+use self::select::SelectedTopic;
 use crate::{fail_for, in_topic};
 
 /// The number of topics, and of logs, that are restored at once. Each log holds a file in memory.
@@ -88,7 +88,7 @@ struct Summary {
 struct Plan<'a> {
     manifest: &'a Manifest,
     cluster: ClusterSummary,
-    selected: Vec<Selected<'a>>,
+    selected: Vec<SelectedTopic<'a>>,
     access: SavedAccess,
     is_whole: bool,
 }
@@ -97,7 +97,7 @@ struct Plan<'a> {
 struct Run {
     transport: Arc<dyn Transport>,
     directory: Directory,
-    /// Identifies the backup in the catalog, so that only the same one resumes a topic.
+    /// The backup's id. The catalog stores it with each unfinished topic, so that only the same backup can resume the topic.
     backup: String,
     meter: Meter,
     logs_at_once: Semaphore,
@@ -109,14 +109,16 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
             "the name '{name}' is reserved for internal topics; choose another with --as"
         )));
     }
+
     let directory = Directory::to_read(&args.directory, keys)?;
     let Opened {
         value: manifest,
         is_encrypted,
     } = read_manifest(&directory)?;
     if args.check {
-        return list(&directory, (&manifest, is_encrypted), &args.topic, settings).await;
+        return list(&directory, &manifest, is_encrypted, &args.topic, settings).await;
     }
+
     let Context {
         client, mut out, ..
     } = settings.context()?;
@@ -127,6 +129,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         SavedAccess::default()
     };
     let selected = select::for_restore(&manifest, &args.topic, args.new_name)?;
+
     let cluster = describe_cluster(&client, !access.users.is_empty()).await?;
     if manifest.is_cluster_encrypted && !cluster.encrypts && !args.allow_unencrypted {
         return Err(Failure::refused(
@@ -151,7 +154,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     out.show_text(&summary, || summary.text())
 }
 
-/// Restores a whole backup without a terminal.
+/// Restores a whole backup, without command-line options and without printing a summary.
 pub async fn restore_all(
     transport: Arc<dyn Transport>,
     directory: Directory,
@@ -208,7 +211,8 @@ async fn carry_out(
         manifest,
         &cluster,
         selected.iter().zip(&delivered).collect(),
-        (access, is_whole),
+        access,
+        is_whole,
     ));
     run.meter.during(restored).await.inspect_err(|_| {
         note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
@@ -218,7 +222,8 @@ async fn carry_out(
 /// Checks the files of the `wanted` topics, and shows the contents.
 async fn list(
     directory: &Directory,
-    (manifest, is_encrypted): (&Manifest, bool),
+    manifest: &Manifest,
+    is_encrypted: bool,
     wanted: &[String],
     settings: &Settings,
 ) -> Outcome {
@@ -228,7 +233,8 @@ async fn list(
     let mut out = Out::new(settings.format)?;
     let problems = directory.problems(manifest);
     contents::show(
-        (manifest, &problems),
+        manifest,
+        &problems,
         sessions,
         is_encrypted,
         &topics,
@@ -263,14 +269,16 @@ impl Run {
         &self,
         manifest: &Manifest,
         cluster: &ClusterSummary,
-        topics: Vec<(&Selected<'_>, &Delivered)>,
-        (access, is_whole): (SavedAccess, bool),
+        topics: Vec<(&SelectedTopic<'_>, &Delivered)>,
+        access: SavedAccess,
+        is_whole: bool,
     ) -> Outcome<Summary> {
         // All names are reserved first, because a producer that connects early would create its topic.
         let begun = stream::iter(&topics).map(|(topic, _)| async move {
             self.begin(topic).await.map_err(in_topic(&topic.name))
         });
         let begun: Vec<_> = begun.buffered(AT_ONCE).try_collect().await?;
+
         let copies = stream::iter(topics.into_iter().zip(begun)).map(
             |((topic, delivered), links)| async move {
                 let restored = Box::pin(self.restore_topic(topic, links, delivered)).await;
@@ -278,6 +286,7 @@ impl Run {
             },
         );
         let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+
         let is_same_cluster = manifest.cluster.lineage(cluster.id) != ClusterLineage::Unrelated;
         let relocation = Relocation::new(&topics, is_same_cluster);
         let mut groups = Vec::from_iter(topics.iter().flat_map(|it| relocation.groups_of(it)));
@@ -290,8 +299,11 @@ impl Run {
             }
         }));
         let groups = groups::restore(&*self.transport, groups).await?;
-        let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
-        let sessions = sessions.await?;
+
+        let sessions = self
+            .restore_sessions(&manifest.sessions, &topics, is_whole)
+            .await?;
+
         let users = access.users.len();
         let rules = access.rules.len();
         let confined = joined(access.confinements.iter().map(|it| it.node), ", ");
@@ -309,6 +321,7 @@ impl Run {
                 "hark: the edge nodes with these ids were confined: {confined}. One that joins with another id is not; check `hark node list`"
             ));
         }
+
         Ok(Summary {
             topics: topics.len(),
             records: topics.iter().map(|it| it.selected.copied.records()).sum(),
@@ -321,7 +334,8 @@ impl Run {
         })
     }
 
-    /// Reveals the topics. The users come with the last call, because they may lock this client out.
+    /// Makes the hidden topics visible, and restores users and rules. The users are sent with the last call, because
+    /// they may lock this client out. Returns the names of the users that existed already.
     async fn finish(&self, topics: &[TopicId], mut access: SavedAccess) -> Outcome<Vec<String>> {
         let mut rest = topics;
         loop {

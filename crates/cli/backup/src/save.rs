@@ -44,7 +44,8 @@ use self::summary::Summary;
 
 /// The number of topics, and of logs, that are copied at once. Each log holds up to a file in memory.
 const AT_ONCE: usize = 8;
-/// Later passes are incremental, and usually finish before the next compaction.
+/// The maximum number of passes. A pass is repeated if a topic was compacted during it. Later passes are incremental,
+/// and usually finish before the next compaction.
 const PASSES_MAX: usize = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -88,7 +89,7 @@ struct Run {
     /// True if the cluster has no majority, so that the server may not know its latest changes.
     is_stale: bool,
     previous: Option<Manifest>,
-    /// The index of each topic in `previous`. Of several states of one topic, it is the newest.
+    /// The index of each topic in `previous`. If there are several states of a topic, it is the index of the newest.
     previous_topics: SortedMap<TopicId, usize>,
     unreachable: RefCell<SortedSet<NodeId>>,
     /// The last time at which each topic may have lost records other than by retention.
@@ -96,12 +97,13 @@ struct Run {
 }
 
 pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome {
-    let cluster = describe_source(&context.client).await?;
-    if cluster.0.encrypts && keys.is_none() {
+    let (cluster, is_stale) = describe_source(&context.client).await?;
+    if cluster.encrypts && keys.is_none() {
         return Err(Failure::config(
             "the cluster encrypts its records, so the backup must be encrypted too; give a key with --encryption-key-file",
         ));
     }
+
     let directory = Directory::to_write(&args.directory, keys)?;
     let transport: Arc<dyn Transport> = Arc::new(context.client.clone());
     let mut signal = StopSignal::new()?;
@@ -112,22 +114,23 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
     };
 
     let interrupt = Box::pin(signal.next().map(drop));
-    let mut summary = update(&transport, &directory, cluster, pass, interrupt).await?;
+    let mut summary = update(&transport, &directory, cluster, is_stale, pass, interrupt).await?;
     pass.is_full = false;
     for _ in 1..PASSES_MAX {
         if summary.is_past_cut {
             note("hark: a topic was compacted during the run; copying the transactions since then");
-            let cluster = describe_source(&context.client).await?;
+            let (cluster, is_stale) = describe_source(&context.client).await?;
             let copied_bytes = summary.copied_bytes;
             let interrupt = Box::pin(signal.next().map(drop));
-            summary = update(&transport, &directory, cluster, pass, interrupt).await?;
+            summary = update(&transport, &directory, cluster, is_stale, pass, interrupt).await?;
             summary.copied_bytes += copied_bytes;
         }
     }
     summary.show(&mut context.out)
 }
 
-/// Makes one pass without a terminal. Returns the ways in which the backup is incomplete or inconsistent.
+/// Runs one backup pass, without command-line options and without printing a summary. Returns the ways in which the
+/// backup is incomplete or inconsistent.
 pub async fn back_up(
     transport: Arc<dyn Transport>,
     directory: &Directory,
@@ -140,20 +143,21 @@ pub async fn back_up(
         retry_for,
     };
     let never = Box::pin(std::future::pending());
-    let summary = update(&transport, directory, (cluster, false), pass, never).await?;
+    let summary = update(&transport, directory, cluster, false, pass, never).await?;
     Ok(summary.problems)
 }
 
-/// Makes one pass, which leaves a finished backup.
+/// Runs one pass over the cluster, after which the directory holds a finished backup.
 async fn update(
     transport: &Arc<dyn Transport>,
     directory: &Directory,
-    (cluster, is_stale): (ClusterSummary, bool),
+    cluster: ClusterSummary,
+    is_stale: bool,
     pass: Pass,
     interrupt: LocalBoxFuture<'_, ()>,
 ) -> Outcome<Summary> {
     let (previous, changed) = earlier_runs(directory, cluster.id, pass.is_full)?;
-    // The newest state of a topic comes first in a manifest, and so last here.
+    // A manifest lists the newest state of a topic first. In reverse order it comes last, and so wins in the maps below.
     let topics = previous
         .iter()
         .flat_map(|it| it.topics.iter().enumerate().rev());
@@ -161,6 +165,7 @@ async fn update(
         .clone()
         .filter(|_| !pass.is_full)
         .flat_map(|(_, it)| &it.logs);
+
     let copier = LogCopier {
         client: BackupClient::new(Arc::clone(transport), pass.retry_for),
         meter: Meter::start("copying", cluster.topics.len(), None),
@@ -182,11 +187,13 @@ async fn update(
         unreachable: RefCell::default(),
         deletions: RefCell::default(),
     };
+
     let mut manifest = run.until_interrupted(cluster, interrupt).await?;
     if !pass.prunes {
         let kept = run.states_to_keep(&manifest.topics);
         manifest.topics.extend(kept);
     }
+
     let summary = run.summary(&manifest);
     directory.finish(&manifest, &summary.problems)?;
     Ok(summary)
@@ -211,20 +218,23 @@ fn earlier_runs(
             directory.path().display()
         )))
     };
+
     let manifest = directory.manifest()?;
     let progress = directory.progress();
-    // Damaged progress only costs the work of the unfinished runs.
+    // A damaged progress file can be ignored, because that only loses the work of unfinished runs.
     let progress = if manifest.is_some() || is_full {
         progress.unwrap_or_default()
     } else {
         progress?
     };
+
     manifest
         .iter()
         .try_for_each(|it| check(it.value.cluster, it.is_encrypted))?;
     progress
         .iter()
         .try_for_each(|it| check(it.value.cluster, it.is_encrypted))?;
+
     let logs = progress.filter(|_| !is_full).map(|it| it.value.logs);
     Ok((manifest.map(|it| it.value), logs.unwrap_or_default()))
 }
@@ -249,7 +259,8 @@ impl Run {
         copied
     }
 
-    /// Writes only when a file was added, and takes at most a tenth of the time.
+    /// Saves the progress periodically, but only if a file was added since the last time. The interval grows so that
+    /// saving takes at most a tenth of the time.
     async fn save_progress_regularly(&self) -> Outcome<Infallible> {
         let mut saved_bytes = 0;
         let mut pause = PROGRESS_INTERVAL;
@@ -263,7 +274,7 @@ impl Run {
         }
     }
 
-    /// Blocks, so that no write of the file can outlive the run.
+    /// Writes the progress file. It blocks the thread on purpose, so that no write of the file can outlive the run.
     fn save_progress(&self) -> Outcome {
         let logs = self.copier.changed.borrow().values().cloned().collect();
         self.copier.directory.save_progress(&BackupProgress {
@@ -276,11 +287,13 @@ impl Run {
         if self.is_stale {
             self.copier.report("the cluster has no majority of its voters, so the backup may lack the latest changes of topics, users and rules");
         }
+
         // Sessions and groups come first, so that the records include every cursor and commit.
         let sessions = self.copy_sessions().await?;
         let (groups, cut) = self.read_groups_at_cut().await?;
         let cut = cut.as_ref();
         let access = self.read_access().await?;
+
         let copies = stream::iter(&cluster.topics).map(|name| async move {
             let copied = Box::pin(self.copy_topic(name, cut)).await;
             self.copier.meter.finish_topic();
@@ -289,6 +302,7 @@ impl Run {
             Outcome::Ok((name, copied, is_deleted))
         });
         let copies: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+
         let mut topics = Vec::new();
         let mut unavailable = SortedSet::new();
         for (name, copied, is_deleted) in copies {
@@ -301,13 +315,16 @@ impl Run {
             unavailable.extend(self.newer_than_copied(&topics));
             topics.retain(|it| !unavailable.contains(&it.topic.name));
         }
+
         let mut queues = groups::distribute(groups, &mut topics);
-        // An unavailable topic keeps the queues that fit its records.
+        // An unavailable topic keeps its queues from the last run, which match its records from that run.
         queues.retain(|it| groups::topic_of(it).is_none_or(|name| !unavailable.contains(name)));
+
         let earlier = self.previous.iter().flat_map(|it| &it.topics);
         let stale = earlier.filter(|it| !it.is_deleted && unavailable.contains(&it.topic.name));
         topics.extend(stale.cloned());
         topics.order_by(|a, b| a.topic.name.cmp(&b.topic.name));
+
         Ok(Manifest {
             id: random(),
             cluster: cluster.id,
@@ -320,7 +337,7 @@ impl Run {
         })
     }
 
-    /// Returns the topics of which the last run has seen a later state than this one.
+    /// Returns the topics of which the previous backup has a newer version than the one that this run has copied.
     fn newer_than_copied(&self, copied: &[CopiedTopic]) -> Vec<&model::TopicName> {
         let changed = |it: &CopiedTopic| it.topic.links.last().map(|link| link.created);
         let copied = SortedMap::from_iter(copied.iter().map(|it| (&it.topic.name, changed(it))));
@@ -344,7 +361,8 @@ impl Run {
         }
     }
 
-    /// Returns `None` if a part of the cluster is gone or unavailable, and reports the latter.
+    /// Returns `None` if this part of the cluster was deleted or is unavailable. An unavailable part is reported as a
+    /// problem of the backup.
     fn unless_unavailable<T>(
         &self,
         part: impl Display,

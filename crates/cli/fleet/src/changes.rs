@@ -44,6 +44,7 @@ pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
             rest => format!("; not touched: {}", names(rest.iter().copied())),
         };
         let stopped_at = |from, it: Failure| Failure::new(it.exit, it.message + &untouched(from));
+
         let begun = Instant::now();
         let mut is_first_attempt = true;
         let results = loop {
@@ -56,12 +57,14 @@ pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
             if !results.iter().any(is_retried) {
                 break results;
             }
+
             if std::mem::take(&mut is_first_attempt) {
                 let label = session.label(host);
                 let timeout = session.timeout;
                 note(&format!("{label}dpkg is locked; waiting up to {timeout}"));
             }
         };
+
         let done = check_results(&results)
             .and_then(|()| session.run_and_print(&[host], &Step::Wait(session.timeout)));
         done.map_err(|failure| stopped_at(at + 1, failure))?;

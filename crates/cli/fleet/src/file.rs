@@ -123,6 +123,7 @@ impl FleetFile {
             (name.clone(), value)
         };
         let destination = entry.ssh.clone().unwrap_or_else(|| name.to_owned());
+
         Host {
             name: name.to_owned(),
             address: entry.address.clone().or_else(|| address_of(&destination)),
@@ -189,11 +190,13 @@ impl Host {
             it.split_once(['=', ' '])
                 .is_some_and(|(name, _)| is_word(name, b""))
         };
+
         peers_file::check_name(&self.name)?;
         let has_password = |destination: &str| {
             let login = destination.trim_start_matches("ssh://").rsplit_once('@');
             login.is_some_and(|(login, _)| login.contains(':'))
         };
+
         if !is_word(&self.destination, b"._-@:/[]%+") || self.destination.starts_with('-') {
             Err("write ssh = \"HOST\", \"USER@HOST\" or \"ssh://USER@HOST:PORT\"".to_owned())
         } else if has_password(&self.destination) {

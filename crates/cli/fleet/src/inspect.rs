@@ -24,6 +24,7 @@ const LINES_DEFAULT: u32 = 20;
 pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     let hosts = session.selected.clone();
     let results = session.run_step(&hosts, &Step::Status, |_| false)?;
+
     let mut table = Table::new(&["HOST", "MACHINE", "STATE", "RELEASE", "PID", "NOTE"]);
     let mut unready = Vec::new();
     for result in &results {
@@ -35,6 +36,7 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
             (_, Some((state, why))) => [state, "", "", why],
             (_, None) => ["failed", "", "", &summary],
         };
+
         let is_ready = state == "ready";
         unready.extend((!is_ready).then_some(host));
         table.row([&host.name, &host.destination, state, release, pid, why]);
@@ -47,18 +49,19 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
             "message": why,
         }));
     }
+
     if session.out.format == Format::Table && !session.is_dry {
         session.out.line(&table.text())?;
     }
+
     check_results(&results)?;
-    if unready.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::failed(format!(
+    if !unready.is_empty() {
+        return Err(Failure::failed(format!(
             "not ready: {}; `hark fleet logs` may show why",
             names(unready)
-        )))
+        )));
     }
+    Ok(())
 }
 
 pub(crate) fn logs(session: &mut Session<'_>, args: &LogsArgs) -> Outcome {
@@ -114,6 +117,7 @@ pub(crate) fn run(
 fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
     let hosts = session.selected.clone();
     let is_json = session.out.format == Format::Json;
+
     let results = ssh::run_step(&hosts, step, session.parallelism, |event| {
         match event {
             Event::Line(host, Stream::Out, line) if is_live && !is_json => {
@@ -159,10 +163,12 @@ fn print(session: &mut Session<'_>, host: &Host, line: &[u8]) -> Outcome {
 /// Saves the output of each host. An existing file is kept if its host prints nothing.
 fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
     fs::create_dir_all(dir).while_doing(format!("create {}", dir.display()))?;
+
     let hosts = session.selected.clone();
     let path = |host: &Host| dir.join(format!("{}.log", host.name));
     let doing = |host: &Host| format!("write {}", path(host).display());
     let mut files = BTreeMap::<String, BufWriter<File>>::new();
+
     let results = ssh::run_step(&hosts, step, session.parallelism, |event| match event {
         Event::Line(host, Stream::Out, line) => {
             let file = match files.entry(host.name.clone()) {

@@ -20,7 +20,7 @@ const NEW: &str = "new";
 pub struct InvitationRequest {
     /// The directory of the certificate authority, if it was named.
     pub authority: Option<PathBuf>,
-    /// True if other machines of the fleet are set up, so that a new authority would be the wrong one.
+    /// True if other machines of the fleet are already set up. A newly created certificate authority would not match theirs.
     pub has_members: bool,
     /// The addresses of all hubs of the fleet.
     pub hubs: Vec<PeerAddress>,
@@ -53,6 +53,7 @@ pub(crate) fn run(
     if session.is_dry {
         return session.run_and_print(&selected, &Step::Invite(Default::default()));
     }
+
     // A machine that is not selected may be unreachable. It then counts as set up.
     let is_selected = |host: &Host| selected.contains(&host);
     let states = session.run_step(&session.all.clone(), &Step::Survey, |it| {
@@ -61,11 +62,17 @@ pub(crate) fn run(
     let has_members = states.iter().any(|it| it.summary() != NEW);
     let states = Vec::from_iter(states.into_iter().filter(|it| is_selected(it.host)));
     crate::step_result::check_results(&states)?;
-    let new = states.iter().filter(|it| it.summary() == NEW);
-    let new = Vec::from_iter(new.map(|it| it.host));
+
+    let new = Vec::from_iter(
+        states
+            .iter()
+            .filter(|it| it.summary() == NEW)
+            .map(|it| it.host),
+    );
     if new.is_empty() {
         return Ok(());
     }
+
     let invitations = issue(&InvitationRequest {
         authority: authority.map(Path::to_owned),
         has_members,

@@ -36,6 +36,7 @@ pub fn run(args: &FleetArgs, settings: &Settings, issue: Issue<'_>) -> Outcome {
     ) {
         ignored::warn(&session.selected, settings);
     }
+
     let outcome = match &args.command {
         FleetCommand::Status => inspect::status(&mut session),
         FleetCommand::Invite { authority } => {
@@ -54,6 +55,7 @@ pub fn run(args: &FleetArgs, settings: &Settings, issue: Issue<'_>) -> Outcome {
             words,
         } => inspect::run(&mut session, command.as_deref(), words, input.as_deref()),
     };
+
     let finished = session.finish();
     outcome.and(finished)
 }

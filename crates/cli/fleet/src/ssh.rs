@@ -45,6 +45,7 @@ pub(crate) fn run_step<'a>(
     let mut results = Vec::from_iter(hosts.iter().map(|host| StepResult::new(host)));
     let next = AtomicUsize::new(0);
     let logins = LoginLimiter::default();
+
     thread::scope(|scope| {
         let (sender, messages) = sync_channel(256);
         for _ in 0..parallelism.min(hosts.len()) {
@@ -64,6 +65,8 @@ pub(crate) fn run_step<'a>(
                 }
             });
         }
+
+        // The loop below ends when all senders are dropped, including this one.
         drop(sender);
         messages.into_iter().try_for_each(|(at, message)| {
             let result = results.get_mut(at);

@@ -23,7 +23,7 @@ const STEPS: &str = include_str!("scripts/steps.sh");
 #[derive(Debug)]
 pub(crate) enum Step {
     Status,
-    /// Prints `new`, or what the machine has of a node.
+    /// Prints `new` if the machine has no node yet. Otherwise prints which parts of a node it has.
     Survey,
     /// Installs the invitations, by the names of their hosts.
     Invite(BTreeMap<String, Invitation>),

@@ -257,7 +257,7 @@ impl LocalNode {
         }
     }
 
-    /// Fails if one of the node's ports is in use. `or` is advice for the error message.
+    /// Fails if one of the node's ports is in use. The error message includes `or` as advice.
     pub(crate) fn check_ports(&self, or: &str) -> Outcome {
         let is_used = |address: &&SocketAddr| {
             let bound = TcpListener::bind(**address);

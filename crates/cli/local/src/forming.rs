@@ -24,6 +24,7 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
             cluster.mark_removed(id)?;
             continue;
         }
+
         let Some(obstacle) = obstacle(&statuses, cluster.nodes().count()) else {
             return Ok(());
         };
@@ -35,6 +36,7 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
                 return Err(ended(cluster, node));
             }
         }
+
         let first = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
         if begun.elapsed() >= timeout {
             return Err(Failure::timeout(format!(

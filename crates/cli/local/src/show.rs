@@ -202,6 +202,7 @@ pub fn try_out(cluster: &LocalCluster, status: Option<&StatusAnswer>, took: Dura
         counted(others.len() as u64 + 1, "node"),
         took.as_secs_f64()
     );
+
     for node in cluster.nodes() {
         let _ = writeln!(text, "  node {}  http://{}", node.id(), node.http);
     }
@@ -211,9 +212,13 @@ pub fn try_out(cluster: &LocalCluster, status: Option<&StatusAnswer>, took: Dura
     if let Some(address) = status.and_then(|it| it.mqtt.as_ref()) {
         let _ = writeln!(text, "MQTT clients connect to {address}.");
     }
+
     let last = others.last().unwrap_or(&first);
-    let id = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
-    let id = id.argument();
+    let id = cluster
+        .nodes()
+        .next()
+        .map_or(NodeId(0), LocalNode::id)
+        .argument();
     let _ = write!(
         text,
         "\nOpen any node in a browser, or try:\n  \
@@ -245,6 +250,7 @@ fn table(answer: &LocalAnswer) -> Table {
         } else {
             view(|it| &it.role)
         };
+
         table.row([
             node.id.to_string(),
             process,

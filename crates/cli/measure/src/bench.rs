@@ -112,6 +112,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     if let Some(path) = &args.json {
         check_parent_exists(path)?;
     }
+
     // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
     let scratch = Scratch::outer(&args.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -126,6 +127,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
             _ = stop.next() => Err(Failure::interrupted()),
         }
     })?;
+
     Out::new(settings.format)?.show(&report, || report.table())?;
     if let Some(path) = &args.json {
         let json = serde_json::to_vec_pretty(&report).while_doing("write JSON")?;

@@ -52,12 +52,14 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     let routes = Routes::find(&context.client, &args).await?;
     let log = Log::create(args.log.as_deref())?;
     let run = begin(&args, log, &context.client, &routes).await?;
+
     let mut stop = StopSignal::new()?;
     let outcome = tokio::select! {
         outcome = send_and_receive(&run, &args, &routes) => outcome,
         () = show_progress(&run, &args) => Ok(()),
         () = run.traffic.interrupts(&mut stop) => return Err(Failure::interrupted()),
     };
+
     if let Err(failure) = &outcome {
         let what = format!("the run has failed: {failure}");
         run.emit(&Event::Problem { what });
@@ -66,18 +68,20 @@ async fn load(args: LoadArgs, mut context: Context) -> Outcome {
         at: run.traffic.now(),
     });
     let logged = run.log.into_inner().finish();
+
     if run.acknowledged.get() + run.received.get() == 0 {
         outcome.clone()?;
     }
+
     let report = run.tally.into_inner().report();
     analyze::show(&report, &mut context.out)?;
     outcome.and(logged)?;
     analyze::judge(&report)?;
+
     if run.traffic.is_interrupted.get() {
-        Err(Failure::new(Exit::Interrupted, ""))
-    } else {
-        Ok(())
+        return Err(Failure::new(Exit::Interrupted, ""));
     }
+    Ok(())
 }
 
 impl Routes {
@@ -95,7 +99,8 @@ impl Routes {
         } else {
             spread(client, false).await?
         };
-        // Receivers start at the end of the list, so that they check the delivery to other nodes.
+        // Receivers are assigned nodes from the end of the list. The nodes without a sender go there, so that receivers
+        // check the delivery to other nodes.
         receivers.order_by_key(|node| senders.iter().all(|it| it.name != node.name));
         Ok(Self { senders, receivers })
     }
@@ -122,15 +127,18 @@ async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> O
         let sender = BatchSender::new(client, &args.topic, None, retry, note_producer).await?;
         partitions = sender.terms().partitions;
     }
+
     let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
     shape.key.clone_from(&args.key);
     shape.text = args.message.clone().unwrap_or_default();
     let duration = args.duration.map(|span| span.0);
     let mut traffic = Traffic::new(args.topic.clone(), shape, args.interval(), duration);
     traffic.acks.clone_from(&args.acks);
+
     let mut tally = Tally::default();
     let name = args.log.as_ref().map(|it| it.to_string_lossy());
     tally.begin_log(name.as_deref().unwrap_or("-"));
+
     let run = LoadRun {
         senders: args.senders,
         count: args.count(),
@@ -143,6 +151,7 @@ async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> O
         acknowledged: Cell::new(0),
         received: Cell::new(0),
     };
+
     let nodes = [routes.senders.as_slice(), &routes.receivers].concat();
     run.emit(&run.traffic.start("load", args.setup()?, &nodes));
     Ok(run)

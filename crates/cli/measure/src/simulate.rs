@@ -130,6 +130,7 @@ struct Message {
 
 pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     args.check()?;
+
     let seed = args.seed.unwrap_or_else(super::verify::any_seed);
     let mut swarm = GossipSimulation::new(args.options(seed));
     let first = Peer(args.origin(seed, 0));
@@ -142,6 +143,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
         );
         return Err(Failure::usage(why));
     }
+
     let mut report = Report {
         nodes: args.nodes,
         alive,
@@ -158,12 +160,14 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
             let what = format!("write {}", path.display());
             std::fs::write(path, drawn).while_doing(&what)?;
         }
+
         let message = Message::new(from, &spreading);
         bar.set_message(format!("{} ms to all nodes", message.last_ms));
         bar.inc(1);
         report.messages.push(message);
     }
     bar.finish_and_clear();
+
     Out::new(settings.format)?.show(&report, || report.table())?;
     if args.seed.is_none() {
         note(&format!("hark: --seed {seed} gives the same result again"));
@@ -171,14 +175,15 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     if let Some(path) = &args.picture {
         note(&format!("hark: a picture is in {}", path.display()));
     }
-    if report.messages.iter().all(|it| it.reached + 1 == alive) {
-        Ok(())
-    } else {
-        Err(Failure::failed(format!(
+
+    let has_reached_all = report.messages.iter().all(|it| it.reached + 1 == alive);
+    if !has_reached_all {
+        return Err(Failure::failed(format!(
             "not all nodes were reached within {} s",
             SPREAD_TIMEOUT.as_secs()
-        )))
+        )));
     }
+    Ok(())
 }
 
 impl SimulateArgs {

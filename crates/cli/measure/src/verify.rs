@@ -64,23 +64,27 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let nodes = nodes::find(&context.client).await?;
     let log = Log::create(args.log.as_deref())?;
     context.client.keep_refreshing_servers();
+
     let topic = topic::create(args.topic_name(), &args, &nodes, &context).await?;
     let name = topic.name.clone();
     if args.queue {
         topic::create_queue(&args, &name, &nodes, &context).await?;
     }
+
     let mut stop = StopSignal::new()?;
     let run = begin(&args, &topic, &nodes, log)?;
     let outcome = work(&run, &args, plan.as_ref(), &nodes, &context, &mut stop).await;
     let layout = layout(&args, plan.as_ref(), &nodes, &topic);
     let outcome = outcome.map(|()| Report::new(&run, layout, &run.state.borrow()));
     let logged = end(run, &outcome);
-    let is_of_interest = outcome.as_ref().is_ok_and(|report| !report.ok);
-    let is_kept = args.keep || is_of_interest;
+
+    let has_problems = outcome.as_ref().is_ok_and(|report| !report.ok);
+    let is_kept = args.keep || has_problems;
     tokio::select! {
         () = clean_up(&args, &name, is_kept, &context) => {}
         _ = stop.next() => note(&format!("hark: the topic {name} may still be there")),
     }
+
     let report = outcome?;
     context.out.show(&report, || report.table())?;
     logged?;

@@ -122,7 +122,7 @@ impl EndOffsets {
         let Some(topic) = topics.cursor(name).map(Cursor::topic) else {
             return false;
         };
-        // The first response in a successor may have no positions yet.
+        // After the member moves on to a successor topic, the first response may have no positions yet.
         let lacks_position = |index: &u32| {
             let index = PartitionIndex(*index);
             let id = PartitionId { topic, index };
@@ -134,7 +134,7 @@ impl EndOffsets {
 
     /// Returns whether a group has committed this topic up to the end.
     fn is_finished(&self, name: &str, commits: &Commits<'_>) -> bool {
-        // A group reads a newer id only after it has finished this one, or this one was deleted.
+        // A group reads a newer topic id only after it has finished this one, or after this one was deleted.
         let mut ends = self.ends.iter();
         self.phase == Phase::After
             || ends.all(|(index, end)| commits.get(&(name, *index)) >= Some(end))
@@ -177,7 +177,7 @@ impl EndsByTopic {
         records.retain(|it| !self.is_beyond(topics.topic_of(it), it.partition, it.offset));
     }
 
-    /// Returns whether the reader has yet to reach the id that some topic had at the start.
+    /// Returns whether the reader is still in a predecessor of some topic: an older id than the topic had at the start.
     pub fn is_in_predecessor(&self) -> bool {
         self.0.values().any(|ends| ends.phase == Phase::Before)
     }
@@ -201,7 +201,7 @@ impl EndsByTopic {
         all.all(|(topic, ends)| ends.is_finished(topic, &commits))
     }
 
-    /// Drops the topics that this member and its group have committed up to the end, except the last topic.
+    /// Drops the topics that this member and its group have committed up to the end. At least one topic is always kept.
     pub fn drop_finished(&mut self, topics: &Topics, own: &Positions, group: &GroupAnswer) {
         let commits = commits_of(group);
         let mut left = self.0.len();

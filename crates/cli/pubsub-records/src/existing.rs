@@ -29,10 +29,13 @@ impl ExistingMessages {
             Err(failure) if failure.exit == Exit::NotFound => return Ok(present),
             Err(failure) => return Err(failure),
         };
+
         let mut cursor = None::<String>;
         loop {
-            let request = Request::get(&["poll"]).or_post(&["poll"]);
-            let request = request.query("topic", topic).query("max", RECORDS);
+            let request = Request::get(&["poll"])
+                .or_post(&["poll"])
+                .query("topic", topic)
+                .query("max", RECORDS);
             let request = match &cursor {
                 Some(cursor) => request.query("cursor", cursor),
                 None => request.query("from", "earliest"),
@@ -45,6 +48,7 @@ impl ExistingMessages {
                 );
                 return Err(Failure::new(Exit::Busy, why));
             }
+
             present.add(&answer.records);
             let at: Cursor = answer.cursor.parse().while_doing("read the cursor")?;
             if ends.is_reached(&at) {

@@ -106,7 +106,8 @@ impl Printer {
         }
     }
 
-    /// Prints records of a poll. Returns true if it has paused because the caller must write the output first.
+    /// Prints the records of a poll. Returns true if it stopped early because the caller must write the buffered output
+    /// first.
     pub fn polled(
         &mut self,
         out: &mut Out,
@@ -123,7 +124,8 @@ impl Printer {
         Ok(false)
     }
 
-    /// Prints the fetched records before `ends`, and pauses like [`Self::polled`]. The inner error is the fetch's.
+    /// Prints the fetched records before `ends`, and stops early like [`Self::polled`]. The inner error is an error of
+    /// the fetch.
     pub fn fetched(
         &mut self,
         out: &mut Out,
@@ -151,6 +153,7 @@ impl Printer {
                 Err(Error::Call(error)) => return Ok(Err(error)),
                 Err(error) => return Err(Failure::failed(error.to_string())),
             }
+
             if out.kept().len() >= CHUNK_BYTES {
                 return Ok(Ok(true));
             }
@@ -338,7 +341,7 @@ pub fn decode_event<'a, T: serde::Deserialize<'a>>(data: &'a str) -> Outcome<T> 
     })
 }
 
-/// Decodes the event of a record. It has no type parameter, so that this crate compiles the decoder.
+/// Decodes the event of a record. It is not generic, so that the decoder is compiled in this crate, with optimisation.
 pub fn decode_record(data: &str) -> Outcome<RecordAnswer<'_>> {
     decode_event(data)
 }

@@ -1,4 +1,5 @@
-//! The client's requests that encode JSON for each message. Boxing them here compiles them with optimisation.
+//! The client requests that encode JSON for each message. Their futures are boxed here, so that they are compiled in
+//! this crate, with optimisation.
 
 use futures_util::TryFutureExt as _;
 use futures_util::future::LocalBoxFuture;

@@ -72,6 +72,7 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
     };
     let output = Output::new(style, args.open.load_keys()?, None);
     let mut printer = Printer::new(&args.topic, Rc::new(output));
+
     let mut options = BrowseOptions {
         oldest_first: args.oldest,
         from: args.from,
@@ -80,17 +81,20 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
         search_in: args.search_in,
         ..BrowseOptions::default()
     };
+
     let mut left = args.count;
     let mut unavailable = Vec::new();
     while left > 0 {
         options.max = Some(left);
         let page: BrowsePage<'_> = context.client.call(&options.request(&args.topic)).await?;
+
         printer.gaps(&page.gaps);
         for browsed in &page.records {
             printer.record(&mut context.out, &browsed.record)?;
             printer.refusal()?;
         }
         context.out.flush()?;
+
         left = left.saturating_sub(page.records.len());
         unavailable = page.unavailable;
         // The cursor stops changing when only unavailable partitions are left.
@@ -99,6 +103,7 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
         }
         options.cursor = page.next;
     }
+
     if unavailable.is_empty() {
         return Ok(());
     }

@@ -35,6 +35,7 @@ pub struct LastArgs {
 
 pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
     let opening = args.open.load_keys()?;
+
     let topic = args.topic.as_str();
     let mut request = Request::get(&["topics", topic, "last"]);
     if let Some(key) = &args.key {
@@ -48,11 +49,13 @@ pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
         };
         return Err(Failure::not_found(why));
     };
+
     let json = args.json || context.out.format == Format::Json;
     if record.message.is_none() && !json {
         let why = "the newest message is null: its key was deleted";
         return Err(Failure::not_found(why));
     }
+
     let style = Style {
         json,
         ..Style::default()

@@ -1,4 +1,4 @@
-//! Tells MQTT names from topics in the arguments of `hark pub` and `hark sub`.
+//! Distinguishes MQTT names from topic names in the arguments of `hark pub` and `hark sub`.
 
 use std::fmt::Display;
 
@@ -6,7 +6,8 @@ use hark_client::{CallError, ErrorCode};
 use terminal::exit::{Failure, Outcome};
 use terminal::list::is_address;
 
-/// Returns true for an MQTT name or filter that can be no topic or pattern. A URL is more likely a misplaced server.
+/// Returns true if `text` is an MQTT name or filter, and cannot be a topic name or pattern. Returns false for a URL,
+/// which is more likely a server address in the wrong place.
 pub(crate) fn is_mqtt(text: &str) -> bool {
     (text.contains(['/', '+', '#']) || text.starts_with('$')) && !text.contains("://")
 }
@@ -20,7 +21,8 @@ pub(crate) fn invalid(text: &str, why: impl Display) -> Failure {
     Failure::usage(format!("invalid value '{text}': {why}{advice}"))
 }
 
-/// Fails at the first option that is given. Each row has that fact, the option, and advice.
+/// Fails at the first option that the user has given. Each row holds whether the option is given, its name, and the
+/// advice for the error message.
 pub(crate) fn refuse_options(rows: &[(bool, &str, &str)]) -> Outcome {
     match rows.iter().find(|it| it.0) {
         Some((_, option, advice)) => Err(Failure::usage(format!(

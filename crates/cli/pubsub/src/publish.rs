@@ -39,6 +39,7 @@ pub fn run(args: PublishArgs, context: Context) -> Outcome {
 async fn publish(args: PublishArgs, context: Context) -> Outcome {
     args.check_csv()?;
     let sealing = SealingKeys::new(&args.seal)?;
+
     let topic = match &args.topic {
         Some(name) if args.mqtt || is_mqtt(name) => {
             return Box::pin(mqtt::run(name, &args, sealing, context)).await;
@@ -61,6 +62,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
             ));
         }
     };
+
     match single_message(&args)? {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
         None if args.id.is_some() => Err(Failure::usage(
@@ -71,7 +73,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
             let lines = input::read(open(args.file.as_deref())?, line_options);
             match delayed::schedule_of(&args) {
                 Some(when) => {
-                    delayed::lines(&topic, lines, (&args, &when), sealing.as_ref(), context).await
+                    delayed::lines(&topic, lines, &args, &when, sealing.as_ref(), context).await
                 }
                 None => {
                     let options = args.send_options(topic, &context.client, sealing);
@@ -98,7 +100,7 @@ pub async fn publish_records(
     sender::run(options, context, chunks).await
 }
 
-/// Returns the message, unless the input has one in each line or row.
+/// Returns the single message to publish, or `None` if each line or CSV row of the input is a message.
 fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
     Ok(match (&args.file, &args.message) {
         (None, _) if args.csv && stdin().is_terminal() => {
@@ -118,7 +120,7 @@ fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
 }
 
 fn warn_if_file(message: &str) {
-    // curl marks a file with `@`.
+    // Users of curl may write `@FILE`, so the name is checked without that prefix.
     let name = message.strip_prefix('@').unwrap_or(message);
     let path = Path::new(name);
     if name == "-" || path.extension().is_some() && path.is_file() {
@@ -167,6 +169,7 @@ async fn publish_one(
             "--key-separator is for lines of standard input; use --key",
         ));
     }
+
     let mut record = Record {
         key: args.key.clone().map(Bytes::from),
         value: Some(message),
@@ -174,14 +177,21 @@ async fn publish_one(
         timestamp: None,
     };
     if let Some(when) = delayed::schedule_of(args) {
-        return delayed::one(topic, record, (args, &when), sealing.as_ref(), context).await;
+        return delayed::one(topic, record, args, &when, sealing.as_ref(), context).await;
     }
+
     let in_field = args.fields().apply(&mut record).map_err(Failure::refused)?;
     let message = args.message_of(record, in_field);
-    let producer = args.producer(topic, &context.client, sealing.as_ref());
-    let producer = producer.connect().await.map_err(|it| failure(topic, it))?;
-    let receipt = producer.send(message).await;
-    let receipt = receipt.map_err(|it| failure(topic, it))?;
+    let producer = args
+        .producer(topic, &context.client, sealing.as_ref())
+        .connect()
+        .await
+        .map_err(|error| failure(topic, error))?;
+    let receipt = producer
+        .send(message)
+        .await
+        .map_err(|error| failure(topic, error))?;
+
     let line = format!(
         "{}published to {}, partition {}, offset {}",
         args.already(receipt.duplicate),

@@ -68,7 +68,7 @@ const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time limit for the final commit and for leaving the group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time limit for each of the final answers to a queue.
+/// The time limit for each of the last acks, nacks or releases that are sent to a queue at shutdown.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum number of large fetch responses in memory.
 const BACKLOGS_MAX: usize = 8;
@@ -77,7 +77,7 @@ const BACKLOGS_MAX: usize = 8;
 #[derive(Debug)]
 struct Subscription {
     args: SubscribeArgs,
-    /// False if the name of the member is random.
+    /// True if `--consumer` is given. Otherwise the member has a random name.
     has_named_consumer: bool,
     client: Client,
     program: String,
@@ -98,6 +98,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args.open.set_aside_by_default();
     }
     let opening = args.open.load_keys()?;
+
     if let Some(from) = &args.from {
         let now = if is_relative(from) {
             time_of_cluster(&context.client).await
@@ -106,6 +107,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         };
         args.from = Some(absolute_start(from, now));
     }
+
     if args.topics.is_empty() {
         if !stdin().is_terminal() {
             return Err(Failure::usage(
@@ -115,9 +117,11 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
+
     if context.out.terminal && stderr().is_terminal() {
         hints::start(&args, names.is_some(), &context);
     }
+
     let has_named_consumer = args.consumer.is_some();
     args.consumer.get_or_insert_with(Membership::unique_name);
     let subscription = Subscription {
@@ -131,6 +135,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         has_named_consumer,
         args,
     };
+
     if let Some(request) = names {
         return mqtt::run(&subscription, &request).await;
     }
@@ -140,7 +145,8 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
             None => per_topic::run(&subscription).await,
         };
     };
-    // The node says when it has sent a value of each key.
+
+    // `--from last-per-key` does not use end offsets: the node signals when it has sent the newest value of each key.
     let until = subscription
         .ends(topic)
         .await?
@@ -183,10 +189,12 @@ impl Subscription {
         let args = &self.args;
         let mut out = Out::new(Format::Table)?;
         out.keep();
+
         let mut retry = Retry::new(args.retry_for, Rc::clone(&self.retrying_topics));
         if args.only_topic().is_none() {
             retry.expect_server();
         }
+
         Ok(TopicReader {
             context: Context {
                 client: self.client.clone(),

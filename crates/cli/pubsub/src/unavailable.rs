@@ -42,7 +42,7 @@ pub struct UnavailablePartitions {
     /// The topic prefix of the warnings, if several topics are read.
     prefix: String,
     now: Vec<UnavailableAnswer>,
-    /// The time since which some unavailable partition has been unreported.
+    /// The start of the period in which some partition has been unavailable without a warning.
     since: Option<Instant>,
     reported: SortedSet<u32>,
 }

@@ -14,10 +14,10 @@ use terminal::text::joined;
 
 const VARIABLE: &str = "HARK_WEBHOOK_SECRET";
 const PREFIX: &str = "whsec_";
-/// The minimum of the specification.
+/// The minimum length of a secret that the specification allows.
 const SECRET_BYTES_MIN: usize = 24;
 const NEW_SECRET_BYTES: usize = 32;
-/// Each secret adds a signature to every request.
+/// The maximum number of secrets. It is limited because each secret adds a signature to every request.
 const SECRETS_MAX: usize = 8;
 
 /// The secrets of one endpoint. It has several during a rotation.

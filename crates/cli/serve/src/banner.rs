@@ -72,6 +72,7 @@ impl Banner {
         };
         let scheme = plan.access.tls.as_ref().map_or("http", |_| "https");
         let advertised = plan.advertised_http.as_ref();
+
         Self {
             advertised_http: advertised.map(|it| format!("{scheme}://{it}")),
             node: plan.name.clone(),
@@ -210,7 +211,7 @@ Hark {version}{name}
         self.advertised_http.as_ref().unwrap_or(&self.http)
     }
 
-    /// Returns the addresses to give to Kafka or MQTT clients. They can also use the advertised client port.
+    /// Returns the addresses to give to Kafka or MQTT clients: `address`, and the advertised client address if that differs.
     fn or_client_port(&self, address: &str) -> String {
         let advertised = self.advertised_http.as_ref();
         match advertised.and_then(|url| url.split_once("://")) {
@@ -219,7 +220,7 @@ Hark {version}{name}
         }
     }
 
-    /// Explains how to add a user, if login is required. An edge node cannot.
+    /// Explains how to add a user, if login is required. An edge node cannot add users, so it prints no advice.
     fn advice(&self) -> String {
         if self.login != "required" || self.peer.is_none() {
             return String::new();

@@ -17,8 +17,9 @@ use crate::{ProcessPorts, ServeOptions, logging};
 /// node that is to be replaced.
 pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Format) -> Outcome {
     let draft = invitation::unaccepted(given)?
-        .map(|(path, it)| Draft::new(&std::env::temp_dir(), &path, &it, given));
-    let draft = draft.transpose()?;
+        .map(|(path, invitation)| Draft::new(&std::env::temp_dir(), &path, &invitation, given))
+        .transpose()?;
+
     let options = given.clone().with_invitation()?;
     options.warn_of_unclear_units();
     logging::parse_level(options.log_level.as_deref().unwrap_or("info"))?;
@@ -26,8 +27,10 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
         Some(draft) => draft.plan(given)?,
         None => plan(options, KeyVariables::in_environment())?,
     };
+
     check_writable(&plan.data, &plan.data)?;
     check_writable(&plan.data, &plan.data.join(logging::DIRECTORY))?;
+
     let ports = running.map(ProcessPorts::of);
     // If the process cannot be inspected, assume that it owns any port that is in use.
     let has_port = |port| match &ports {
@@ -37,6 +40,7 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
     let predecessor = running.map(|_| Predecessor {
         has_port: &has_port,
     });
+
     let warnings = preflight::check(&mut plan, predecessor).await;
     for warning in warnings.map_err(failure)? {
         note(&format!("warning: {warning}"));

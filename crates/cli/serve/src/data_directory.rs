@@ -27,8 +27,8 @@ pub(crate) fn create_directory(data: &Path) -> Outcome {
     Ok(())
 }
 
-/// Says so if a lone node starts with a new default directory beside an existing one. The default depends on `--port`, so
-/// its user may miss their messages.
+/// Warns if a node without peers is about to create its data directory next to an existing default one. The default
+/// directory depends on `--port`, so a user who changes the port might wonder where the messages are.
 pub(crate) fn mention_other_directory(options: &ServeOptions) {
     let data = options.data_directory();
     let has_peers = !options.peers.is_empty()

@@ -70,6 +70,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         .enable_all()
         .build()
         .while_doing("start the runtime")?;
+
     runtime.block_on(async {
         let stop = StopSignal::new()?;
         let refused = |error: node::StartError| Failure::refused(error.to_string());
@@ -78,11 +79,13 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         let listeners = port.listen().map_err(failure)?;
         let registry = Arc::new(FileRegistry::open(args.file.clone())?);
         print_banner(args, listen, local, registry.map().brokers.len(), format)?;
+
         let http = hark_client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .while_doing("start the HTTP client")?;
         let pushing = tokio::spawn(push(registry.changes(), http));
+
         let own_name = listen.name().and_then(|name| name.parse().ok());
         let hosts = Vec::from_iter(hosts.into_iter().chain(own_name));
         let serve = |listener| {
@@ -92,6 +95,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
             _ = join_all(listeners.into_iter().map(serve)) => {}
             () = stop.received() => {}
         }
+
         pushing.abort();
         Ok(())
     })

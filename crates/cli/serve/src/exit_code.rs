@@ -62,7 +62,8 @@ pub(crate) fn failure(error: StartError) -> Failure {
     Failure::new(exit, message(&error))
 }
 
-/// Adds the next step to an error of the store, which knows no options.
+/// Formats an error, and adds the next step to errors of the store. The store cannot do that itself, because it does
+/// not know the command's options.
 fn message(error: &StartError) -> String {
     match error {
         StartError::Store(StoreError::Key(why)) if why.contains("are encrypted with") => {
@@ -73,7 +74,8 @@ fn message(error: &StartError) -> String {
     }
 }
 
-/// Words a refusal of its id for an invited node, which was given no --id and no --cluster-dir.
+/// Rewords an error about the node's id for a node that was started with an invitation. Its user has given neither
+/// `--id` nor `--cluster-dir`.
 pub(crate) fn of_invited_node(error: &StartError) -> Option<Failure> {
     let another = "get another invitation with `hark node invite`";
     let message = match error {

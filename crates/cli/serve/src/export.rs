@@ -70,15 +70,17 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
         );
         return Err(Failure::not_found(why));
     }
+
     // The lock keeps nodes out of the directory until the export ends.
     let disk = lock_directory(&data)?;
     let keys = node_keys(&options, KeyVariables::in_environment())?;
     let store = open_stopped(&data, disk, keys).map_err(failure)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
     let topics = select_topics(topics, &args.topics)?;
+
     let client = settings.client()?;
     let mut out = Out::new(settings.format)?;
-    let mut is_any = false;
+    let mut has_published = false;
     // Topics with the same name are adjacent in the list.
     for topics in topics.chunk_by(|a, b| a.name() == b.name()) {
         let Some(name) = topics.first().map(|topic| topic.name().clone()) else {
@@ -89,6 +91,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
         } else {
             ExistingMessages::default()
         };
+
         if args.publish {
             let (sender, records) = mpsc::channel(CHUNKS_WAITING_MAX);
             let store = Arc::clone(&store);
@@ -96,7 +99,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
             // Not joined: the thread exits when the receiver is dropped.
             std::thread::spawn(move || send_chunks(&*store, &topics, &mut present, &sender));
             if let Some(records) = unless_empty(records).await {
-                is_any = true;
+                has_published = true;
                 let client = client.clone();
                 let context = Context {
                     client,
@@ -108,7 +111,8 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
         }
         print_all(&*store, topics, &mut present, &mut out, args.text)?;
     }
-    if args.publish && !is_any {
+
+    if args.publish && !has_published {
         note("hark: there is nothing to publish");
     }
     out.flush()?;

@@ -35,7 +35,7 @@ use crate::{ServeOptions, lock_directory};
 /// The folder of the data directory that holds the accepted invitation.
 pub const FOLDER: &str = "invitation";
 const DRAFT_PREFIX: &str = "invitation.new";
-/// The file that tells two invitations apart, because each has a new certificate.
+/// The node's certificate. Each invitation has a new one, so this file identifies the invitation.
 const CERTIFICATE: &str = "node.crt";
 
 /// An unpacked invitation that is not accepted yet. Dropping it deletes its files.
@@ -87,7 +87,7 @@ pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invit
     };
     let accepted = fs::read_to_string(given.data_directory().join(FOLDER).join(CERTIFICATE)).ok();
     let is_missing = path.try_exists().is_ok_and(|exists| !exists);
-    // A service keeps the option after its file was deleted.
+    // A service keeps starting with `--join` after the invitation file was deleted, which is not an error.
     if is_missing && accepted.is_some() {
         return Ok(None);
     }
@@ -117,7 +117,7 @@ async fn read_member(data: &Path) -> Outcome<Option<Member>> {
     }
 }
 
-/// Fails unless the invitation is for this member, as a renewal is.
+/// Fails unless the invitation is for the same cluster and node id as the data directory, as a renewed invitation is.
 fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome {
     let cluster = invitation.cluster.as_ref();
     let cluster = cluster.and_then(|it| it.parse::<ClusterId>().ok());
@@ -194,7 +194,7 @@ impl Draft {
         let draft = self.0.path();
         let folder = data.join(FOLDER);
         let accept = || {
-            // This fails if the folder is missing, or if the file system cannot exchange.
+            // The atomic exchange fails if the folder does not exist yet, or if the file system does not support it.
             if renameat_with(CWD, draft, CWD, &folder, RenameFlags::EXCHANGE).is_err() {
                 if folder.exists() {
                     fs::remove_dir_all(&folder)?;

@@ -66,11 +66,12 @@ where
 fn filter(text: &str) -> Result<Targets, String> {
     let mut targets = Targets::new();
     if !text.contains("openraft") {
-        // Its handle logs each call that meets a shutdown, although the caller gets that error too.
+        // `raft_inner` logs each call that fails because of a shutdown, although the caller gets that error too.
         targets = targets
             .with_target("openraft", LevelFilter::ERROR)
             .with_target("openraft::raft::raft_inner", LevelFilter::OFF);
     }
+
     let words = text.split(',').map(str::trim);
     for word in words.filter(|word| !word.is_empty()) {
         let (module, level) = match word.split_once('=') {
@@ -80,6 +81,7 @@ fn filter(text: &str) -> Result<Targets, String> {
         let level: LevelFilter = level.parse().map_err(|_| {
             format!("'{word}' is no level: write error, warn, info, debug, trace or off, or MODULE=LEVEL")
         })?;
+
         targets = match module.split("::").next() {
             Some("") => targets.with_default(level),
             // In release 0.2, the modules of `node` and `terminal` were in the crate `hark`.

@@ -31,7 +31,7 @@ pub(crate) const HTTP_DEFAULT: ListenAddress =
     ListenAddress::Ip(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7070));
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// In bytes per second. A lower rate is probably a number without its unit.
+/// The minimum rebuild and scrub rate, in bytes per second. A lower rate is probably a number that lacks its unit.
 const RATE_MIN: u64 = 4 << 10;
 const MQTT_LINGER_MAX: Duration = Duration::from_secs(10);
 /// A shorter interval would be a busy loop.
@@ -45,6 +45,7 @@ pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcom
     let access = access::plan(&options)?;
     let shared_settings = shared::settings(&options);
     let sealer = node_keys(&options, variables)?;
+
     // The prefix `0d` marks a decimal id, and is not part of the name.
     let listed = cluster.entry.as_ref().map(|entry| entry.name.clone());
     let id = listed.or(options.id).map(|id| match id.strip_prefix("0d") {
@@ -57,11 +58,16 @@ pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcom
     let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
-    let advertised_http = options.advertise_http.as_deref().map(client_address);
-    let advertised_http = advertised_http.transpose()?;
+
+    let advertised_http = options
+        .advertise_http
+        .as_deref()
+        .map(client_address)
+        .transpose()?;
     let kafka = port_options::kafka(&elements(&options.kafka), options.http.is_some())?;
     let mqtt = port_options::mqtt(&elements(&options.mqtt), options.http.is_some())?;
     let http = options.http.unwrap_or(HTTP_DEFAULT);
+
     let advertised = [
         http.name(),
         cluster.bind.name(),
@@ -69,6 +75,7 @@ pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcom
         advertised_http.as_ref().map(PeerAddress::host),
     ];
     let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
+
     Ok(NodePlan {
         data,
         hosts: elements(&options.allow_host)
@@ -132,6 +139,7 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
         memory: MemoryPlan::now(),
         ..defaults
     };
+
     let partitions = broker.default_partitions;
     let copies = broker.default_copies;
     let why = if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {

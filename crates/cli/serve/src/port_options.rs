@@ -10,7 +10,7 @@ use terminal::list::{self, List};
 
 const KAFKA_PORT_DEFAULT: u16 = 9092;
 const MQTT_PORT_DEFAULT: u16 = 1883;
-/// Each listener costs file descriptors that the node's budget does not count.
+/// The limit on extra listeners. Each one uses file descriptors that the node's descriptor budget does not count.
 const LISTENERS_MAX: usize = 8;
 
 /// One value of an option for extra ports.
@@ -61,9 +61,10 @@ pub(crate) fn mqtt(
     listeners("mqtt", values, default_address(MQTT_PORT_DEFAULT, has_http))
 }
 
-/// With `--http` there is no default: an upgrade must not take the port of another broker.
+/// Returns the default address of an extra port. With `--http` there is no default, so that an upgraded node does not
+/// take the port of another broker.
 fn default_address(port: u16, has_http: bool) -> Option<ListenAddress> {
-    // Both loopback addresses: kcat exits if the first address of `localhost` refuses its connection.
+    // `localhost` binds both loopback addresses. kcat exits if the first address of `localhost` refuses its connection.
     (!has_http).then(|| ListenAddress::Name("localhost".to_owned(), port))
 }
 

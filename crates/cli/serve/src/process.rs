@@ -29,16 +29,20 @@ impl ProcessPorts {
             let inode = inode.strip_suffix(']')?.parse::<u64>().ok()?;
             Some((inode, file.file_name().to_str()?.parse::<u32>().ok()?))
         }));
+
         let sockets = |tables: [&str; 2], state| {
             // A kernel without IPv6 has no table for it.
             let tables = tables.map(|table| File::open(format!("/proc/{pid}/net/{table}")));
-            let lines = tables.into_iter().flatten();
-            let lines = lines.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+            let lines = tables
+                .into_iter()
+                .flatten()
+                .flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
             let rows = lines.filter_map(|line| parse_row(&line, state));
             let own =
                 rows.filter_map(|(address, inode)| Some((*descriptors.get(&inode)?, address)));
             Vec::from_iter(SortedMap::from_iter(own).into_values())
         };
+
         // Only the peer port is open for both TCP and UDP.
         let udp = sockets(["udp", "udp6"], UNCONNECTED);
         let tcp = sockets(["tcp", "tcp6"], LISTENING).into_iter();

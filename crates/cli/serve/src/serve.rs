@@ -45,7 +45,7 @@ pub fn serve(mut given: ServeOptions, format: Format) -> Outcome {
         })
 }
 
-/// `given` are the settings without those of an invitation.
+/// Runs the node. `given` holds the user's settings, without those of an invitation.
 fn run(given: &ServeOptions, format: Format) -> Outcome {
     raise_open_file_limit()?;
     if let Some(running) = given.check {
@@ -54,35 +54,39 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
     if given.join.is_some() {
         node_runtime()?.block_on(invitation::accept(given))?;
     }
+
     let options = given.clone().with_invitation()?;
     options.warn_of_unclear_units();
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_file = options.encryption_key_file.clone();
     let mut plan = plan(options, KeyVariables::in_environment())?;
+
     create_directory(&plan.data)?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
     if let Some(shortage) = plan.broker.memory.shortage() {
         tracing::warn!(target: TARGET, "{shortage}");
     }
+
     loop {
         // Dropping the runtime ends all parts of an attempt, and so frees its ports and files.
         let runtime = node_runtime()?;
         match runtime.block_on(supervise(Box::pin(run_node(given, &mut plan, format)))) {
             Ok(Err(StartError::NeedsCertificate { id, .. }))
                 if plan.cluster.select_certificate(id) => {}
-            Ok(Ok(Ending::Invited { client_port })) => {
+            Ok(Ok(NodeExit::Invited { client_port })) => {
                 let options = given.clone().with_invitation()?;
                 plan = crate::plan::plan(options, KeyVariables::in_environment())?;
-                // With port 0, the clients would otherwise lose the node.
+                // Restart on the same port. If port 0 was configured, the node would otherwise move to one that its
+                // clients do not know.
                 plan.http = plan.http.with_port(client_port);
             }
             outcome => {
                 // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
                 runtime.shutdown_background();
                 return match outcome? {
-                    Ok(Ending::Stopped(outcome)) => outcome,
-                    Ok(Ending::Invited { .. }) => Ok(()),
+                    Ok(NodeExit::Stopped(outcome)) => outcome,
+                    Ok(NodeExit::Invited { .. }) => Ok(()),
                     Err(error) => Err(with_export(error, &plan.data, key_file.as_deref())),
                 };
             }
@@ -90,8 +94,8 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
     }
 }
 
-enum Ending {
-    /// An error is a failure of the process around the node, such as a closed output.
+enum NodeExit {
+    /// The node has stopped. An error here is a failure of the surrounding process, such as a closed standard output.
     Stopped(Outcome),
     /// The node has accepted an invitation of its own, and must start again.
     Invited { client_port: u16 },
@@ -101,19 +105,20 @@ async fn run_node(
     given: &ServeOptions,
     plan: &mut NodePlan,
     format: Format,
-) -> Result<Ending, StartError> {
+) -> Result<NodeExit, StartError> {
     // Listen for signals before starting, because recovery may take long.
     let mut stop = match StopSignal::new() {
         Ok(stop) => stop,
-        Err(failure) => return Ok(Ending::Stopped(Err(failure))),
+        Err(failure) => return Ok(NodeExit::Stopped(Err(failure))),
     };
     let node = tokio::select! {
         started = Node::start(plan, |what| note(&format!("waiting for {what}"))) => started?,
         signal = stop.next() => {
             tracing::info!(target: TARGET, signal, "stopped before the start was done");
-            return Ok(Ending::Stopped(Ok(())));
+            return Ok(NodeExit::Stopped(Ok(())));
         }
     };
+
     let mut banner = Banner::new(plan, &node);
     let mut printed = Ok(());
     let mut print = |event: Event| {
@@ -123,6 +128,7 @@ async fn run_node(
             Err(_) => ControlFlow::Break(()),
         }
     };
+
     let client_port = node.own.http.port();
     let invited = invitation::own::until_accepted(given, node.member, node.own.clone());
     let mut signalled = pin!(stop.received());
@@ -133,14 +139,16 @@ async fn run_node(
             () = invited => is_invited = true,
         }
     };
+
     let stopped = node.run_until(Box::pin(until), &mut print).await;
     tracing::info!(target: TARGET, "stopped");
     stopped?;
+
     // A signal may have arrived while the node was closing.
     Ok(if is_invited && signalled.now_or_never().is_none() {
-        Ending::Invited { client_port }
+        NodeExit::Invited { client_port }
     } else {
-        Ending::Stopped(printed)
+        NodeExit::Stopped(printed)
     })
 }
 

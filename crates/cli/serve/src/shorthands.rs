@@ -19,7 +19,8 @@ const DIMENSIONS: usize = 3;
 
 /// The two parts of an address to listen on.
 ///
-/// They have no variables: Kubernetes sets `HARK_PORT` in every pod beside a service named `hark`.
+/// These options have no environment variables, because Kubernetes sets `HARK_PORT` in every pod that runs beside a
+/// service named `hark`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct HostAndPort {
     /// Host to listen on; 0.0.0.0 means every address [default: 127.0.0.1].
@@ -57,7 +58,8 @@ impl ServeOptions {
         self.id = self.node_id.clone().or_else(|| self.id.take());
         self.adopt_variables(variable)?;
         if let Some(port) = self.address.port.filter(|it| *it != HTTP_DEFAULT.port()) {
-            // Two nodes that start in one directory must not collide.
+            // The data directory and the peer port depend on the client port, so that two nodes that are started in the
+            // same directory do not collide.
             self.data
                 .get_or_insert_with(|| format!("{DATA_DEFAULT}-{port}").into());
             self.peer_port.get_or_insert_with(|| peer_port_for(port));
@@ -86,7 +88,7 @@ impl ServeOptions {
         (!is_any && !host.is_loopback()).then(|| host.host().to_owned())
     }
 
-    /// Uses each old variable whose setting is not given in another way.
+    /// Applies each environment variable of a replaced system, unless its setting is given in another way.
     fn adopt_variables(&mut self, variable: &dyn Fn(&str) -> Option<String>) -> Outcome {
         let adopt = |name: &str, is_unset: bool, meaning: &str| {
             let value = variable(name).filter(|it| is_unset && !it.trim().is_empty())?;
@@ -103,6 +105,7 @@ impl ServeOptions {
             };
             adopt(name, is_unset, meaning).map(parse).transpose()
         };
+
         let has_port = self.http.is_some() || self.address.port.is_some();
         let port = adopt_port("BROKER_HTTP_PORT", !has_port, "--port")?;
         self.address.port = self.address.port.or(port);
@@ -111,6 +114,7 @@ impl ServeOptions {
             self.peer_address.is_none(),
             "the peer port",
         )?;
+
         let is_unnamed = self.id.is_none() && self.node_name.is_none();
         if let Some(id) = adopt("BROKER_ID", is_unnamed, "the node's id or name") {
             match id.parse() {
@@ -118,6 +122,7 @@ impl ServeOptions {
                 Err(_) => self.node_name = Some(id),
             }
         }
+
         if let Some(url) = adopt(
             "BROKER_API_BASE",
             self.advertise_http.is_none(),

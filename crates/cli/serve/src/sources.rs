@@ -1,6 +1,7 @@
 //! Tells the user where the settings in an error message were given.
 //!
-//! Messages name a setting by its option. A user who set a variable or wrote a settings file has never typed that.
+//! Error messages name a setting by its command-line option. A user who set a variable or wrote a settings file has
+//! never typed that option, and might not recognise it.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,7 @@ pub struct Sources {
     variables: Vec<String>,
     /// In order of precedence.
     files: Vec<(PathBuf, Vec<String>)>,
-    /// The settings that name a file. An error about a file has its path, and not the option.
+    /// The settings that name a file, with its path. An error about a file mentions the path instead of the option.
     paths: Vec<(&'static str, PathBuf)>,
 }
 
@@ -64,7 +65,8 @@ impl Sources {
         }
     }
 
-    /// Adds a line for each setting that the message refers to, and that was not typed. Does not blame `--http` for its two parts.
+    /// Adds a line with the source of each setting that the message refers to, unless the setting is on the command
+    /// line. If the user gave `--host` or `--port`, the message says "the client address" instead of `--http`.
     pub(crate) fn explain(&self, failure: Failure) -> Failure {
         let mut message = failure.message.clone();
         let is_typed = |name: &str| self.typed.iter().any(|it| it == name);

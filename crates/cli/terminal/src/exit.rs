@@ -128,7 +128,8 @@ impl Failure {
         self
     }
 
-    /// Takes trait objects, so that the many instances of [`FailureContext::while_doing`] share this code.
+    /// Builds the failure of an attempted action. It takes trait objects, so that the many instances of
+    /// [`FailureContext::while_doing`] share this code.
     fn cannot(what: &dyn fmt::Display, error: &dyn fmt::Display) -> Self {
         Self::failed(format!("cannot {what}: {error}"))
     }
@@ -194,7 +195,8 @@ fn next_step(error: &CallError) -> &'static str {
     };
     match error.code() {
         Some(Code::NotAuthenticated) => LOGIN_ADVICE,
-        // The other denials have a cause that no rule removes, and advice of their own.
+        // Only a missing permission can be fixed with a rule. The other denials have other causes, and carry their own
+        // advice.
         Some(Code::NotAuthorized) if message.contains(" lacks ") => {
             "\nAsk an administrator for a rule that allows it. `hark acl list` shows your rules."
         }

@@ -12,7 +12,8 @@ use crate::advice;
 use crate::exit::{FailureContext as _, LOST_ADVICE, Outcome};
 use crate::text::{counted, escaped, escaped_json, harmless};
 
-/// Small, because the command cannot handle signals while a write blocks on a slow reader.
+/// The size of the output buffer. It is small, because the command cannot handle signals while a write blocks on a slow
+/// reader.
 const BUFFER_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

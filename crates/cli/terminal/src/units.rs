@@ -13,7 +13,8 @@ use crate::output::note;
 #[serde(try_from = "Scalar")]
 pub struct Span(pub Duration);
 
-/// A [`Span`] after which data is deleted. It remembers a unit that its author may have taken for a longer one.
+/// A [`Span`] after which data is deleted. It remembers an ambiguous unit, such as `M`, by which the user may have
+/// meant a longer time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Retention {

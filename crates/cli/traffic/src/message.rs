@@ -108,13 +108,16 @@ impl MessageTemplate {
         if !self.text.is_empty() {
             value.extend(self.text.bytes().chain(*b" "));
         }
+
         let room = (self.size - CHECKSUM_DIGITS).saturating_sub(value.len());
         let place = (number % FILLER_PLACES as u64) as usize;
         let filler = self.filler.get(place..place + room);
         value.extend_from_slice(filler.unwrap_or_default());
+
         let checksum = checksum(key.as_bytes(), &value);
         let written = write!(value, "{checksum:08x}");
         debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
+
         Record {
             key: Some(Bytes::from(key)),
             value: Some(Bytes::from(value)),

@@ -46,7 +46,7 @@ impl Node {
     }
 }
 
-/// Returns the servers of `--server`. Those that do not tell their names promptly are shown by their addresses.
+/// Returns the servers of `--server`. A server that does not report its name promptly is shown by its address.
 pub async fn named(client: &Client) -> Vec<Node> {
     let nodes = client.named().into_iter().map(async |url| {
         let mut node = Node::new(url.place().to_owned(), url, client);
@@ -153,7 +153,7 @@ async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Result<
         let obstacle = match found.status().await.map(|answer| answer.cluster) {
             Ok(it) if it.cluster == of.cluster.cluster && it.id == node.id => return Ok(found),
             Ok(_) => format!("{} is another node here", node.http),
-            // Later lines advise on `--server`, which has worked.
+            // Keep only the first line. The others give advice about `--server`, which is not the problem here.
             Err(error) => error.to_string().lines().take(1).collect(),
         };
         first_obstacle.get_or_insert(obstacle);

@@ -39,6 +39,7 @@ pub fn events(receiver: u32, at: u64, is_timed: bool, records: &[RecordAnswer<'_
             strange.entry(is_corrupted).or_insert_with(first).count += 1;
             continue;
         };
+
         let new = || Received {
             at,
             receiver,
@@ -58,6 +59,7 @@ pub fn events(receiver: u32, at: u64, is_timed: bool, records: &[RecordAnswer<'_
         row.waits
             .extend(is_timed.then(|| at.saturating_sub(message.micros)));
     }
+
     events.extend(open.into_values().map(Event::Received));
     events.extend(strange.into_values().map(Event::Strange));
     events

@@ -56,8 +56,8 @@ struct PartitionProgress {
 /// A batch, the time of its first attempt, and its outcome.
 type Delivery = (ClosedBatch, u64, Result<BatchReceipt, DeliveryError>);
 
-/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements. Begins at the node
-/// whose turn it is.
+/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements. The sender's `id`
+/// selects its first node, round-robin.
 pub fn send<'a>(
     run: &'a Traffic,
     id: u32,
@@ -69,6 +69,7 @@ pub fn send<'a>(
         let (node, client) = nodes::beginning_at(nodes, id as usize)?;
         let node = node.name.clone();
         emit(&Event::Sender { sender: id, node });
+
         let retry = Retry {
             time: DRAIN,
             is_explicit: false,
@@ -89,6 +90,7 @@ pub fn send<'a>(
             sent: SortedMap::new(),
             due: Instant::now(),
         };
+
         let deadline = run.ends.get() + DRAIN;
         match timeout_at(deadline, sender.write()).await {
             Ok(outcome) => outcome,

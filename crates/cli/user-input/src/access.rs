@@ -92,6 +92,7 @@ impl AccessOptions {
             certificate: certificate.clone(),
             key: self.client_key.as_ref().unwrap_or(certificate).clone(),
         });
+
         let variables = Variables {
             token: variable(TOKEN_VARIABLE)?,
             password: variable(PASSWORD_VARIABLE)?,
@@ -102,6 +103,7 @@ impl AccessOptions {
                 "hark: warning: the token or password in the environment or settings file logs in, not the certificate",
             );
         }
+
         let (login, file) = match chosen.map(|(_, method)| method) {
             Some(Method::TokenFile) => (None, self.token_file()?),
             Some(Method::TokenVariable) => (variables.token.map(token).transpose()?, None),
@@ -111,6 +113,7 @@ impl AccessOptions {
         let from_file = file.as_ref().map(SecretFile::login).transpose()?;
         // Only a regular file can be read again later; a pipe or standard input cannot.
         let file = file.filter(|file| file.path != Path::new("-") && file.path.is_file());
+
         Ok(Access {
             login: login.or(from_file),
             login_file: file.map(|file| Arc::new(file) as _),
@@ -131,12 +134,14 @@ impl AccessOptions {
             ..
         } = self.origins;
         let in_environment = |it: &Option<SecretText>| it.as_ref().map(|_| Origin::Environment);
+
         let password = self.user_password_file.as_ref().map(|_| password_file);
         let password = password.max(in_environment(&variables.password));
         let with_user = match self.user {
             Some(_) => password.max(Some(user)),
             None => password.filter(|it| *it == Origin::CommandLine),
         };
+
         let offered = [
             (
                 self.token_file.as_ref().map(|_| token_file),
@@ -145,8 +150,8 @@ impl AccessOptions {
             (in_environment(&variables.token), Method::TokenVariable),
             (with_user, Method::Password),
         ];
-        let offered = offered.into_iter();
         let best = offered
+            .into_iter()
             .filter_map(|(origin, method)| Some((origin?, method)))
             .max();
         // If the only login is a password without a user, select it, so that the missing user is reported as an error.

@@ -40,7 +40,7 @@ pub fn plain_json(text: &str) -> Result<String, String> {
     let mut last_changed_line = 1;
     for (byte, written) in plain.iter_mut().zip(text.bytes()) {
         if written == b'\n' {
-            // The library also blanks the line ends in a block comment.
+            // Restore the line end, because the library also replaces those within a block comment by spaces.
             *byte = written;
             line += 1;
         } else if *byte != written {
@@ -82,7 +82,8 @@ pub fn strings(table: &Table) -> Vec<(&str, &str)> {
     found
 }
 
-/// Formats an error with its position. In valid TOML, the text before `=` is a key, and is named too.
+/// Formats an error with its line and column. If the text is valid TOML (`is_toml`), the message also names the key,
+/// which is the text before `=` in that line.
 fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
     let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
         return error.message().to_owned();

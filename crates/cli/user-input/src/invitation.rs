@@ -22,7 +22,8 @@ const FILES: [&str; 7] = [
     "server.key",
 ];
 
-/// Appears in the data directory of a running node, to give that node certificates and an address. The node deletes it.
+/// The file that is put into the data directory of a running node, to give that node certificates and an address. The
+/// node deletes it.
 pub const OWN_INVITATION: &str = "own.invite";
 /// Replaces [`OWN_INVITATION`] if the node cannot accept it, and holds the reason.
 pub const OWN_REFUSAL: &str = "own.refusal";
@@ -32,11 +33,11 @@ pub const OWN_REFUSAL: &str = "own.refusal";
 pub struct Invitation {
     /// The id in the node's certificate.
     pub id: u16,
-    /// `None` if the invited nodes found their cluster.
+    /// The id of the cluster to join, or `None` if the invited nodes are to found a new cluster.
     pub cluster: Option<String>,
     /// The key for encryption at rest, which no other node has.
     pub storage_key: Option<String>,
-    /// As in a settings file. A relative path names one of `files`.
+    /// The node's settings, as in a settings file. A relative path names one of `files`.
     pub serve: Table,
     pub files: BTreeMap<String, String>,
 }
@@ -84,7 +85,7 @@ impl Invitation {
         let line = |key: &str, value: &String| format!("{key} = {}\n", quoted(value));
         text.extend(self.cluster.iter().map(|it| line("cluster", it)));
         text.extend(self.storage_key.iter().map(|it| line("storage-key", it)));
-        // The files come last, so that a truncated copy lacks one.
+        // The files come last, so that a truncated copy of the invitation can be detected by a missing file.
         text += &format!("\n{}\n[files]\n", settings_text(&self.serve));
         text.extend(self.files.iter().map(|(name, it)| line(&key(name), it)));
         text

@@ -34,7 +34,8 @@ struct Row {
 }
 
 pub(super) fn show(
-    (manifest, problems): (&Manifest, &[String]),
+    manifest: &Manifest,
+    problems: &[String],
     mqtt_sessions: usize,
     encrypted: bool,
     topics: &[&CopiedTopic],
@@ -68,21 +69,22 @@ impl Contents {
         let mut table = Table::new(&[
             "TOPIC", "ID", "MODE", "RECORDS", "SIZE", "GROUPS", "COPIED", "DELETED",
         ]);
-        for it in &self.topics {
-            let size = Size(it.bytes);
-            let copied = rfc3339(it.copied_ms);
+        for topic in &self.topics {
+            let size = Size(topic.bytes);
+            let copied = rfc3339(topic.copied_ms);
             let cells: [&dyn ToString; 8] = [
-                &it.name,
-                &it.id,
-                &it.mode,
-                &it.records,
+                &topic.name,
+                &topic.id,
+                &topic.mode,
+                &topic.records,
                 &size,
-                &it.groups.len(),
+                &topic.groups.len(),
                 &copied,
-                &yes_or_no(it.deleted),
+                &yes_or_no(topic.deleted),
             ];
             table.row(cells.map(ToString::to_string));
         }
+
         let users = counted(self.users as u64, "user");
         let rules = counted(self.rules as u64, "rule");
         let sessions = match self.mqtt_sessions {

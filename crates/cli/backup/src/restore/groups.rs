@@ -10,19 +10,20 @@ use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
-use super::topic::{NewLink, Restored};
+use super::topic::{NewLink, RestoredTopic};
 
 const GROUPS_AT_ONCE: usize = 32;
 const COMMITS_PER_CALL: usize = 1_000;
 
 pub(super) struct Relocation {
-    /// The restored links, by their old ids.
+    /// The restored links (each topic and its predecessors), by their ids in the backup.
     links: SortedMap<TopicId, NewLink>,
-    /// True if the other topics of the backup may exist under their old ids.
+    /// True if the target is the cluster that was backed up. Topics that are not restored may then still exist under
+    /// their old ids.
     is_same_cluster: bool,
 }
 
-/// Returns a group with only its durable subscriptions that cover one of these topics, unless it has none.
+/// Returns a copy of the group with only the durable subscriptions that match one of `topics`, or `None` if there are none.
 pub(super) fn subscriptions_to(topics: &[&TopicName], group: &SavedGroup) -> Option<SavedGroup> {
     let GroupState::Commits(commits) = &group.state else {
         return None;
@@ -40,16 +41,16 @@ pub(super) fn subscriptions_to(topics: &[&TopicName], group: &SavedGroup) -> Opt
 }
 
 impl Relocation {
-    pub(super) fn new(topics: &[Restored<'_>], is_same_cluster: bool) -> Self {
+    pub(super) fn new(topics: &[RestoredTopic<'_>], is_same_cluster: bool) -> Self {
         Self {
-            links: topics.iter().flat_map(Restored::new_links).collect(),
+            links: topics.iter().flat_map(RestoredTopic::new_links).collect(),
             is_same_cluster,
         }
     }
 
     pub(super) fn groups_of<'a>(
         &'a self,
-        topic: &'a Restored<'_>,
+        topic: &'a RestoredTopic<'_>,
     ) -> impl Iterator<Item = SavedGroup> {
         let groups = topic.selected.copied.groups.iter();
         groups.map(|it| self.relocated(it, Some(&topic.selected.name)))
@@ -77,6 +78,7 @@ impl Relocation {
                 GroupState::Queue(queue)
             }
         };
+
         SavedGroup {
             name: group.name.clone(),
             state,
@@ -97,7 +99,10 @@ impl Relocation {
                 topic: link.id,
                 index,
             };
-            // Without a commit, an origin log is read from its start, but a partition from the start position (`from`).
+
+            // The origin logs of a gossip topic are restored as partitions. Without a commit, an origin log is read
+            // from its start, but a partition from the start position (`from`). So each of them first gets a commit at
+            // offset 0.
             if link.mode == Mode::Gossip && seen.insert(link.id) {
                 let unread = |partition| {
                     (
@@ -117,6 +122,7 @@ impl Relocation {
                         .map(unread),
                 );
             }
+
             let partition = id(commit.partition.index);
             commits.insert(
                 partition,

@@ -16,10 +16,10 @@ use crate::selector_of;
 
 /// The number of topics that an error names.
 const NAMED_MAX: usize = 10;
-/// A run may ask different nodes for the time.
+/// The allowance for clock skew. A backup run may get its timestamps from different nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10);
 
-pub(super) struct Selected<'a> {
+pub(super) struct SelectedTopic<'a> {
     pub(super) copied: &'a CopiedTopic,
     /// The name in the cluster.
     pub(super) name: TopicName,
@@ -41,16 +41,18 @@ pub(super) fn for_restore<'a>(
     manifest: &'a Manifest,
     wanted: &[String],
     new_name: Option<TopicName>,
-) -> Outcome<Vec<Selected<'a>>> {
+) -> Outcome<Vec<SelectedTopic<'a>>> {
     if new_name.is_some() && wanted.len() != 1 {
         return Err(Failure::usage("--as renames one topic; give --topic once"));
     }
-    let mut by_name = SortedMap::new();
+
     let mut chosen = for_check(manifest, wanted)?;
     if !wanted.is_empty() && new_name.is_none() {
         let companions = Vec::from_iter(chosen.iter().filter_map(|it| companion_of(manifest, it)));
         chosen.extend(companions);
     }
+
+    let mut by_name = SortedMap::new();
     for copied in chosen
         .into_iter()
         .filter(|it| !it.is_deleted || !wanted.is_empty())
@@ -62,8 +64,9 @@ pub(super) fn for_restore<'a>(
                 "hark: warning: the last backup could not copy all of '{name}', so some of it is as of {time}"
             ));
         }
+
         let name = new_name.as_ref().unwrap_or(&copied.topic.name).clone();
-        let selected = Selected {
+        let selected = SelectedTopic {
             copied,
             name: name.clone(),
             is_resumed: false,
@@ -81,7 +84,8 @@ pub(super) fn for_restore<'a>(
     Ok(by_name.into_values().collect())
 }
 
-/// Returns the topic with the retained MQTT messages of a current or deleted topic, which a deletion removes too.
+/// Returns the companion topic that holds the retained MQTT messages of a current or deleted topic. Deleting a topic
+/// also deletes its companion.
 fn companion_of<'a>(manifest: &'a Manifest, of: &CopiedTopic) -> Option<&'a CopiedTopic> {
     let SavedTopic {
         name, properties, ..
@@ -91,16 +95,17 @@ fn companion_of<'a>(manifest: &'a Manifest, of: &CopiedTopic) -> Option<&'a Copi
         (has_claim || name.as_str() == DEFAULT_TOPIC)
             && it.topic.name.as_str().strip_suffix(RETAINED_SUFFIX) == Some(name.as_str())
     });
-    // A name may have been deleted and used again.
+    // The name may have been deleted and reused, so choose the companion that was copied at the closest time.
     companions.min_by_key(|it| it.copied.as_millis().abs_diff(of.copied.as_millis()))
 }
 
-/// Refuses topics that the cluster has. Leaves out those that an interrupted run has completed.
+/// Fails if the cluster already has one of the selected topics. Topics that an interrupted restore has completed are
+/// left out instead.
 pub(super) fn missing_in<'a>(
     cluster: &ClusterSummary,
-    mut selected: Vec<Selected<'a>>,
+    mut selected: Vec<SelectedTopic<'a>>,
     backup: &str,
-) -> Outcome<Vec<Selected<'a>>> {
+) -> Outcome<Vec<SelectedTopic<'a>>> {
     let present = SortedSet::from_iter(&cluster.topics);
     let restoring = SortedMap::from_iter(cluster.restoring.iter().cloned());
     for topic in &mut selected {
@@ -116,6 +121,7 @@ pub(super) fn missing_in<'a>(
             None => {}
         }
     }
+
     let is_resumed = selected.iter().any(|it| it.is_resumed);
     let restored = SortedSet::from_iter(&cluster.restored);
     let (completed, taken): (Vec<_>, Vec<_>) = selected
@@ -129,6 +135,7 @@ pub(super) fn missing_in<'a>(
             some_of(&taken)
         )));
     }
+
     if !completed.is_empty() {
         note(&format!(
             "hark: these topics are restored already: {}",
@@ -150,6 +157,7 @@ fn find<'a>(manifest: &'a Manifest, wanted: &str) -> Outcome<&'a CopiedTopic> {
             || selector_of(it) == wanted
             || it.topic.id().is_some_and(|id| id.to_string() == wanted)
     };
+
     match Vec::from_iter(manifest.topics.iter().filter(matches)).as_slice() {
         [one] => Ok(one),
         [] => Err(Failure::not_found(format!(

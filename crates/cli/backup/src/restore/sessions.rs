@@ -9,17 +9,18 @@ use mqtt::RestoredTopicIds;
 use terminal::exit::{Failure, Outcome};
 
 use super::Run;
-use super::topic::Restored;
+use super::topic::RestoredTopic;
 
-/// The size after which a call ends.
+/// The size at which the collected sessions are sent in one call.
 const CALL_BYTES: usize = 1 << 20;
 
 impl Run {
-    /// Returns the number of sessions. A partial restore has only those that read its topics.
+    /// Restores the MQTT sessions, and returns their number. A partial restore includes only the sessions that read one
+    /// of the restored topics.
     pub(super) async fn restore_sessions(
         &self,
         files: &[DataFile],
-        topics: &[Restored<'_>],
+        topics: &[RestoredTopic<'_>],
         is_whole: bool,
     ) -> Outcome<usize> {
         let restored = restored_topics(topics);
@@ -37,11 +38,13 @@ impl Run {
                     count += 1;
                     part.push((SavedSession(encoded.into()), read));
                 }
+
                 if bytes >= CALL_BYTES {
                     self.put_sessions(std::mem::take(&mut part)).await?;
                     bytes = 0;
                 }
             }
+
             if !part.is_empty() {
                 self.put_sessions(part).await?;
             }
@@ -60,8 +63,9 @@ impl Run {
     }
 }
 
-/// Leaves out a topic with a new name, which no session reads.
-fn restored_topics(topics: &[Restored<'_>]) -> RestoredTopicIds {
+/// Maps the old topic ids to the new ones. A topic that is restored under another name is left out, because no session
+/// reads that name.
+fn restored_topics(topics: &[RestoredTopic<'_>]) -> RestoredTopicIds {
     let mut restored = RestoredTopicIds::default();
     for topic in topics {
         let saved = &topic.selected.copied.topic;

@@ -10,14 +10,14 @@ use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use wire::Batch;
 
-use super::select::Selected;
+use super::select::SelectedTopic;
 use super::{AT_ONCE, Run};
 
-pub(super) struct Restored<'a> {
-    pub(super) selected: &'a Selected<'a>,
-    /// The new id of each saved link.
+pub(super) struct RestoredTopic<'a> {
+    pub(super) selected: &'a SelectedTopic<'a>,
+    /// The new id of each saved link, that is, of the topic's predecessors and the topic itself.
     pub(super) links: Vec<TopicId>,
-    /// The id of the link that has the name.
+    /// The id of the last link, which is the one that the topic's name refers to.
     pub(super) current: TopicId,
     pub(super) delayed: usize,
 }
@@ -28,7 +28,7 @@ pub(super) struct NewLink {
     pub(super) ends: Vec<Offset>,
 }
 
-impl Restored<'_> {
+impl RestoredTopic<'_> {
     /// Returns each restored link, with its old id.
     pub(super) fn new_links(&self) -> impl Iterator<Item = (TopicId, NewLink)> {
         let saved = self.selected.copied.topic.links.iter();
@@ -43,12 +43,13 @@ impl Restored<'_> {
 impl Run {
     pub(super) async fn restore_topic<'a>(
         &self,
-        selected: &'a Selected<'a>,
+        selected: &'a SelectedTopic<'a>,
         links: Vec<TopicId>,
         delivered: &Delivered,
-    ) -> Outcome<Restored<'a>> {
+    ) -> Outcome<RestoredTopic<'a>> {
         let saved = &selected.copied.topic;
         let current = *links.last().ok_or_else(unexpected)?;
+
         let new_ids = saved
             .links
             .iter()
@@ -63,6 +64,7 @@ impl Run {
                 Box::pin(self.restore_log(id, log, copied, selected.is_resumed))
             });
         logs.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+
         let mut delayed = 0;
         for file in selected.copied.delayed.iter().copied() {
             let mut messages: Vec<DelayedMessage> =
@@ -79,8 +81,9 @@ impl Run {
             .await?;
             self.meter.add_bytes(file.bytes);
         }
+
         self.meter.finish_topic();
-        Ok(Restored {
+        Ok(RestoredTopic {
             selected,
             links,
             current,
@@ -89,13 +92,14 @@ impl Run {
     }
 
     /// Creates the hidden topic, which reserves its name, and returns the ids of its links.
-    pub(super) async fn begin(&self, selected: &Selected<'_>) -> Outcome<Vec<TopicId>> {
+    pub(super) async fn begin(&self, selected: &SelectedTopic<'_>) -> Outcome<Vec<TopicId>> {
         let mut topic = Box::new(selected.copied.topic.clone());
         if topic.name != selected.name {
-            // The claim would overlap that of the original.
+            // A renamed copy drops the MQTT claim, which would overlap the claim of the original topic.
             (topic.properties).retain(|(name, _)| name != catalog::MQTT_CLAIM_PROPERTY);
         }
         topic.name = selected.name.clone();
+
         let saved = topic.replication;
         let backup = self.backup.clone();
         let Response::Begun { links, replication } =
@@ -103,6 +107,7 @@ impl Run {
         else {
             return Err(unexpected());
         };
+
         let settings = [
             ("replication factor", saved.copies, replication.copies),
             ("min-isr", saved.in_sync_min, replication.in_sync_min),
@@ -130,6 +135,7 @@ impl Run {
         if log.end == Offset::ZERO {
             return Ok(());
         }
+
         let _turn = self
             .logs_at_once
             .acquire()
@@ -144,10 +150,13 @@ impl Run {
                 start: log.start,
             })
         };
+
+        // An empty append returns the end offset that the interrupted restore has reached.
         let mut end = Offset::ZERO;
         if is_resumed {
             end = append(end, Vec::new(), end).await?;
         }
+
         for chunk in &copied.chunks {
             if chunk.end > end {
                 let file = chunk.file;
@@ -158,6 +167,7 @@ impl Run {
             }
             self.meter.add_bytes(chunk.file.bytes);
         }
+
         if end < log.end {
             append(end, Vec::new(), log.end).await?;
         }

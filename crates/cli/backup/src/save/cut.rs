@@ -1,4 +1,5 @@
-//! Reads the groups while no transaction commits, and learns which transactions the logs have at that moment.
+//! Takes a consistent cut: pauses transaction commits, reads the groups, and records which transactions each log
+//! contains at that moment.
 
 use std::time::Duration;
 
@@ -12,14 +13,15 @@ use tokio::time::{Instant, sleep};
 
 use super::Run;
 
-/// Together they cover a failover and the restart of a node, and leave commits most of that time.
+/// The number of attempts to take a cut. With `RETRY_INTERVAL`, they outlast a failover and the restart of a node, and
+/// commits are not paused for most of that time.
 const ATTEMPTS: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The part of a pause that reading the groups may take.
+/// The time that reading the groups may take while commits are paused.
 const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Run {
-    /// Returns no cut if the cluster has had no transaction, or cannot pause them.
+    /// Reads the groups and the cut. There is no cut if the cluster has never had a transaction, or cannot pause commits.
     pub(super) async fn read_groups_at_cut(&self) -> Outcome<(Vec<SavedGroup>, Option<Cut>)> {
         let part = "the transactions at one moment, so the backup may have parts of some";
         match self.unless_unavailable(part, self.cut().await)?.flatten() {
@@ -40,6 +42,7 @@ impl Run {
                 Ok(_) => return Err(unexpected().into()),
                 Err(error) => return Err(error.into()),
             };
+
             if let Some(pause) = pause {
                 let began = Instant::now();
                 let is_early = earlier.is_some();
@@ -48,6 +51,7 @@ impl Run {
                     None => self.read_groups().await?,
                 };
                 slow_reads += usize::from(began.elapsed() > GROUPS_TIME_MAX);
+
                 if let Response::Cut(Some(logs)) = client.call(&Request::Cut(pause)).await? {
                     if is_early {
                         self.copier.report(
@@ -61,6 +65,7 @@ impl Run {
             }
             sleep(RETRY_INTERVAL).await;
         }
+
         Err(CopyError::Unavailable(Failure::failed(
             "a transaction is still committing, or its coordinator does not answer; see `hark transaction list` and `hark status`",
         )))

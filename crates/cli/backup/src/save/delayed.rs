@@ -13,7 +13,7 @@ use super::{CopyError, Run};
 pub(super) struct CopiedDelayed {
     pub(super) files: Vec<DataFile>,
     ids: SortedSet<String>,
-    /// True if a node that may hold further ones did not answer.
+    /// True if a node that may hold more delayed messages did not answer.
     is_incomplete: bool,
 }
 
@@ -39,6 +39,7 @@ impl Run {
                 Some(_) => return Err(unexpected().into()),
                 None => (Vec::new(), None, true),
             };
+
             copied.is_incomplete |= is_incomplete;
             copied.ids.extend(messages.iter().map(|it| it.id.clone()));
             bytes += messages
@@ -46,11 +47,13 @@ impl Run {
                 .map(|it| it.record.size() + it.id.len())
                 .sum::<usize>();
             pending.extend(messages);
+
             if bytes >= FILE_BYTES || next.is_none() {
                 self.write_delayed(std::mem::take(&mut pending), &mut copied)
                     .await?;
                 bytes = 0;
             }
+
             match next {
                 Some(_) => after = next,
                 None => return Ok(copied),
@@ -58,7 +61,8 @@ impl Run {
         }
     }
 
-    /// If a node did not answer, keeps the messages of the last run that no node has listed. That node may have the only copy.
+    /// Keeps the delayed messages of the last run that no node has listed now, if some node did not answer. That node
+    /// may have their only copy.
     pub(super) async fn keep_unlisted(
         &self,
         earlier: Option<&CopiedTopic>,

@@ -1,4 +1,4 @@
-//! Reads all groups and queues, and files them under their topics, so that a deleted topic keeps them.
+//! Reads all groups and queues, and stores them with their topics, so that the backup of a deleted topic keeps them.
 
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use archive::{CopiedTopic, Request, Response};
@@ -13,7 +13,8 @@ use terminal::exit::Outcome;
 use super::{AT_ONCE, Run};
 
 impl Run {
-    /// While a coordinator is unavailable, the groups that no other one has keep their state from the last run.
+    /// Reads all groups and queues. If a coordinator is unavailable, each group that no other coordinator has listed
+    /// keeps its state from the last run.
     pub(super) async fn read_groups(&self) -> Outcome<Vec<SavedGroup>> {
         let reads =
             stream::iter(0..GROUPS_PARTITIONS).map(|it| self.read_partition(PartitionIndex(it)));
@@ -61,7 +62,8 @@ pub(super) fn topic_of(group: &SavedGroup) -> Option<&TopicName> {
     }
 }
 
-/// Adds each commit and each queue to its topic. Returns the queues that have none, and the durable subscriptions.
+/// Adds each commit and each queue to its topic. Returns the queues whose topic is not in `topics`, and the durable
+/// subscriptions.
 pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) -> Vec<SavedGroup> {
     let mut by_name = SortedMap::new();
     let mut by_log = SortedMap::new();
@@ -69,11 +71,13 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
         by_name.insert(copied.topic.name.clone(), at);
         by_log.extend(copied.topic.logs().map(|(id, log)| (id, (at, log.end))));
     }
+
     let mut others = Vec::new();
     let mut add = |at: Option<usize>, group| match at.and_then(|at| topics.get_mut(at)) {
         Some(topic) => topic.groups.push(group),
         None => others.push(group),
     };
+
     for group in groups {
         let commits = match group.state {
             GroupState::Commits(commits) => commits,
@@ -85,9 +89,11 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
                 continue;
             }
         };
+
         let mut by_topic = SortedMap::<Option<usize>, Vec<SavedCommit>>::new();
         for commit in commits {
-            // A Kafka client may commit any offset, and an origin log may continue on a node that is away.
+            // The offset is clamped to the end of the copied log. A Kafka client may commit any offset, and an origin
+            // log may have later records on a node that is unreachable.
             if let Some((at, end)) = by_log.get(&commit.partition) {
                 by_topic.entry(Some(*at)).or_default().push(SavedCommit {
                     offset: commit.offset.min(*end),
@@ -97,6 +103,7 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
                 by_topic.entry(None).or_default().push(commit);
             }
         }
+
         for (at, commits) in by_topic {
             add(
                 at,

@@ -1,5 +1,6 @@
-//! Keeps what a mistake may have removed from the cluster, until `--prune`: a deleted topic, and the last state of one that has
-//! lost records other than by its usual retention. Such a state shares its files with the current one.
+//! Keeps data that may have been removed from the cluster by mistake, until `--prune` is given. That covers a deleted
+//! topic, and the last state of a topic that has since lost records other than by its usual retention. Such a state
+//! shares its files with the topic's current state.
 //!
 //! Some clients, such as Kafka Streams, delete records all the time, so the number of states of one topic is limited.
 
@@ -12,11 +13,11 @@ use super::Run;
 use super::topic::logs_of;
 use crate::selector_of;
 
-/// The number of a topic's latest states that stay. Of the earlier ones, only the largest does.
+/// The number of a topic's latest states that are kept. Of its earlier states, only the one with the most records is kept.
 const LATEST_STATES: usize = 2;
 
 impl Run {
-    /// Returns the topics of the last run that must stay beside the `current` ones.
+    /// Returns the topic states of the last run that must be kept in addition to the `current` ones.
     pub(super) fn states_to_keep(&self, current: &[CopiedTopic]) -> Vec<CopiedTopic> {
         let current = SortedMap::from_iter(current.iter().map(|it| (it.topic.id(), it)));
         let mut kept = Vec::new();
@@ -62,7 +63,8 @@ impl Run {
             .topic
             .id()
             .and_then(|id| self.deletions.borrow().get(&id).copied());
-        // A new setting may delete records only after this run, which the next one would take for the usual retention.
+        // A changed setting may delete records only after this run, and the next run would mistake that for the usual
+        // retention. So the change itself is a reason to keep the earlier state.
         let has_new_settings = retention(earlier) != retention(now)
             || now.topic.is_compacted && !earlier.topic.is_compacted;
         deleted_at >= Some(earlier.copied) && has_lost_records(earlier, now)

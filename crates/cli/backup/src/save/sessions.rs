@@ -15,13 +15,15 @@ use terminal::exit::Outcome;
 use super::Run;
 
 impl Run {
-    /// While a coordinator is unavailable, the sessions that no other one has keep their state from the last run.
+    /// Copies all sessions into files. If a coordinator is unavailable, each session that no other coordinator has
+    /// listed keeps its state from the last run.
     pub(super) async fn copy_sessions(&self) -> Outcome<Vec<DataFile>> {
         let mut files = Vec::new();
         let mut pending = Vec::new();
         let mut bytes = 0;
         let mut clients = SortedSet::new();
         let mut is_complete = true;
+
         for partition in (0..COORDINATORS).map(PartitionIndex) {
             let mut after = None;
             loop {
@@ -29,6 +31,7 @@ impl Run {
                 let page = self.unless_unavailable("some MQTT sessions", page)?;
                 is_complete &= page.is_some();
                 let (sessions, next) = page.unwrap_or_default();
+
                 let decoded = sessions
                     .iter()
                     .filter_map(|it| StoredSession::decode(&it.0));
@@ -39,6 +42,7 @@ impl Run {
                     files.push(self.write_sessions(std::mem::take(&mut pending)).await?);
                     bytes = 0;
                 }
+
                 match next {
                     Some(_) => after = next,
                     None => break,
@@ -46,6 +50,7 @@ impl Run {
             }
         }
         let mut parts = vec![pending];
+
         let earlier = self.previous.iter().filter(|_| !is_complete);
         for file in earlier.flat_map(|it| it.sessions.clone()) {
             let sessions = self
@@ -60,6 +65,7 @@ impl Run {
                     .collect(),
             );
         }
+
         for part in parts.into_iter().filter(|it| !it.is_empty()) {
             files.push(self.write_sessions(part).await?);
         }
@@ -74,7 +80,7 @@ impl Run {
         let request = Request::ReadSessions { partition, after };
         match self.copier.client.call(&request).await {
             Ok(Response::Sessions { sessions, next }) => Ok((sessions, next)),
-            // An earlier release, which has no MQTT.
+            // The node runs an earlier release, which does not support MQTT.
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok((Vec::new(), None)),
             Ok(_) => Err(unexpected().into()),
             Err(error) => Err(error.into()),

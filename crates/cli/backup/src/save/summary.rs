@@ -39,12 +39,14 @@ impl Run {
         if is_past_cut {
             self.copier.report("a topic was compacted during each pass, so the backup may have a part of a later transaction; run it again");
         }
+
         let deleted_topics = topics.iter().filter(|it| it.is_deleted).count();
         let files = topics
             .iter()
             .flat_map(CopiedTopic::files)
             .chain(&manifest.sessions);
         let sizes = SortedMap::from_iter(files.map(|it| (it.name, it.bytes)));
+
         Summary {
             topics: topics.len() - deleted_topics,
             deleted_topics,

@@ -11,7 +11,7 @@ use terminal::text::joined;
 
 use super::{AT_ONCE, Run};
 
-/// The number of partitions that a problem names.
+/// The maximum number of partitions that are listed in the description of a problem.
 const NAMED_MAX: usize = 10;
 const NO_LEADER: &str = "no leader answers, so the backup may lack the latest messages";
 
@@ -21,7 +21,8 @@ impl Run {
         name: &TopicName,
         cut: Option<&Cut>,
     ) -> Result<CopiedTopic, CopyError> {
-        // A message that is delivered after this list was read lies before the ends, or is in the list.
+        // The delayed messages are copied before the end offsets are read. So a message that is delivered in the
+        // meantime is either in this list, or among the records before the end offsets.
         let mut delayed = self.copy_delayed(name).await?;
         let state = self.describe(name, cut.is_some()).await?;
         let TopicState { mut topic, at, .. } = state;
@@ -35,7 +36,8 @@ impl Run {
         let plans = log::plans(&topic, at, cut);
         let unavailable = SortedSet::from_iter(state.unavailable);
         let earlier_logs = logs_of(earlier);
-        // Each result has the copy if there is a new one, and the reason if the log is not copied to its end.
+        // Each result is a pair: the new copy of the log if there is one, and the reason if the log was not copied to
+        // its end.
         let copies = stream::iter(&plans).map(async |plan: &LogPlan| {
             let leaderless = unavailable.contains(&plan.id());
             let leaderless = leaderless.then(|| NO_LEADER.to_owned());
@@ -88,7 +90,8 @@ impl Run {
         })
     }
 
-    /// Waits through a failover for all partitions, and then settles for those that answer.
+    /// Describes a topic. Retries for the duration of a failover to get all partitions, and then accepts a description
+    /// without the unavailable ones.
     async fn describe(
         &self,
         name: &TopicName,
@@ -100,6 +103,7 @@ impl Run {
             is_past_open,
             skips_unavailable,
         };
+
         let response = match client.call(&request(false)).await {
             // Release 0.3.0 does not know the request.
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
@@ -112,6 +116,7 @@ impl Run {
             Err(error) if error.is_transient() => client.call(&request(true)).await,
             response => response,
         };
+
         match response? {
             Response::TopicState(state) => Ok(*state),
             Response::Topic {

@@ -108,6 +108,7 @@ fn attempt(
     let stdout = child.stdout.take();
     let stderr = child.stderr.take();
     let child = Mutex::new(child);
+
     let (started, start) = channel();
     let mut has_started = false;
     let mut is_late = false;
@@ -122,6 +123,7 @@ fn attempt(
             }
             Err(RecvTimeoutError::Disconnected) => {}
         });
+
         scope.spawn(|| {
             let mut lines = lines(stderr);
             match skip_to_marker(&mut lines, ERR_MARKER) {
@@ -129,6 +131,7 @@ fn attempt(
                 Err(output) => login_errors = output,
             }
         });
+
         let mut lines = lines(stdout);
         has_started = skip_to_marker(&mut lines, OUT_MARKER).is_ok() && started.send(()).is_ok();
         drop(started);
@@ -136,6 +139,7 @@ fn attempt(
             kill(&child);
         }
     });
+
     let mut child = child.into_inner().unwrap_or_else(PoisonError::into_inner);
     let code = child.wait()?.code().unwrap_or(SSH_FAILED);
     Ok(match (is_late, has_started) {
@@ -144,7 +148,7 @@ fn attempt(
             LOGIN_TIMEOUT.as_secs()
         )),
         (false, true) => StepEnd::Exited(code),
-        // At its log level, `ssh` says nothing about a connection that is closed after the exchange of versions.
+        // At the log level used here, `ssh` prints nothing if the server closes the connection after the version exchange.
         (false, false) if code == SSH_FAILED && login_errors.trim_ascii().is_empty() => {
             StepEnd::Unreachable("Connection closed by the server during the login".to_owned())
         }

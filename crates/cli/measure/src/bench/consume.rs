@@ -69,18 +69,18 @@ pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
 }
 
 struct FlushedReads {
-    hark: Pace,
-    files: Pace,
+    hark: ReadThroughput,
+    files: ReadThroughput,
     end: Offset,
 }
 
 #[derive(Default)]
-struct Pace {
+struct ReadThroughput {
     bytes: u64,
     time: Duration,
 }
 
-impl Pace {
+impl ReadThroughput {
     fn note(&mut self, bytes: u64, started: Instant) {
         self.bytes += bytes;
         self.time += started.elapsed();
@@ -95,12 +95,13 @@ impl Pace {
 /// conditions, and neither benefits from data that the other has cached.
 async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<FlushedReads> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
-    let mut hark = Pace::default();
-    let mut files = Pace::default();
+    let mut hark = ReadThroughput::default();
+    let mut files = ReadThroughput::default();
     let segments = files::segments(dir).while_doing("list the segment files")?;
     let ends = segments.iter().skip(1).map(|segment| segment.base);
     let records = load.batches * u64::from(load.batch.header().record_count);
     let end = Offset::ZERO.saturating_add(records);
+
     for (number, (segment, next)) in segments.iter().zip(ends.chain([end])).enumerate() {
         let started = Instant::now();
         if number % 2 == 0 {
@@ -117,6 +118,7 @@ async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<Flush
             bar.inc(bytes);
         }
     }
+
     bar.finish_and_clear();
     Ok(FlushedReads { hark, files, end })
 }

@@ -63,7 +63,8 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.up().await?;
     nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;
-    let mut waits = Waits::default();
+
+    let mut waits = FailoverWaits::default();
     let bar = count_bar("failover", u64::from(args.rounds));
     for round in 0..args.rounds {
         let controller = cluster.agreed().await?;
@@ -74,10 +75,12 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         else {
             return Err(Failure::failed("the topic has no partitions"));
         };
+
         let other = cluster.nth(leader + 1)?.http;
         let mut connection = Connection::open(other).await?;
         publish(&mut connection, partition).await?;
-        let gone = Instant::now();
+
+        let failed_at = Instant::now();
         match args.by {
             FailureMode::Kill => cluster.node(leader).kill(),
             FailureMode::Pause => cluster.node(leader).signal(Signal::STOP)?,
@@ -85,30 +88,34 @@ pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
         }
         while publish(&mut connection, partition).await.is_err() {
             waits.refused += 1;
-            if gone.elapsed() > WAIT_TIMEOUT {
+            if failed_at.elapsed() > WAIT_TIMEOUT {
                 return Err(Failure::failed(
                     "publishing did not recover after the leader failed",
                 ));
             }
             connection = Connection::open(other).await?;
         }
-        let waited = gone.elapsed();
+
+        let waited = failed_at.elapsed();
         waits.all.note(waited);
         if leader == controller {
             waits.of_controller.note(waited);
         }
+
+        // A paused or stopping leader may still exist, so it is killed before the restart.
         cluster.node(leader).kill();
         cluster.node(leader).up().await?;
         cluster.agreed().await?;
         bar.inc(1);
     }
+
     bar.finish_and_clear();
     waits.report(session, args);
     Ok(())
 }
 
 #[derive(Debug, Default)]
-struct Waits {
+struct FailoverWaits {
     all: LatencyHistogram,
     /// The rounds in which the leader was also the controller.
     of_controller: LatencyHistogram,
@@ -116,7 +123,7 @@ struct Waits {
     refused: u32,
 }
 
-impl Waits {
+impl FailoverWaits {
     fn report(&self, session: &mut Session, args: &FailoverArgs) {
         let how = match args.by {
             FailureMode::Kill => "killed",

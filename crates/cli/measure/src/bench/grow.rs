@@ -11,7 +11,7 @@ use traffic::histogram::LatencyHistogram;
 use traffic::progress::count_bar;
 
 use super::cluster::{create_topics, millis};
-use super::http::{Flood, publish};
+use super::http::{PublishWorkload, publish};
 use super::replicas::wait_in_sync;
 use super::report::{MAX, P50, P99};
 use super::scratch::Scratch;
@@ -60,7 +60,7 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let first = cluster.any()?.http;
     create_topics(vec![first; CONNECTIONS], TOPICS, args.topics).await?;
     for topic in 0..args.topics {
-        let flood = Flood {
+        let flood = PublishWorkload {
             topic: &name(topic),
             bytes: args.bytes.0 / u64::from(args.topics),
             connections: 1,

@@ -55,7 +55,7 @@ pub(super) struct HttpArgs {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Flood<'a> {
+pub(super) struct PublishWorkload<'a> {
     pub topic: &'a str,
     pub bytes: u64,
     pub connections: u32,
@@ -65,7 +65,7 @@ pub(super) struct Flood<'a> {
 pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let in_process = in_process(session, args).await?;
-    let flood = Flood {
+    let flood = PublishWorkload {
         topic: "http",
         bytes: args.bytes.0,
         connections: args.connections,
@@ -97,7 +97,10 @@ async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
 }
 
 /// Publishes the messages and returns the payload rate in bytes per second.
-pub(super) async fn publish(address: std::net::SocketAddr, flood: Flood<'_>) -> Outcome<f64> {
+pub(super) async fn publish(
+    address: std::net::SocketAddr,
+    flood: PublishWorkload<'_>,
+) -> Outcome<f64> {
     let publish = batch(flood.topic, LINES);
     let per_request = (LINES * RECORD_BYTES) as u64;
     let left = Arc::new(AtomicU64::new(flood.bytes.div_ceil(per_request)));

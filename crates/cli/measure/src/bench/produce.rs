@@ -47,9 +47,11 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
     let partitions = args.partitions;
     let mut load = create_load(&broker, "produce", partitions, args.bytes).await?;
     load.in_flight = args.in_flight;
+
     let rates = produce(&broker, load, "produce").await?;
     let waits = broker.monitor().waits();
     broker.close().await;
+
     let report = &mut session.report;
     let disk = session.limits.large_writes;
     let name = format!("produce {}, {partitions} partition(s)", args.bytes);
@@ -61,6 +63,7 @@ pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
         );
     }
     report.quantiles("  a batch waited", &rates.times, &[P50, P99, P999], "");
+
     let waits = [
         ("a write with its sync", waits.disk),
         ("segments to catch up", waits.flushing),

@@ -9,7 +9,7 @@ use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
 use traffic::bench::connection::{Connection, request};
 
-use super::http::{Flood, publish};
+use super::http::{PublishWorkload, publish};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, nodes, nonzero_size};
 
@@ -51,7 +51,7 @@ pub(super) struct StartArgs {
 
 pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
-    let flood = |bytes: &Size| Flood {
+    let flood = |bytes: &Size| PublishWorkload {
         topic: TOPIC,
         bytes: bytes.0,
         connections: CONNECTIONS,

@@ -27,6 +27,7 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
         )
     };
     let peers = || (0..).take(count).map(Peer);
+
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {SIZE} {SIZE}\" font-family=\"sans-serif\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"
@@ -41,6 +42,7 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
             );
         }
     }
+
     let radius = (150.0 / (count as f64).sqrt()).clamp(1.0, 12.0);
     for peer in peers() {
         let (x, y) = place(peer);
@@ -54,6 +56,7 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
             peer.0
         );
     }
+
     let reached = spread.deliveries();
     let last = last.as_millis();
     svg + &format!(

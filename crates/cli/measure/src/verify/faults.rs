@@ -51,6 +51,7 @@ impl Plan {
             Failure::new(failure.exit, format!("--faults: {only}; {failure}"))
         })?;
         let nodes: Vec<String> = cluster.nodes().map(|node| node.http.to_string()).collect();
+
         let address = |server: &str| {
             let server = server.trim().trim_end_matches('/');
             server.strip_prefix("http://").unwrap_or(server).to_owned()
@@ -64,6 +65,7 @@ impl Plan {
                 self.dir.display()
             )));
         }
+
         if let Some(node) = cluster.nodes().find(|node| !node.is_running()) {
             return Err(refused(format!(
                 "node {} does not run; start it with `{}`",
@@ -91,6 +93,7 @@ impl Plan {
         let cluster = LocalCluster::open(&self.dir)?;
         let nodes: Vec<NodeId> = cluster.nodes().map(LocalNode::id).collect();
         let (fault, node, away) = self.choose(step, &nodes);
+
         let begun = Instant::now();
         run.state.borrow_mut().faults.push(InjectedFault {
             at: run.elapsed(),
@@ -103,7 +106,8 @@ impl Plan {
             at: run.traffic.now(),
             what: format!("{} node {}", fault.done(), node.0),
         });
-        let mut gone = RestoreGuard {
+
+        let mut guard = RestoreGuard {
             plan: self,
             node,
             fault,
@@ -124,7 +128,8 @@ impl Plan {
                 until_ended(target).await?;
             }
         }
-        gone.bring_back()?;
+
+        guard.bring_back()?;
         self.until_recovered(run, client).await?;
         if let Some(injected) = run.state.borrow_mut().faults.last_mut() {
             injected.whole_after = begun.elapsed();

@@ -75,6 +75,7 @@ impl Report {
         let problems = checked.iter().map(|&it| (it, state.findings.of(it)));
         let duration = run.traffic.ends.get() - run.traffic.began;
         let counts = state.counts;
+
         Self {
             ok: state.findings.count() == 0 && state.remarks.is_empty(),
             interrupted: run.traffic.is_interrupted.get(),
@@ -116,6 +117,7 @@ impl Report {
         let mut row = |name: &str, value: String| {
             table.row([name, &redact::mentions::name_nodes(&value, name_of)]);
         };
+
         let messages = counted(counts.acknowledged, "message");
         let writers = counted(shape.writers.into(), "writer");
         let logs = if shape.is_gossiped {
@@ -136,11 +138,13 @@ impl Report {
             let unanswered = counted(self.unanswered, "message");
             row("not answered", format!("{unanswered}, perhaps there"));
         }
+
         row("read through", shape.read_through.join(", "));
         let of_queue = self.queue.map(|it| queue_rows(&it, counts.delivered));
         for (name, value) in of_queue.into_iter().flatten() {
             row(name, value);
         }
+
         for (problem, found) in &self.problems {
             row(problem.name(), found.count.to_string());
             for example in &found.examples {
@@ -148,6 +152,7 @@ impl Report {
             }
         }
         self.remarks.iter().for_each(|it| row("also", it.clone()));
+
         let acknowledged = spelled(self.publish_to_acknowledgement_ms);
         row("to acknowledgement", acknowledged);
         row("to delivery", spelled(self.publish_to_delivery_ms));
@@ -157,10 +162,14 @@ impl Report {
             format!("{converged:.1} s after the last message"),
         );
         if !self.copies_received.is_empty() {
-            let received = self.copies_received.iter().map(|it| format!("{it:.2}"));
-            let received: Vec<String> = received.collect();
+            let received: Vec<String> = self
+                .copies_received
+                .iter()
+                .map(|it| format!("{it:.2}"))
+                .collect();
             row("copies per node", received.join(", "));
         }
+
         row("unavailable", self.unavailability());
         for fault in &self.faults {
             row("fault", described(fault));

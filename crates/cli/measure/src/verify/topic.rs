@@ -81,7 +81,7 @@ pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
 }
 
-/// Creates the failed topic, and the queue that is named after the run's topic. Deletes that topic on failure.
+/// Creates the failed topic, and a queue with the same name as the run's topic. On failure, deletes the run's topic too.
 pub(super) async fn create_queue(
     args: &VerifyArgs,
     name: &str,
@@ -93,20 +93,22 @@ pub(super) async fn create_queue(
         remove(name, context).await;
         return Err(failure);
     }
-    let request = Request::post(&["admin", "groups"]).json(&CreateGroupRequest {
-        name: name.to_owned(),
-        kind: GroupKind::Queue,
-        topic: Some(name.to_owned()),
-        from: None,
-        config: Some(QueueConfigRequest {
-            lease_ms: Some(Some(LEASE.as_millis() as u64)),
-            max_attempts: Some(Some(MAX_ATTEMPTS)),
-            retry_ms: Some(Some(RETRY_MS)),
-            failed_topic: Some(Some(failed.clone())),
-            ..QueueConfigRequest::default()
-        }),
-    });
-    let request = request.harmless();
+
+    let request = Request::post(&["admin", "groups"])
+        .json(&CreateGroupRequest {
+            name: name.to_owned(),
+            kind: GroupKind::Queue,
+            topic: Some(name.to_owned()),
+            from: None,
+            config: Some(QueueConfigRequest {
+                lease_ms: Some(Some(LEASE.as_millis() as u64)),
+                max_attempts: Some(Some(MAX_ATTEMPTS)),
+                retry_ms: Some(Some(RETRY_MS)),
+                failed_topic: Some(Some(failed.clone())),
+                ..QueueConfigRequest::default()
+            }),
+        })
+        .harmless();
     if let Err(error) = context.client.call::<GroupAnswer>(&request).await {
         remove(&failed, context).await;
         remove(name, context).await;

@@ -15,7 +15,8 @@ pub struct Chunk {
     pub records: Vec<Record>,
     /// Whether summaries and the acks file count each record as one line, as they do for multi-line JSON.
     pub(super) counts_records: bool,
-    /// The records that do not simply fill the line after their predecessor, by their index.
+    /// The lines of irregular records, by record index. A record without an entry occupies exactly the line after the
+    /// previous record.
     spans: Vec<(u64, LineSpan)>,
     last_line: u64,
 }
@@ -88,7 +89,8 @@ impl LineMap {
         }
     }
 
-    /// Returns the numbers that stand for a message in summaries and in the acks file.
+    /// Returns the line numbers under which summaries and the acks file report a message. If records are counted
+    /// instead of lines, that is the message's own number.
     pub fn counted(&self, message: u64) -> LineSpan {
         if self.counts_records {
             LineSpan::at(message)
@@ -97,7 +99,7 @@ impl LineMap {
         }
     }
 
-    /// Frees the entries that only earlier messages need.
+    /// Frees the entries that are needed only for messages before `message`.
     pub fn forget_before(&mut self, message: u64) {
         while self.spans.get(1).is_some_and(|(at, _)| *at <= message) {
             self.spans.pop_front();

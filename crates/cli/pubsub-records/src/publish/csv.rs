@@ -22,7 +22,7 @@ use super::chunk::Chunk;
 use super::detect::check_not_compressed;
 use super::input::{BYTE_ORDER_MARK, read_more};
 
-/// The size of the messages at which a chunk ends. Long names make them much larger than their rows.
+/// The total message size at which a chunk is full. Long column names make messages much larger than their rows.
 const CHUNK_BYTES: usize = 128 * 1024;
 
 pub(super) struct CsvReader {
@@ -51,6 +51,7 @@ impl CsvReader {
             searched = block.len();
             ended = !read_more(&mut input, &mut block)?;
         }
+
         check_not_compressed(&block, true)?;
         if block.starts_with(BYTE_ORDER_MARK) {
             block.drain(..BYTE_ORDER_MARK.len());
@@ -59,6 +60,7 @@ impl CsvReader {
             let why = "the input is JSON, not CSV: leave out --csv";
             return Err(Failure::refused(why));
         }
+
         let declared = separator::take_declared(&mut block);
         let separator = match line_options.csv_separator.or(declared) {
             Some(separator) => separator,
@@ -83,6 +85,7 @@ impl CsvReader {
         if self.consumed == self.block.len() && !self.ended {
             self.read_block()?;
         }
+
         let mut rest = self.block.get(self.consumed..).unwrap_or_default();
         let mut bytes = 0;
         while bytes < CHUNK_BYTES {
@@ -92,6 +95,8 @@ impl CsvReader {
             };
             let converted = self.encoding.convert(row, &mut self.warnings)?;
             let row = converted.as_ref().unwrap_or(row);
+
+            // The first row is the header.
             let Some(columns) = &mut self.columns else {
                 let columns = Columns::new(row, &self.line_options.fields)?;
                 let shown = self
@@ -102,6 +107,7 @@ impl CsvReader {
                 self.columns = Some(columns);
                 continue;
             };
+
             let object = columns.object(row)?;
             if !self.has_repeated_header && columns.is_header(row) {
                 self.has_repeated_header = true;
@@ -110,9 +116,11 @@ impl CsvReader {
                     "line {line} repeats the header, and is published as a row"
                 ));
             }
+
             bytes += object.len();
             chunk.push(self.line_options.record(object.into()), row.lines);
         }
+
         self.consumed = self.block.len() - rest.len();
         Ok(true)
     }
@@ -140,7 +148,8 @@ impl CsvReader {
     }
 }
 
-/// Lets the user notice a missing header that [`about_header`] cannot detect.
+/// Returns a notice that says which row is used as the header. It lets the user spot a missing header that
+/// [`about_header`] cannot detect.
 fn shown_header(columns: &Columns) -> String {
     let first = columns.names().first().map_or("", String::as_str);
     format!(

@@ -47,8 +47,8 @@ pub(super) fn starts_with_json_line(head: &[u8]) -> bool {
     matches!(line, [b'{' | b'[', ..]) && serde_json::from_slice::<IgnoredAny>(line).is_ok()
 }
 
-/// Reads into `head` up to the first line feed. Carriage returns end lines only in a text that has none: elsewhere, they
-/// are part of their line.
+/// Reads into `head` up to the first line feed. Carriage returns end lines only in a text without line feeds. In any
+/// other text, they are part of their line.
 pub(super) fn detect_line_ends(
     input: &mut impl Read,
     head: &mut Vec<u8>,
@@ -87,6 +87,7 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
         if looked_at == 0 {
             check_not_compressed(head, false)?;
         }
+
         if !may_be_json {
             // Wait for a line end in the new bytes, so that a long first line is not parsed after every read.
             let new = head.get(before..).unwrap_or_default();
@@ -105,6 +106,7 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
                 }
             }
         }
+
         let new = head.get(looked_at..).unwrap_or_default();
         let new = match looked_at {
             0 => new.strip_prefix(BYTE_ORDER_MARK).unwrap_or(new),
@@ -112,6 +114,7 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
         };
         let read = splitter.read(new, ended, &mut values);
         looked_at = head.len();
+
         match read {
             Ok(()) if !values.is_empty() || splitter.is_between() => {
                 return Ok(InputFormat::Json(splitter, values, ended));
@@ -134,23 +137,28 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
 }
 
 fn first_line(head: &[u8]) -> FirstLine {
-    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
-    let text = text.trim_ascii_start();
+    let text = head
+        .strip_prefix(BYTE_ORDER_MARK)
+        .unwrap_or(head)
+        .trim_ascii_start();
     let Some(b'[' | b'{') = text.first() else {
         let is_blank = text.is_empty() && !head.is_empty();
         // A blank line is a message too, and must not be held back.
-        return if head.is_empty() || is_blank && !head.contains(&b'\n') {
+        let needs_more_input = head.is_empty() || (is_blank && !head.contains(&b'\n'));
+        return if needs_more_input {
             FirstLine::Unknown
         } else {
             FirstLine::Whole
         };
     };
+
     // Some old programs end lines with a bare carriage return.
     let end = memchr2(b'\n', b'\r', text);
     let line = end.and_then(|end| text.get(..end)).unwrap_or(text);
     let mut splitter = Splitter::new(BATCH_BYTES_MAX);
     let mut values = Vec::new();
     let read = splitter.read(line, false, &mut values);
+
     let rest = end.and_then(|end| text.get(end..)).unwrap_or_default();
     let is_alone = rest.trim_ascii().is_empty();
     match (read, splitter.is_between()) {

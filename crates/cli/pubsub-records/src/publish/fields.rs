@@ -65,7 +65,7 @@ fn field(object: &Object<'_>, name: &str) -> Result<String, String> {
     }
 }
 
-/// Finds a name as it is written, or else the only one that differs just in case.
+/// Finds the name that matches exactly, or else the only name that differs just in case.
 pub(super) fn matching_name<'a>(
     names: impl Iterator<Item = &'a String>,
     wanted: &str,
@@ -83,7 +83,7 @@ fn why_no_object(message: &[u8], error: serde_json::Error) -> String {
         Ok(_) => error,
         Err(syntax) => syntax,
     };
-    // The parser sees only this message, so its line number is no line of the input.
+    // The parser sees only this one message, so the line number in its error does not refer to the input.
     let why = http_api::explained(message, &error).replace(" at line 1 column ", " at column ");
     format!("it is not valid JSON ({why})")
 }

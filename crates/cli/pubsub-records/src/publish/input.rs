@@ -40,11 +40,13 @@ pub fn read(input: File, line_options: LineOptions) -> mpsc::Receiver<Outcome<Ch
                 return;
             }
         };
+
         loop {
             let outcome = reader.next_chunk();
             for warning in take(reader.warnings()) {
                 note(&format!("hark: {warning}"));
             }
+
             let Some(outcome) = outcome else { break };
             let failed = outcome.is_err();
             if sender.blocking_send(outcome).is_err() || failed {
@@ -168,12 +170,14 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
         let reader = CsvReader::open(input, line_options)?;
         return Ok(FormatReader::Csv(Box::new(reader)));
     }
+
     let mut head = Vec::new();
     let format = match line_options.key_separator {
         // `--key-separator` implies line format.
         Some(_) => InputFormat::Lines(Vec::new(), None),
         None => detect_format(&mut input, &mut head)?,
     };
+
     match format {
         InputFormat::Lines(mut warnings, if_alone) => {
             let is_json = line_options.key_separator.is_none()
@@ -188,6 +192,7 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
                 Some(line_ends) => Box::new(LineEndReader::new(input, line_ends)),
                 None => Box::new(input),
             };
+
             let mut reader = LineReader::new(input, line_options);
             reader.warnings = warnings;
             reader.single_line_warning = if_alone;

@@ -21,7 +21,7 @@ pub(super) struct Splitter {
     max: usize,
     line: u64,
     is_after_return: bool,
-    /// The line in which each value starts, for those that the caller has not asked about.
+    /// The first line of each value that `take_first_lines` has not returned yet.
     first_lines: Vec<u64>,
     first_line: u64,
     is_in_array: bool,
@@ -92,8 +92,9 @@ impl Splitter {
     }
 
     fn read_byte(&mut self, byte: u8, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
-        let ends_line = byte == b'\r' || byte == b'\n' && !self.is_after_return;
+        let ends_line = byte == b'\r' || (byte == b'\n' && !self.is_after_return);
         self.is_after_return = byte == b'\r';
+
         if self.string != InString::No {
             self.string = match (self.string, byte) {
                 (InString::Yes, b'\\') => InString::Escaped,
@@ -108,6 +109,7 @@ impl Splitter {
                 Ok(())
             };
         }
+
         match byte {
             b' ' | b'\t' | b'\r' | b'\n' => {
                 if self.depth == 0 {
@@ -163,6 +165,7 @@ impl Splitter {
                 self.push(byte)?;
             }
         }
+
         self.has_gap = false;
         Ok(())
     }

@@ -153,10 +153,11 @@ impl LineReader {
     /// Strips the byte order mark and the carriage return, and collects warnings about the line.
     fn text(&mut self, line: &Bytes) -> Bytes {
         let mut text: &[u8] = line;
-        // Concatenated JSON files may each start with one.
+        // JSON files that were concatenated may each start with a byte order mark.
         if self.number == 0 || self.is_json {
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
+
         if !self.has_other_text && std::str::from_utf8(text).is_err() {
             self.has_other_text = true;
             // The code page cannot be detected, and the input may be binary, so nothing is converted.
@@ -166,7 +167,10 @@ impl LineReader {
                 self.number + 1
             ));
         }
-        if self.number > 0 && !self.has_fragment && matches!(text.trim_ascii(), b"[" | b"{") {
+
+        let is_first_fragment =
+            self.number > 0 && !self.has_fragment && matches!(text.trim_ascii(), b"[" | b"{");
+        if is_first_fragment {
             self.has_fragment = true;
             if self.warnings.is_empty() {
                 self.warnings.push(format!(
@@ -176,6 +180,7 @@ impl LineReader {
                 ));
             }
         }
+
         line.slice_ref(text.strip_suffix(b"\r").unwrap_or(text))
     }
 

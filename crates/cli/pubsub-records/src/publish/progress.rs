@@ -1,6 +1,6 @@
 //! Tracks which input lines are acknowledged, and writes the `--acks-file`.
 //!
-//! Batches and counters number the messages. Only the file and the reported ranges use line numbers.
+//! Batches and counters use message numbers. Only the acks file and the reported ranges use line numbers.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -131,7 +131,8 @@ impl Progress {
         lines
     }
 
-    /// Appends a range of messages to the file. It includes the skipped lines before them, so that these leave no gaps.
+    /// Appends the lines of a range of messages to the acks file. The range includes skipped lines before the messages,
+    /// so that those lines leave no gaps.
     fn write(&mut self, first: u64, last: u64) -> Outcome {
         let Some(file) = &mut self.acks else {
             return Ok(());

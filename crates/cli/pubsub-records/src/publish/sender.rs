@@ -86,6 +86,7 @@ pub fn run(
             count_rest(&mut lines, &mut progress).await;
         }
         progress.finish()?;
+
         let uncertain = progress.uncertain();
         let missing = progress.missing();
         let uncertain_lines = progress.in_lines(&uncertain);
@@ -101,6 +102,7 @@ pub fn run(
             missing_lines: missing_lines.runs().collect(),
             unread_from: progress.unread_from(),
         };
+
         let text = || summary.text(options.unit, elapsed, &uncertain_lines, &missing_lines);
         context.out.show_text(&summary, text)?;
         end
@@ -127,6 +129,7 @@ async fn send_all(
 ) -> Outcome {
     let mut stop = StopSignal::new()?;
     let mut interrupt = std::pin::pin!(stop.next());
+
     // Contacts the server only when there is something to publish.
     let first = tokio::select! {
         _ = &mut interrupt => return Err(Failure::interrupted()),
@@ -141,6 +144,7 @@ async fn send_all(
         }
     };
     progress.read(&first);
+
     let topic = &options.topic;
     let (batcher, producer) = tokio::select! {
         _ = &mut interrupt => return Err(Failure::interrupted()),
@@ -161,6 +165,7 @@ async fn send_all(
         failure: None,
         progress,
     };
+
     sender.push(first);
     let outcome = tokio::select! {
         _ = &mut interrupt => Err(Failure::interrupted()),
@@ -181,7 +186,8 @@ struct Sender<'a> {
     sealing: Option<SealingKeys>,
     fields: FieldNames,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
-    /// The batches that wait for the others in flight, because the topic has changed.
+    /// The batches that were refused because the topic has changed. They wait until the other batches in flight have
+    /// finished.
     refused: Vec<ClosedBatch>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     read: u64,
@@ -330,6 +336,7 @@ impl Summary {
         let mut text = format!(
             "published {published} ({size}) to {topic} in {seconds:.1} s ({rate:.0} {unit}s/s)"
         );
+
         if again > 0 {
             text += &format!("\n{again} of them were sent again, and are stored only once");
         }

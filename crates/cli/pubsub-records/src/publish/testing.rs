@@ -11,7 +11,7 @@ use super::input::Reader;
 /// The result of reading a whole input.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReadInput {
-    /// Each message, after the line in which it starts.
+    /// The line in which each message starts, and the message.
     pub messages: Vec<(u64, Bytes)>,
     pub error: Option<String>,
     pub warnings: Vec<String>,

@@ -117,7 +117,8 @@ pub struct PublishArgs {
 }
 
 impl PublishArgs {
-    /// Refuses the options that contradict `--csv` or need it. clap would count `HARK_PUB_CSV=false` as given.
+    /// Rejects the options that contradict `--csv` or need it. This is not left to clap, which would treat
+    /// `HARK_PUB_CSV=false` as if `--csv` were given.
     pub(super) fn check_csv(&self) -> Outcome {
         let why = if !self.csv && self.csv_separator.is_some() {
             "--csv-separator needs --csv"
@@ -144,7 +145,7 @@ impl PublishArgs {
         }
     }
 
-    /// Gives a record the id from `--id-field`, or else that of `--id`.
+    /// Builds a message from a record. Its id is the one from `--id-field`, or else the one from `--id`.
     pub(super) fn message_of(&self, record: Record, in_field: Option<String>) -> Message {
         match in_field.or_else(|| self.id.clone()) {
             Some(id) => Message::from(record).id(id),
@@ -152,8 +153,8 @@ impl PublishArgs {
         }
     }
 
-    /// Returns the word that marks the receipt of a repeated message. Without an id, a duplicate is only this command's
-    /// own retry.
+    /// Returns the prefix "already " for the receipt of a message whose id was published before. Without an id, a
+    /// duplicate can only be this command's own retry, so it gets no prefix.
     pub(super) const fn already(&self, is_duplicate: bool) -> &'static str {
         let is_repeat = is_duplicate && (self.id.is_some() || self.id_field.is_some());
         if is_repeat { "already " } else { "" }

@@ -18,9 +18,9 @@ use super::{PublishArgs, failure};
 #[derive(Debug, serde::Serialize)]
 struct Summary<'a> {
     topic: &'a str,
-    /// The number of leading messages that are scheduled.
+    /// The number of messages, from the start of the input, that are scheduled.
     lines: u64,
-    /// The line in which the last of them ends, if that is another number.
+    /// The input line in which the last scheduled message ends, if that differs from `lines`.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_line: Option<u64>,
 }
@@ -44,13 +44,15 @@ pub(super) fn schedule_of(args: &PublishArgs) -> Option<Schedule> {
 pub(super) async fn one(
     topic: &TopicName,
     record: Record,
-    (args, schedule): (&PublishArgs, &Schedule),
+    args: &PublishArgs,
+    schedule: &Schedule,
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
     let message = converter(args, sealing)?(record).map_err(Failure::refused)?;
     let scheduled = context.client.schedule(topic.as_str(), message, schedule);
     let receipt = scheduled.await.map_err(|it| failure(topic, it))?;
+
     let line = format!(
         "{}scheduled in {topic} for {}, id {}",
         args.already(receipt.duplicate),
@@ -60,21 +62,24 @@ pub(super) async fn one(
     context.out.show_line(&receipt, &line)
 }
 
-/// Schedules all lines in order, and prints how many even after a failure.
+/// Schedules all lines in order. Prints the number of scheduled messages, even after a failure.
 pub(super) async fn lines(
     topic: &TopicName,
     mut chunks: Receiver<Outcome<Chunk>>,
-    (args, schedule): (&PublishArgs, &Schedule),
+    args: &PublishArgs,
+    schedule: &Schedule,
     sealing: Option<&SealingKeys>,
     mut context: Context,
 ) -> Outcome {
     let mut lines = 0;
     let mut map = LineMap::default();
     let mut stop = StopSignal::new()?;
+
     let send_all = async {
         while let Some(chunk) = chunks.recv().await {
             let chunk = chunk?;
             map.add(&chunk);
+
             let mut convert = converter(args, sealing)?;
             let mut messages = Vec::new();
             let mut refusal = Ok(());
@@ -90,11 +95,13 @@ pub(super) async fn lines(
                 }
                 largest = largest.max((size, number));
             }
+
             let last = lines + messages.len() as u64;
             if !messages.is_empty() {
                 let sent =
                     requests::schedule_all(&context.client, topic.as_str(), messages, schedule);
                 sent.await.map_err(|error| {
+                    // The error does not name a line, so a size error is attributed to the largest message.
                     let (first, last) = match error.code() {
                         Some(ErrorCode::MessageTooLarge) => (largest.1, largest.1),
                         _ => (lines + 1, last),
@@ -105,16 +112,19 @@ pub(super) async fn lines(
                     Failure::new(failure.exit, format!("{}: {failure}", refused.described()))
                 })?;
             }
+
             lines = last;
             map.forget_before(last);
             refusal?;
         }
         Ok(())
     };
+
     let end = tokio::select! {
         _ = stop.next() => Err(Failure::interrupted()),
         end = send_all => end,
     };
+
     let last_line = Some(map.counted(lines).last).filter(|last| *last != lines);
     let rest = match (&end, last_line) {
         (Ok(()), _) => String::new(),
@@ -123,6 +133,7 @@ pub(super) async fn lines(
             format!(", up to line {last}; some later lines may be scheduled too")
         }
     };
+
     let line = format!("scheduled {} in {topic}{rest}", counted(lines, "message"));
     let summary = Summary {
         topic: topic.as_str(),

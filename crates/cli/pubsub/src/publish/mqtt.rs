@@ -22,7 +22,7 @@ use super::{PublishArgs, line_options, open, single_message};
 use crate::mqtt_names::{check_supported, invalid, refuse_options};
 
 const REQUEST_MESSAGES_MAX: usize = 1_000;
-/// The size at which a request takes no further message, with the name and the headers that each repeats.
+/// The size at which a request is full. The MQTT name and the headers count once for each message.
 const REQUEST_BYTES: usize = 1 << 20;
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
 
@@ -42,6 +42,7 @@ pub(super) async fn run(
 ) -> Outcome {
     check_name(name).map_err(|why| invalid(name, why))?;
     check_options(args)?;
+
     let mut sender = Sender {
         name,
         args,
@@ -62,6 +63,7 @@ pub(super) async fn run(
             }
         }
     };
+
     let answer = MqttPublishedAnswer {
         name: name.to_owned(),
         published: sender.published,
@@ -137,7 +139,8 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Retries for `--retry-for`. Without it, a server that is not there at the start is not waited for.
+    /// Sends a request, and retries it for the period of `--retry-for`. Without that option, the command does not wait
+    /// for a server that is unreachable at the start.
     async fn call(&self, request: &Request) -> Result<MqttPublishedAnswer, CallError> {
         let error = match self.client.ask(request).await {
             Err(error) if error.may_retry(request) => error,
@@ -158,7 +161,7 @@ impl Sender<'_> {
         if let Some(sealing) = &self.sealing {
             let key = sealing.recipients().batch_key();
             let mut key = key.map_err(|error| Failure::failed(error.to_string()))?;
-            // An empty retained message must stay empty to delete its predecessor.
+            // An empty retained message deletes the previously retained one, so it must stay empty and is not sealed.
             for payload in payloads
                 .iter_mut()
                 .filter(|it| !(self.args.retain && it.is_empty()))
@@ -166,6 +169,7 @@ impl Sender<'_> {
                 *payload = key.seal(Some(self.name.as_bytes()), payload).into();
             }
         }
+
         let mut headers = Headers::default();
         for (name, value) in &self.args.header {
             let value = HeaderValue::Text(value.clone());
@@ -174,9 +178,10 @@ impl Sender<'_> {
                 None => headers.0.push((name.clone(), vec![value])),
             }
         }
+
         Ok(MqttPublishRequest {
             name: self.name.to_owned(),
-            // Unlike the escapes of JSON, base64 keeps the largest message within a request.
+            // Base64 keeps even the largest message within the size limit of a request, which JSON escapes would not.
             messages: payloads
                 .iter()
                 .map(|it| BASE64_STANDARD.encode(it))

@@ -30,8 +30,11 @@ pub(super) async fn read(
             Some(Err(error)) => return Ok(Err(error)),
             None => break,
         };
+
         reader.reached().await;
         reader.enter(&fetched.head.cursor);
+
+        // Start the next fetch first, so that it runs while this response is printed.
         let after = Position::After(fetched.head.cursor.clone());
         next = fetch(
             reader,
@@ -42,11 +45,13 @@ pub(super) async fn read(
         if let Err(error) = print(reader, &mut fetched).await? {
             return Ok(Err(error));
         }
+
         *position = after;
         reader.advance_to(&fetched.head.cursor);
         if reader.until.is_some() && !reader.is_at_end && fetched.head.unavailable.is_empty() {
             reader.held_back.update(&fetched.head.cursor);
         }
+
         reader.queue_output().await?;
         reader.unavailable.update(fetched.head.unavailable);
         reader.retry.succeeded();
@@ -54,7 +59,7 @@ pub(super) async fn read(
     Ok(Ok(()))
 }
 
-/// Starts a fetch. A backlog fetch holds one of a few permits that all topics share, so it must not long-poll.
+/// Starts a fetch. A fetch of a backlog holds one of the few permits that all topics share, so it must not long-poll.
 fn fetch(reader: &TopicReader, topic: &TopicName, position: Position, is_backlog: bool) -> Fetch {
     let request = FetchRequest {
         topic: topic.clone(),

@@ -1,6 +1,7 @@
 //! Reads several topics with one poll at a time, and so over one connection. The server matches the patterns.
 //!
-//! With `--until end` the poll names the topics that match at the start instead, so that it reads no later ones.
+//! With `--until end`, the poll lists the topics that matched at the start instead of the patterns, so that it does not
+//! read topics that are created later.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -21,10 +22,10 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use wire::cursor::{MultiCursor, Origin};
 
-use super::survey::Survey;
+use super::survey::TopicSurvey;
 use super::{EndsByTopic, Retry, StopEvents, StopReason, Subscription, TopicReader, TopicSource};
 
-/// The duration of a poll without a group, which also is the interval of the warnings about unavailable partitions.
+/// The long poll duration without a group. It is also the interval between warnings about unavailable partitions.
 const POLL_WAIT: Duration = Duration::from_secs(3);
 const CONCURRENT_DESCRIBES: usize = 8;
 
@@ -40,9 +41,10 @@ enum Plan {
 pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
     let args = &subscription.args;
     let client = &subscription.client;
-    let survey = Rc::new(Survey::new(client, args));
+    let survey = Rc::new(TopicSurvey::new(client, args));
     let mut retry = Retry::new(args.retry_for, Rc::clone(&subscription.retrying_topics));
     let mut stop_events = subscription.stop_events()?;
+
     let plan = tokio::select! {
         biased;
         end = stop_events.reached() => {
@@ -55,8 +57,10 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
         Plan::NothingToRead => return Ok(Some(())),
         Plan::Read(selection, until) => (selection, until),
     };
+
     let mut reader = subscription.reader(selection, TopicSource::Combined, until)?;
     reader.survey = Some(Rc::clone(&survey));
+
     let mut failure = None;
     let watch = async {
         if args.until.is_none() {
@@ -70,6 +74,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
         outcome = Box::pin(subscription.read(reader, stop_events)) => outcome?,
         () = watch => {}
     }
+
     failure.map_or_else(|| survey.outcome(), Err).map(Some)
 }
 
@@ -82,22 +87,27 @@ pub(super) async fn print(mut reader: TopicReader, mut stop_events: StopEvents) 
 /// Returns whether a request for several topics has reached a node of an earlier release.
 pub(super) fn is_unsupported(error: &CallError) -> bool {
     use ErrorCode::{InvalidCursor, InvalidQuery, InvalidTopicName};
-    // The command has validated the names and the options, and the cursors come from a node.
+    // The command has validated the names and options, and the cursors come from a node. So these errors mean that the
+    // node does not understand the request.
     matches!(
         error.code(),
         Some(InvalidCursor | InvalidQuery | InvalidTopicName)
     )
 }
 
-/// Returns the selection of the topics that have ends, or `None` if there are none.
+/// Returns a selection of the topics in `ends`, or `None` if there are none.
 pub(super) fn selection_of(ends: &EndsByTopic) -> Option<Selection> {
     let mut names = Vec::from_iter(ends.0.keys().map(String::as_str));
-    // Repeats a name, because a request with only one has another kind of cursor.
+    // The first name is repeated, because a request that lists only one name uses another cursor format.
     names.push(names.first()?);
     Some(Selection::Several(names.join(",")))
 }
 
-async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -> Outcome<Plan> {
+async fn plan(
+    subscription: &Subscription,
+    survey: &TopicSurvey,
+    retry: &mut Retry,
+) -> Outcome<Plan> {
     let args = &subscription.args;
     let readable = loop {
         let readable = match args.until {
@@ -110,18 +120,21 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
             Err(error) => retry.pause(error).await?,
         }
     };
+
     retry.reached();
     retry.succeeded();
     subscription.client.discover_servers().await;
     let Some(readable) = readable else {
         return Ok(Plan::Unsupported);
     };
+
     survey.check(&readable)?;
     let matched = readable.iter().filter_map(|it| it.parse().ok());
     let topics: SortedSet<TopicName> = args.named_topics().chain(matched).collect();
     if topics.is_empty() && survey.outcome().is_ok() {
         note(args.no_match_notice());
     }
+
     let (selection, until) = match args.until {
         Some(_) => {
             let ends = ends(subscription, &topics).await?;
@@ -132,6 +145,7 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
         }
         None => (survey.selection.clone(), None),
     };
+
     Ok(if prepare_group(subscription, &topics).await {
         Plan::Read(selection, until)
     } else {
@@ -164,15 +178,16 @@ async fn prepare_group(subscription: &Subscription, topics: &SortedSet<TopicName
     if has_earlier_coordinator(client, &member).await {
         return false;
     }
-    // A poll only adds topics, so a member that restarts under its name would keep those of its last run.
+    // Join explicitly. A poll can only add topics to a subscription, so a member that restarts under the same name
+    // would otherwise keep the topics of its previous run.
     if subscription.has_named_consumer && !topics.is_empty() {
         let _ = member.join(client, topics).await;
     }
     true
 }
 
-/// Returns whether the group's coordinator describes the group, but is unavailable for a request about several topics.
-/// No error code tells that apart from an outage.
+/// Returns whether the group's coordinator runs an earlier release. Such a coordinator can describe the group, but
+/// appears unavailable for a request about several topics. No error code distinguishes that from an outage.
 async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
     let error_of = async |request| client.call_bytes(request).await.err();
     // A commit without positions changes nothing, but has to reach the coordinator.
@@ -184,14 +199,14 @@ async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
     let describe = Request::group(&member.group, Request::get, &[]);
     let is_unavailable = |it: CallError| it.code() == Some(ErrorCode::CoordinatorUnavailable);
     error_of(&commit).await.is_some_and(is_unavailable)
-        // A fallback coordinator also describes groups during an outage.
+        // A fallback coordinator also describes groups during an outage, so the nodes' releases are checked too.
         && !has_only_recent_nodes(client).await
         && !error_of(&describe).await.is_some_and(|it| it.is_retryable())
-        // An outage may have ended between the two requests.
+        // The commit is repeated, because an outage may have ended between the commit and the description.
         && error_of(&commit).await.is_some_and(is_unavailable)
 }
 
-/// Returns true if all nodes are known to announce their encryption, as they do from release 0.3.0 on.
+/// Returns true if all nodes are known to run release 0.3.0 or later. Only those nodes report whether they encrypt.
 async fn has_only_recent_nodes(client: &Client) -> bool {
     let listed = client.ask(&Request::get(&["admin", "nodes"])).await;
     listed.is_ok_and(|listed: Value| {
@@ -222,7 +237,8 @@ async fn stop_early(
 async fn follow(reader: &mut TopicReader) -> Outcome<StopReason> {
     let mut cursor = None;
     while !reader.is_done() {
-        // The first response pins the start position, and the first after an outage ends the retries.
+        // Do not long-poll until a server has responded. The first response fixes the start position, and the first
+        // response after an outage ends the retries.
         let wait = match reader.until {
             _ if cursor.is_none() || !reader.retry.is_connected() => Duration::ZERO,
             Some(_) => POLL_WAIT_BRIEF,

@@ -31,11 +31,11 @@ use self::command::CommandHandler;
 pub(super) use self::command::{Invocation, Phase, check_started, during, place};
 use self::failed_topic::FailedTopic;
 use self::paused::PausedTopics;
-use self::polling::Committing;
+use self::polling::CommitState;
 pub(super) use self::process::{KILL_AFTER, SIGNAL_BASE};
 use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::slots::JobSlots;
-use super::idle::Idle;
+use super::idle::IdleMemberWarning;
 use super::leave::leave_during_first_poll;
 use super::{DRAIN_TIMEOUT, StopEvents, StopReason, SubscribeArgs, TopicReader};
 
@@ -66,11 +66,11 @@ struct Runner {
     revocations: Revocations,
     /// Whether the server is of an earlier release that always reads from the group's commits.
     reads_at_commits: bool,
-    idle: Idle,
+    idle: IdleMemberWarning,
     tasks: JoinSet<Event>,
     running: usize,
     is_polling: bool,
-    committing: Committing,
+    committing: CommitState,
     /// Whether a job, poll or commit has succeeded since the last commit started.
     may_commit: bool,
     pause: Duration,
@@ -126,6 +126,7 @@ impl Runner {
             slots,
             phase: phase.subscribe(),
         };
+
         let member = args.group.as_deref().map(|it| reader.membership(it, args));
         Self {
             member: member.map(Arc::new),
@@ -141,11 +142,11 @@ impl Runner {
             last_full_poll: None,
             revocations: Revocations::new(args.no_commit),
             reads_at_commits: false,
-            idle: Idle::of(reader.origin),
+            idle: IdleMemberWarning::of(reader.origin),
             tasks: JoinSet::new(),
             running: 0,
             is_polling: false,
-            committing: Committing::Idle,
+            committing: CommitState::Idle,
             may_commit: false,
             pause: Duration::ZERO,
             denied: None,
@@ -160,10 +161,12 @@ impl Runner {
             if self.reader.printer.is_done() && self.reader.printer.refusal().is_ok() {
                 self.work.slots.close();
             }
+
             self.start_commit();
             if self.is_complete().await? {
                 return Ok(StopReason::Complete);
             }
+
             if let Some(member) = &self.member {
                 let client = &self.reader.context.client;
                 self.idle
@@ -174,6 +177,7 @@ impl Runner {
                     .drop_finished_topics(&member.group, &mut self.topics, committed)
                     .await;
             }
+
             self.start_poll();
             let quota = self.reader.printer.quota();
             let event = if quota.is_used_up() {
@@ -208,6 +212,7 @@ impl Runner {
                 }
                 Some(opened) => opened,
             };
+
             self.running += 1;
             let work = Arc::clone(&self.work);
             let started_in = *self.phase.borrow();
@@ -261,6 +266,7 @@ impl Runner {
         if self.queue.waiting() > 0 {
             return Ok(false);
         }
+
         self.denied.take().map_or(Ok(()), Err)?;
         let Some(member) = &self.member else {
             return Ok(self.reader.is_at_end);
@@ -271,17 +277,18 @@ impl Runner {
         let Some(fetched) = &self.fetched else {
             return Ok(false);
         };
-        if !ends.is_assignment_reached(&self.topics, fetched)
+
+        let has_work_left = !ends.is_assignment_reached(&self.topics, fetched)
             || self.queue.uncommitted().is_some()
-            || self.is_polling
-        {
+            || self.is_polling;
+        if has_work_left {
             return Ok(false);
         }
         self.reader.is_group_finished(member).await
     }
 
-    /// Waits for the running commands, commits, and leaves the group. An orderly shutdown also runs the messages that
-    /// later ones have overtaken, so that the commit covers every finished message.
+    /// Waits for the running commands, commits, and leaves the group. An orderly shutdown also runs each waiting
+    /// message that a later message of its partition has overtaken, so that the commit covers every finished message.
     async fn shut_down(&mut self, is_orderly: bool) {
         self.phase.send_replace(Phase::Draining);
         if !self.drain(is_orderly, DRAIN_TIMEOUT).await && self.running > 0 {
@@ -293,11 +300,13 @@ impl Runner {
             self.phase.send_replace(Phase::Terminating);
             self.drain(false, KILL_AFTER + HURRY).await;
         }
+
         // Cancel the poll in flight: if it reached the coordinator after the leave request, the member would rejoin.
         self.tasks.shutdown().await;
         let Some(member) = &self.member else {
             return;
         };
+
         let client = &self.reader.context.client;
         if !self.reader.retry.has_reached() {
             if self.is_polling {
@@ -305,6 +314,7 @@ impl Runner {
             }
             return;
         }
+
         if let Some(place) = self.queue.uncommitted()
             && let Err(error) = member.commit_last(client, &self.topics, &place).await
         {
@@ -324,7 +334,7 @@ impl Runner {
             runs_overtaken = runs_overtaken && self.start_jobs().is_ok();
             // Also wait for the commit request: it could otherwise arrive after the final commit and rewind the
             // offsets.
-            if self.running == 0 && self.committing != Committing::ByRequest {
+            if self.running == 0 && self.committing != CommitState::ByRequest {
                 return true;
             }
             self.start_commit();

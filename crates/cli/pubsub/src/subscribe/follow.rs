@@ -17,7 +17,8 @@ use super::{StopEvents, StopReason, TopicReader, batches};
 
 /// The idle timeout of a stream. Nodes send a keep-alive every 15 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
-/// A stream that lasted this long resets the backoff, because a proxy with a short timeout closes every idle stream.
+/// A stream that lasted this long counts as a success and resets the backoff. A proxy with a short timeout closes every
+/// idle stream, which is not an outage.
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
@@ -90,7 +91,8 @@ pub(super) async fn read_events(
 ) -> Outcome<Result<(), CallError>> {
     let mut parser = Parser::default();
     reader.reached().await;
-    let mut pieces = 0_u64;
+
+    let mut chunks_read = 0_u64;
     let opened = Instant::now();
     while !reader.is_done() {
         let server = response.url().clone().into();
@@ -102,13 +104,14 @@ pub(super) async fn read_events(
         let chunk = match next.and_then(|chunk| chunk) {
             Ok(chunk) => chunk,
             Err(error) => {
-                if pieces > 0 && opened.elapsed() >= HEALTHY_AFTER {
+                if chunks_read > 0 && opened.elapsed() >= HEALTHY_AFTER {
                     reader.retry.succeeded();
                 }
                 reader.context.client.give_up(&response);
                 return Ok(Err(error));
             }
         };
+
         if parser.push(&chunk).is_err() {
             return Err(Failure::failed(
                 "the server sent an event that exceeds the size limit",
@@ -116,11 +119,13 @@ pub(super) async fn read_events(
         }
         let ended = show_all(reader, &mut parser)?;
         reader.unavailable.warn_if_due();
+
         if !parser.last_id().is_empty() {
             *position = Position::After(parser.last_id().to_owned());
             reader.advance_to(parser.last_id());
         }
         reader.queue_output().await?;
+
         if let Some(error) = ended {
             if reader.context.client.has_renewed(&response, &error) {
                 break;
@@ -128,9 +133,10 @@ pub(super) async fn read_events(
             reader.context.client.give_up(&response);
             return Ok(Err(error));
         }
-        pieces += 1;
+
+        chunks_read += 1;
         // The first chunk only carries the start position. A node sends it even if it then fails to read.
-        if pieces > 1 {
+        if chunks_read > 1 {
             reader.retry.succeeded();
         }
     }

@@ -1,7 +1,8 @@
 //! The timeout for a worker whose activity cannot be observed.
 //!
-//! Other members wait for a worker that holds a message of a revoked partition, or the last message of a topic with a
-//! successor. While the worker is visibly busy they wait without limit. Otherwise this timeout applies.
+//! The worker is the program that reads the output. Other members wait while it holds a message of a revoked partition,
+//! or the last message of a topic that has a successor. They wait without limit while the worker is visibly busy.
+//! Otherwise this timeout applies.
 
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ impl Member {
         let Some(taken) = taken.filter(|taken| taken.elapsed() >= INCONCLUSIVE_MIN) else {
             return;
         };
+
         let reader_activity = self.reader.stdout.reader_activity().await;
         let now = Instant::now();
         let limit = self.group.membership.session().max(WORKER_GRACE_PERIOD);
@@ -47,6 +49,7 @@ impl Member {
         if now < at {
             return;
         }
+
         let at = now + INCONCLUSIVE_MIN;
         self.handover = Some(HandoverDeadline { taken, at });
         if self.has_successor().await {

@@ -1,6 +1,7 @@
 //! Tells a person at a terminal why `hark sub` may print nothing.
 //!
-//! The reader does not wait for these requests. Their errors are ignored, because the user may lack the right.
+//! The hints need extra requests, which the reader does not wait for. Errors are ignored, because the user may lack the
+//! permission for those requests.
 
 use hark_client::{Client, Request};
 use http_api::{GroupAnswer, TransactionAnswer, TransactionsAnswer};
@@ -11,7 +12,7 @@ use terminal::output::note;
 
 use super::SubscribeArgs;
 
-/// A younger transaction is about to end, as a rule.
+/// The age from which an open transaction is mentioned. A younger one usually ends soon.
 const TRANSACTION_AGE_MIN_MS: u64 = 2000;
 
 pub(super) fn start(args: &SubscribeArgs, is_mqtt: bool, context: &Context) {

@@ -13,18 +13,18 @@ use tokio::time::Instant;
 use super::TopicSource;
 use crate::group_request;
 
-/// The time without partitions before the warning. It covers an ordinary rebalance.
+/// The time without partitions before the warning is printed. It is longer than an ordinary rebalance.
 const WARNING_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
-pub(super) struct Idle {
+pub(super) struct IdleMemberWarning {
     since: Option<Instant>,
     has_warned: bool,
     /// Disables the warning, which does not apply to a member that reads several topics.
     is_silent: bool,
 }
 
-impl Idle {
+impl IdleMemberWarning {
     pub(super) fn of(origin: TopicSource) -> Self {
         Self {
             is_silent: origin != TopicSource::Alone,
@@ -157,7 +157,7 @@ mod tests {
                 json!({"records": [], "cursor": "", "generation": generation, "assignment": held});
             from_value(answer).unwrap()
         };
-        let mut idle = Idle::default();
+        let mut idle = IdleMemberWarning::default();
         idle.update(&answer(0, json!({})), false);
         assert_eq!(idle.due_in(), None, "the group still waits for others");
         idle.update(&answer(1, json!({})), true);

@@ -29,10 +29,12 @@ impl Member {
         if !self.reader.context.out.kept().is_empty() {
             self.group.progress.withdraw();
         }
+
         if let Some(end) = end {
             if self.has_reader_finished(*end, close_watcher).await {
                 self.group.progress.finish();
             }
+
             let client = &self.reader.context.client;
             let group = &self.group;
             let membership = &group.membership;
@@ -40,15 +42,16 @@ impl Member {
                 && let Err(error) = membership.commit_last(client, &group.topics, place).await
                 && !error.is_stale_cursor()
             {
-                let of = match &self.reader.topic {
+                let of_topic = match &self.reader.topic {
                     Selection::One(topic) => format!(" of '{topic}'"),
                     Selection::Several(_) => String::new(),
                 };
                 note(&format!(
-                    "hark: the last messages{of} were not committed, and will be delivered again: {error}"
+                    "hark: the last messages{of_topic} were not committed, and will be delivered again: {error}"
                 ));
             }
         }
+
         // Await the heartbeat in flight: if it arrived after the leave request, the member would rejoin.
         let _ = timeout(HURRY, self.heartbeat.answer()).await;
         let client = &self.reader.context.client;
@@ -75,6 +78,7 @@ impl Member {
         let mut until = Instant::now() + grace_period;
         let mut has_taken = false;
         let mut is_announced = false;
+
         loop {
             // A worker that leaves new lines unread is still busy with the previous ones.
             let mut is_working = self.group.progress.processing_since().is_some();
@@ -96,17 +100,17 @@ impl Member {
                     until = until.max(begun + WORKER_GRACE_PERIOD);
                 }
             }
+
             if is_working {
                 // Leaving now would let another worker process the same message concurrently.
                 until =
                     until.max((Instant::now() + WORKER_GRACE_PERIOD).min(begun + DRAIN_TIMEOUT));
-                if is_stopped
-                    && begun.elapsed() > WORKER_GRACE_PERIOD
-                    && !std::mem::replace(&mut is_announced, true)
-                {
+                let is_delaying_stop = is_stopped && begun.elapsed() > WORKER_GRACE_PERIOD;
+                if is_delaying_stop && !std::mem::replace(&mut is_announced, true) {
                     note("hark: waiting for the worker to finish; a second signal ends the wait");
                 }
             }
+
             if Instant::now() >= until || self.reader.stdout.failure().is_err() {
                 if has_taken {
                     note(
@@ -115,6 +119,7 @@ impl Member {
                 }
                 return false;
             }
+
             tokio::select! {
                 biased;
                 () = close_watcher.gone() => return false,
@@ -136,8 +141,9 @@ impl Member {
     }
 }
 
-/// Leaves although the first poll is unanswered, and could join after the leave request. The coordinator handles a member's
-/// polls in order, so a response to a `second` poll rules that out.
+/// Leaves the group while the first poll is still unanswered. That poll could arrive after the leave request, and make
+/// the member join again. To rule that out, this first waits for the response to a `second` poll, because the
+/// coordinator handles a member's polls in order.
 pub(super) async fn leave_during_first_poll(
     client: &Client,
     member: &Membership,

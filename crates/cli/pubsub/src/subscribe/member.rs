@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::handover::HandoverDeadline;
 use super::heartbeat::{Heartbeat, HeartbeatEvent};
-use super::idle::Idle;
+use super::idle::IdleMemberWarning;
 use super::leave::WORKER_GRACE_PERIOD;
 use super::reader_probe::ReaderActivity;
 use super::{StopEvents, StopReason, SubscribeArgs, TopicReader};
@@ -29,7 +29,7 @@ pub(super) struct Member {
     /// Whether a poll was sent, so that the member may have joined.
     has_polled: bool,
     pub(super) heartbeat: Heartbeat,
-    idle: Idle,
+    idle: IdleMemberWarning,
     pub(super) handover: Option<HandoverDeadline>,
     heartbeat_cursors: PollCursors,
 }
@@ -43,7 +43,7 @@ pub(super) async fn run(
 ) -> Outcome {
     let membership = reader.membership(group, args);
     let mut member = Member {
-        idle: Idle::of(reader.origin),
+        idle: IdleMemberWarning::of(reader.origin),
         heartbeat: Heartbeat::new(membership.heartbeat_interval()),
         group: GroupMember::new(reader.topic.clone(), membership),
         reader,
@@ -51,6 +51,7 @@ pub(super) async fn run(
         handover: None,
         heartbeat_cursors: PollCursors::default(),
     };
+
     let end = stop_events.of(member.follow()).await;
     if member.has_polled {
         let is_over = tokio::select! {
@@ -63,6 +64,7 @@ pub(super) async fn run(
             let _ = timeout(HURRY, member.group.membership.leave(client)).await;
         }
     }
+
     // Discard the unwritten output: its messages are not committed, so the group redelivers them.
     member.reader.context.out.kept().clear();
     member.reader.finish(end?, &mut stop_events).await
@@ -78,6 +80,7 @@ impl Member {
                 self.group.progress.finish();
             }
             self.end_overdue_handover().await;
+
             let client = &self.reader.context.client;
             let group = &self.group.membership.group;
             let topic = &self.reader.topic;
@@ -86,6 +89,7 @@ impl Member {
             self.reader
                 .drop_finished_topics(group, &mut self.group.topics, committed)
                 .await;
+
             let (request, sent) = self.poll();
             self.has_polled = true;
             let output = Rc::clone(&self.reader.printer.output);
@@ -245,6 +249,7 @@ impl Member {
             }
             return Ok(false);
         }
+
         if let Some(since) = self.group.progress.processing_since() {
             match self.reader.stdout.reader_activity().await {
                 ReaderActivity::Waiting | ReaderActivity::Capturing => self.group.progress.finish(),
@@ -254,8 +259,9 @@ impl Member {
                 ReaderActivity::Busy | ReaderActivity::Unknown => return Ok(false),
             }
         }
+
         if let Err(error) = self.commit().await {
-            // The next poll commits what it can, or reports the lost membership or right.
+            // After a lost membership or permission, the next poll commits what it can, or reports the error.
             if !error.is_membership_lost() && !error.is_about_login() {
                 self.recover(&PollCursors::default(), error).await?;
             }
@@ -264,8 +270,9 @@ impl Member {
         self.reader.is_group_finished(&self.group.membership).await
     }
 
-    /// Counts captured output as finished once a poll has brought nothing new. The group reads a successor only after
-    /// its predecessor is committed, and a program that captures the output is never seen to ask for more.
+    /// Counts the printed messages as finished if the parent process captures the output and a poll has returned
+    /// nothing new. Such a process is never seen to ask for more input. Without this step the group would stall,
+    /// because it reads a successor topic only after the predecessor is committed.
     async fn finish_captured(&mut self) {
         let since = self.group.progress.processing_since();
         if since.is_some_and(|it| it.elapsed() >= POLL_WAIT_AT_END)

@@ -1,5 +1,5 @@
-//! `hark sub` with MQTT filters. The node subscribes as an MQTT client with a clean session would, and sends events. Their ids
-//! let another stream continue.
+//! `hark sub` with MQTT filters. The node subscribes as an MQTT client with a clean session would, and sends the
+//! messages as server-sent events. A new stream can resume from the id of an event.
 
 use hark_client::Request;
 use hark_client::consumer::{Position, Selection};
@@ -22,6 +22,7 @@ pub(super) fn parse_targets(args: &mut SubscribeArgs) -> Outcome<Option<MqttStre
         }
         return Ok(None);
     }
+
     if filters.is_empty() {
         return Err(Failure::usage(
             "the filter is missing; name it: hark sub --mqtt FILTER",
@@ -36,10 +37,12 @@ pub(super) fn parse_targets(args: &mut SubscribeArgs) -> Outcome<Option<MqttStre
         }
     }
     check_options(args)?;
-    // The printer takes the topic for records that name none.
+
+    // The printer needs a default topic, which it uses for records that do not name one.
     let default = DEFAULT_TOPIC.parse::<TopicSelector>();
     args.topics.extend(default.ok());
     args.key_separator.get_or_insert_with(|| " ".to_owned());
+
     let skip_retained = args.from.is_some();
     Ok(Some(MqttStreamRequest {
         filters,

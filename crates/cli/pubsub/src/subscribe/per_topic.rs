@@ -57,9 +57,11 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
     if topics.is_empty() {
         note(args.no_match_notice());
     }
+
     let ends = stream::iter(&topics).map(|topic| subscription.ends(topic));
     let ends: Vec<Option<EndsByTopic>> = ends.buffered(CONCURRENT_DESCRIBES).try_collect().await?;
     let young = young_topics(subscription, &topics).await;
+
     let member = args.group.as_deref().map(|it| args.membership(it));
     let mut several = PerTopicReaders {
         subscription,
@@ -95,6 +97,7 @@ impl<'a> PerTopicReaders<'a> {
             };
             self.begin(topic, origin, until)?;
         }
+
         let mut pause = LIST_INTERVAL;
         while subscription.args.has_patterns() && subscription.args.until.is_none() {
             let listing = list_again(subscription, &mut pause);
@@ -102,6 +105,7 @@ impl<'a> PerTopicReaders<'a> {
                 Ok(listed) => listed?,
                 Err(end) => return Ok(end),
             };
+
             let mut new = &listed - &self.followed;
             new.retain(|topic| !self.denied.contains(topic));
             let probes = readable(&subscription.client, self.denied.due(&listed));
@@ -109,13 +113,17 @@ impl<'a> PerTopicReaders<'a> {
                 Ok(granted) => new.extend(granted),
                 Err(end) => return Ok(end),
             }
-            if new.is_empty() && self.followed.is_empty() && !self.denied.is_empty() {
+
+            let is_all_denied =
+                new.is_empty() && self.followed.is_empty() && !self.denied.is_empty();
+            if is_all_denied {
                 // Stop: every matching topic was denied, perhaps because the user lacks permission for the group.
                 break;
             }
             if new.is_empty() {
                 continue;
             }
+
             check_count(self.followed.len() + new.len())?;
             let all = self.followed.union(&new).cloned().collect();
             if let Err(end) = self.join(all).await {
@@ -175,13 +183,16 @@ impl<'a> PerTopicReaders<'a> {
                 biased;
                 end = self.stop_events.reached() => return Err(end),
                 came = &mut waiting => return came.ok_or(StopReason::Complete),
-                Some(ended) = self.readers.next() => self.on_ended(ended),
+                Some((topic, bookmark, outcome)) = self.readers.next() => {
+                    self.on_ended(topic, bookmark, outcome);
+                }
             }
         }
     }
 
-    fn on_ended(&mut self, (topic, bookmark, outcome): (TopicName, Bookmark, Outcome)) {
+    fn on_ended(&mut self, topic: TopicName, bookmark: Bookmark, outcome: Outcome) {
         self.followed.remove(&topic);
+
         let is_optional =
             !self.subscription.args.names(&topic) && !self.subscription.output.quota.is_given_up();
         match outcome {
@@ -212,8 +223,8 @@ impl<'a> PerTopicReaders<'a> {
         if end.is_err() {
             subscription.output.quota.give_up();
         }
-        while let Some(ended) = self.readers.next().await {
-            self.on_ended(ended);
+        while let Some((topic, bookmark, outcome)) = self.readers.next().await {
+            self.on_ended(topic, bookmark, outcome);
         }
         if let Some(member) = self.member {
             // Leave explicitly, or the other members would wait for this member's session timeout.

@@ -25,6 +25,7 @@ pub(super) fn probe(pipe: &File) -> io::Result<ReaderActivity> {
     let pipe = identity(&pipe.metadata()?);
     let me = std::process::id();
     let parent = parent_id();
+
     let mut seen = Vec::new();
     for process in fs::read_dir("/proc")?.flatten() {
         let id: Option<u32> = process.file_name().to_str().and_then(|it| it.parse().ok());
@@ -42,12 +43,15 @@ pub(super) fn probe(pipe: &File) -> io::Result<ReaderActivity> {
             }
         }
     }
+
     let all = |activity| !seen.is_empty() && seen.iter().all(|it| *it == activity);
-    Ok(match () {
-        () if all(ReaderActivity::Busy) => ReaderActivity::Busy,
-        () if seen.contains(&ReaderActivity::Capturing) => ReaderActivity::Capturing,
-        () => ReaderActivity::Unknown,
-    })
+    if all(ReaderActivity::Busy) {
+        Ok(ReaderActivity::Busy)
+    } else if seen.contains(&ReaderActivity::Capturing) {
+        Ok(ReaderActivity::Capturing)
+    } else {
+        Ok(ReaderActivity::Unknown)
+    }
 }
 
 fn identity(file: &Metadata) -> (u64, u64) {
@@ -110,6 +114,7 @@ fn thread(
 ) -> io::Result<ReaderActivity> {
     let read = |name| fs::read_to_string(path.join(name)).unwrap_or_default();
     let switches = || context_switches(&read("status"));
+
     let before = switches();
     let sleeps_in = read("wchan");
     let activity = match sleeps_in.as_str() {
@@ -130,6 +135,7 @@ fn thread(
         "" | "0" if !is_running(&read("stat")) => ReaderActivity::Unknown,
         _ => return Ok(ReaderActivity::Busy),
     };
+
     Ok(match (read("wchan") == sleeps_in, switches()) {
         (true, Some(after)) if before == Some(after) => activity,
         (_, Some(_)) if activity == ReaderActivity::Waiting => ReaderActivity::Busy,

@@ -25,7 +25,8 @@ pub(super) struct Retry {
     is_lasting: bool,
     has_reached: bool,
     has_warned: bool,
-    /// The number of topics that are retrying. The user is notified when it leaves zero and when it returns to zero.
+    /// The number of topics that are retrying. The user is notified when the first topic starts to retry, and when the
+    /// last one has recovered.
     retrying_topics: Rc<Cell<usize>>,
     pub(super) last_error: Option<String>,
 }
@@ -96,33 +97,37 @@ impl Retry {
         if !error.is_transient() {
             return Err(error.into());
         }
+
         if matches!(error, CallError::Lost(_)) {
             // A server accepted the connection before it broke, so the address is right and the full retry period
             // applies.
             self.reached();
         }
         if error.code() == Some(ErrorCode::NotRegistered) && !self.is_lasting {
-            // The address is right, and the node waits for its peers. Wait with it, and say so.
+            // The address is right, but the node is still waiting for its peers. Retry for the full period, and notify
+            // the user.
             self.is_lasting = true;
             self.expect_server();
         }
+
         self.last_error = Some(error.to_string());
         let is_new_cause = error.has_certificate_error()
             && !HAS_REPORTED_CERTIFICATE.swap(true, Ordering::Relaxed);
         if is_new_cause && self.has_warned {
             note_producer(Notice::Retrying(&error));
         }
-        if (self.has_reached || self.is_lasting)
-            && !std::mem::replace(&mut self.has_warned, true)
-            && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0
-        {
+
+        // Each reader is counted once per outage, and only the first of them prints the notice.
+        let is_new_outage =
+            (self.has_reached || self.is_lasting) && !std::mem::replace(&mut self.has_warned, true);
+        if is_new_outage && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0 {
             note_producer(Notice::Retrying(&error));
         }
-        if self.backoff.pause(&error).await {
-            Ok(())
-        } else {
-            Err(error.into())
+
+        if !self.backoff.pause(&error).await {
+            return Err(error.into());
         }
+        Ok(())
     }
 }
 

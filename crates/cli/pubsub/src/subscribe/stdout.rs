@@ -29,7 +29,7 @@ const READ_CHECK_MIN: Duration = Duration::from_millis(1);
 const READ_CHECK_MAX: Duration = Duration::from_millis(50);
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(4);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The interval is at least this multiple of a probe's duration, which bounds the CPU use.
+/// The interval between probes is at least this multiple of a probe's duration, which bounds the CPU use.
 const PROBE_INTERVAL_FACTOR: u32 = 20;
 
 /// A handle to standard output. Each topic has a clone, which waits only for its own lines.
@@ -140,8 +140,8 @@ impl StdoutWriter {
         probed.ok().flatten().unwrap_or(ReaderActivity::Unknown)
     }
 
-    /// Waits until the reader blocks on the pipe again. Never returns if that cannot be observed. `since` scales the
-    /// probe interval.
+    /// Waits until the reader blocks on the pipe again. Never returns if that cannot be observed. The interval between
+    /// probes grows with the time that has passed after `since`.
     pub(super) async fn until_reader_waits(&self, since: Instant) {
         loop {
             let begun = Instant::now();

@@ -20,11 +20,11 @@ use super::missing_topic::MissingTopic;
 use super::per_topic::{check_count, names_once};
 
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The most probes in one turn, so that many denied topics do not delay the first messages.
+/// The maximum number of probes in one round, so that many denied topics do not delay the first messages.
 const PROBES_PER_TURN: usize = 32;
 
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct TopicSurvey {
     client: Client,
     /// The names, the patterns and the exclusion of the failed topic.
     pub(super) selection: Selection,
@@ -35,11 +35,11 @@ pub(super) struct Survey {
     waits_for_topics: bool,
     named: RefCell<SortedMap<String, MissingTopic>>,
     denied: RefCell<SortedSet<String>>,
-    /// Whether the last turn has probed all topics that the server left out.
+    /// Whether the last round has probed all topics that the server left out.
     is_complete: Cell<bool>,
 }
 
-impl Survey {
+impl TopicSurvey {
     pub(super) fn new(client: &Client, args: &SubscribeArgs) -> Self {
         let mut patterns = args.topics.clone();
         patterns.retain(|it| it.name().is_none());
@@ -62,7 +62,8 @@ impl Survey {
         }
     }
 
-    /// Runs one turn, and returns the topics that exist and may be read. Fails if a named topic may not be read.
+    /// Runs one round of the survey, and returns the topics that exist and may be read. Fails if the user may not read
+    /// a topic that is named explicitly.
     pub(super) async fn run(&self) -> Result<SortedSet<String>, CallError> {
         let request = self.selection.poll(0, Duration::ZERO);
         let answer: PollAnswer<'_> = self.client.ask(&request.query("from", "earliest")).await?;
@@ -87,7 +88,7 @@ impl Survey {
         Ok(readable)
     }
 
-    /// Runs turns until all denied topics are known.
+    /// Runs rounds until all denied topics are known.
     pub(super) async fn run_to_end(&self) -> Result<SortedSet<String>, CallError> {
         loop {
             let readable = self.run().await?;
@@ -160,7 +161,8 @@ impl Survey {
         Ok(names.into_iter().collect())
     }
 
-    /// Polls a topic that the server left out, which may also have just been created. Returns whether it is denied.
+    /// Polls a topic that the server left out, and returns whether access to it is denied. The topic may instead have
+    /// been left out because it was only just created.
     async fn probe(&self, topic: &str) -> bool {
         let request = Request::poll(&topic, 1, Duration::ZERO);
         let answer = self.client.call_bytes(&request).await;

@@ -20,12 +20,12 @@ use wire::cursor::Cursor;
 use super::SubscribeArgs;
 use super::combined::{is_unsupported, selection_of};
 use super::denied::{Bookmark, left_out};
-use super::held_back::HeldBack;
+use super::held_back::StalledCursor;
 use super::missing_topic::MissingTopic;
 use super::retry::Retry;
 use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
-use super::survey::Survey;
+use super::survey::TopicSurvey;
 use crate::group_request;
 use crate::unavailable::UnavailableTopics;
 
@@ -54,10 +54,11 @@ pub(super) struct TopicReader {
     pub stdout: StdoutWriter,
     pub until: Option<EndsByTopic>,
     pub is_at_end: bool,
-    /// Whether `--until end` means the end of the retained messages, or of the newest values of all keys.
+    /// True if `--until end` stops after a snapshot: the retained MQTT messages, or the newest value of each key.
     pub ends_after_snapshot: bool,
-    pub held_back: HeldBack,
-    /// The time at which a member with several topics received a record beyond the end, until it has reacted.
+    pub held_back: StalledCursor,
+    /// The time at which a member with several topics received a record beyond the end offsets. It is cleared when the
+    /// member checks which topics the group has finished.
     pub overrun: Option<Instant>,
     pub retry: Retry,
     pub unavailable: UnavailableTopics,
@@ -65,7 +66,7 @@ pub(super) struct TopicReader {
     /// Limits the number of large responses that all topics hold in memory.
     pub backlogs: Arc<Semaphore>,
     /// `None` unless the reader has several topics.
-    pub survey: Option<Rc<Survey>>,
+    pub survey: Option<Rc<TopicSurvey>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -208,6 +209,7 @@ impl TopicReader {
             self.context.client.prefer_another_server();
             return self.retry.pause(CallError::Lost(why.to_owned())).await;
         }
+
         let Some(survey) = &self.survey else {
             return self.retry.pause(error).await;
         };
@@ -216,7 +218,9 @@ impl TopicReader {
             self.context.client.prefer_another_server();
             return self.retry.pause(CallError::Lost(why.to_owned())).await;
         }
-        // With `--until end` the poll names the matching topics, so it fails when the right to one is revoked.
+
+        // With `--until end` the poll lists the matching topics by name, so it fails when the permission for one of
+        // them is revoked. The denied topics are then dropped.
         if let Some(ends) = self.until.as_mut().filter(|_| error.is_about_login()) {
             if let Err(error) = survey.run_to_end().await {
                 return self.retry.pause(error).await;
@@ -228,6 +232,7 @@ impl TopicReader {
                 return Ok(());
             }
         }
+
         self.retry.pause(error).await
     }
 
@@ -249,8 +254,8 @@ impl TopicReader {
         Ok(ends.is_some_and(|ends| ends.is_finished(&group)))
     }
 
-    /// Stops reading the topics that the group has committed up to `--until end`. A member ends only when it is idle,
-    /// which the new messages of many topics together could prevent forever.
+    /// Stops reading the topics that the group has committed up to `--until end`. A member exits only when it is idle,
+    /// and new messages in many finished topics could otherwise keep it busy forever.
     pub(super) async fn drop_finished_topics(
         &mut self,
         group: &str,
@@ -292,13 +297,17 @@ impl TopicReader {
         {
             return Err(failure);
         }
+
         self.printer.refusal()?;
         if stop_events.is_interrupt(end) {
             return Err(Failure::new(Exit::Interrupted, ""));
         }
-        let missing = self.unavailable.missing();
-        let missing = missing.or_else(|| self.retry.explanation());
-        let to_come = match &self.survey {
+
+        let missing = self
+            .unavailable
+            .missing()
+            .or_else(|| self.retry.explanation());
+        let awaited_topics = match &self.survey {
             Some(survey) => survey.explanation(),
             None => self.missing_topic.explanation(self.topic.as_str()),
         };
@@ -306,7 +315,7 @@ impl TopicReader {
             (StopReason::Timeout, _) if !self.retry.has_reached() => Err(self.retry.timed_out()),
             (StopReason::Timeout, Some(left)) => {
                 let cause = missing
-                    .or(to_come)
+                    .or(awaited_topics)
                     .map_or_else(String::new, |it| format!("; {it}"));
                 let message = format!("{} did not come in time{cause}", counted(left, "message"));
                 Err(Failure::timeout(message))

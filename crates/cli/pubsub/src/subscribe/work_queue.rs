@@ -1,4 +1,4 @@
-//! `--queue`: takes single messages from a work queue, and answers for their leases.
+//! `--queue`: takes single messages from a work queue, and answers each lease with an ack, a nack, a rejection or a release.
 //!
 //! The command takes only as many messages as it can start at once, and extends their leases until it has answered.
 //! [`print`] prints them, and [`jobs`] runs `--exec` or [`post`] for them.
@@ -28,9 +28,9 @@ use self::post::Poster;
 use super::{StopEvents, SubscribeArgs, TopicReader};
 use crate::group_request;
 
-/// The takes of one command, with their retries and warnings.
+/// Sends the take requests of one command, and handles their retries and warnings.
 #[derive(Debug)]
-struct Source {
+struct QueueSource {
     reader: TopicReader,
     worker: Worker,
     /// With `--until end`: the request that describes the queue.
@@ -61,7 +61,7 @@ pub(super) async fn run(
         .name(args.consumer.clone().unwrap_or_default())
         .start(start(args.from.as_deref()))
         .retry_for(args.retry_for.map_or(Duration::MAX, |span| span.0));
-    let source = Source {
+    let source = QueueSource {
         reader,
         worker,
         describe: args.until.map(|_| describe),
@@ -74,7 +74,7 @@ pub(super) async fn run(
     }
 }
 
-impl Source {
+impl QueueSource {
     /// Reaches a server and discovers the others, so that discovery does not use up the first leases' time. Warns if
     /// the topic is missing.
     async fn connect(&mut self) -> Outcome {
@@ -124,6 +124,7 @@ impl Source {
             POLL_WAIT_BRIEF
         };
         let request = self.worker.take_request(max, wait);
+
         let client = reader.context.client.clone();
         let take = self.pending.insert(PendingTake {
             sent: Instant::now(),
@@ -132,6 +133,7 @@ impl Source {
         let joined = (&mut take.response).await;
         self.pending = None;
         let taken = joined.map_err(|error| CallError::Lost(error.to_string()))??;
+
         reader.printer.gaps(&taken.gaps);
         reader.unavailable.update(taken.unavailable);
         if !taken.records.is_empty() {
@@ -151,8 +153,9 @@ impl Source {
         Ok(Some(taken.records))
     }
 
-    /// Ends the take in flight. A recent one is awaited first: on a busy queue its response may be on the way, and those
-    /// messages would each use an attempt.
+    /// Cancels the take request in flight. If it was sent recently, waits briefly for its response and releases the
+    /// messages. On a busy queue the response may already be on its way, and dropping it would cost each message an
+    /// attempt.
     async fn cancel_take(&mut self) {
         let Some(mut take) = self.pending.take() else {
             return;
@@ -214,7 +217,7 @@ fn note_lost(messages: &str, why: &CallError) {
     ));
 }
 
-/// Converts `--from`, whose times are absolute by now.
+/// Converts `--from` to a start position. Relative times have already been converted to absolute ones.
 fn start(from: Option<&str>) -> Start {
     match from.and_then(|text| parse_start(text, Timestamp::default())) {
         None | Some(StartAt::Earliest) => Start::Earliest,

@@ -34,6 +34,7 @@ impl NodeMap {
     /// address or the same id.
     pub(super) fn register(&mut self, broker: BrokerEntry) -> Result<bool, RegistryError> {
         check(&broker)?;
+
         let brokers = &mut self.0.brokers;
         let index = brokers.iter().position(|known| known.peer == broker.peer);
         // A starting node registers without an id. Keep the id that is already known.
@@ -45,6 +46,7 @@ impl NodeMap {
         if brokers.contains(&broker) {
             return Ok(false);
         }
+
         let is_full = brokers.len() >= PEERS_SOUGHT_MAX;
         match index.and_then(|index| brokers.get_mut(index)) {
             Some(known) => *known = broker.clone(),
@@ -54,6 +56,8 @@ impl NodeMap {
             }
             None => brokers.push(broker.clone()),
         }
+
+        // A node that has moved to another address must not keep its old entry.
         let is_same = |known: &BrokerEntry| known.id.is_some() && known.id == broker.id;
         brokers.retain(|known| known.peer == broker.peer || !is_same(known));
         self.count_change();
@@ -70,7 +74,7 @@ impl NodeMap {
         has_changed
     }
 
-    /// Saturates, because an edited file may already hold the maximum version.
+    /// Increments the map's version. It saturates, because an edited file may already hold the maximum version.
     const fn count_change(&mut self) {
         self.0.version = self.0.version.saturating_add(1);
     }

@@ -1,7 +1,8 @@
-//! Lets a running node accept an invitation of its own. Every node polls for one, but only a lone node is given one.
+//! Lets a running node accept an invitation for itself. Every node polls for such an invitation, but only a node
+//! without peers is ever given one.
 //!
-//! `hark node invite` puts that invitation into the data directory. A request would not do: a node without users serves
-//! everyone, and nobody but its owner may give it an authority and an open port.
+//! `hark node invite` puts that invitation into the data directory. An API request would not be safe: a node without
+//! users serves everyone, but only its owner may give it a certificate authority and an open peer port.
 
 use std::fs;
 use std::path::Path;
@@ -37,7 +38,7 @@ pub(crate) async fn until_accepted(given: &ServeOptions, member: Member, own: No
             }
             Err(failure) => {
                 tracing::warn!(target: TARGET, %failure, "refused an invitation for this node");
-                // Ignore errors: the command reports a missing answer.
+                // Errors are ignored, because `hark node invite` reports it if the node does not answer.
                 let reason = failure.message.as_bytes();
                 let _ = files::durable::replace(&data.join(OWN_REFUSAL), reason, 0o600);
                 let _ = fs::remove_file(&path);

@@ -1,6 +1,7 @@
 //! The settings of an accepted invitation.
 //!
-//! They are stored twice. The user may edit one file; the other shows a renewal what was edited.
+//! They are stored in two files. The user may edit one of them. The other keeps the settings as they were issued, so
+//! that a renewed invitation can find and preserve the user's edits.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
@@ -19,7 +20,8 @@ use crate::{ServeOptions, Sources};
 pub(super) const SETTINGS_FILE: &str = "settings.toml";
 const ISSUED_FILE: &str = "issued.toml";
 const ADVERTISE: &str = "advertise";
-/// Addresses for documentation (RFC 5737 and 3849), which the default route covers.
+/// Addresses that are reserved for documentation (RFC 5737 and 3849). A node without peers uses them to find its own
+/// address on the default route.
 const ELSEWHERE: [&str; 2] = ["192.0.2.1", "2001:db8::1"];
 
 /// The name and the text of each file.
@@ -27,13 +29,13 @@ pub(super) type SettingsFiles = [(&'static str, String); 2];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Edited<T> {
+struct EditedSettings<T> {
     serve: T,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Issued {
+struct IssuedSettings {
     id: u16,
     /// True if the node is to join a cluster that existed when it was invited.
     joins_only: bool,
@@ -43,13 +45,21 @@ struct Issued {
 }
 
 impl ServeOptions {
-    /// Afterwards, `join` is set only if the invitation holds a storage key.
+    /// Adds the settings that are stored in `folder`, with the lowest precedence. Afterwards, `join` is set only if the
+    /// invitation holds a storage key.
     pub(super) fn over_folder(mut self, folder: &Path) -> Outcome<Self> {
         let path = folder.join(SETTINGS_FILE);
-        let (Edited::<Self> { serve: mut stored }, file) = read(&path).map_err(Failure::config)?;
-        let table = file.get("serve").and_then(|it| it.as_table());
-        let table = table.cloned().unwrap_or_default();
-        let (issued, _): (Issued, _) = read(&folder.join(ISSUED_FILE)).map_err(Failure::config)?;
+        let (EditedSettings::<Self> { serve: mut stored }, file) =
+            read(&path).map_err(Failure::config)?;
+        let table = file
+            .get("serve")
+            .and_then(|it| it.as_table())
+            .cloned()
+            .unwrap_or_default();
+        let (issued, _): (IssuedSettings, _) =
+            read(&folder.join(ISSUED_FILE)).map_err(Failure::config)?;
+
+        // Relative paths in the stored settings are relative to the invitation's folder.
         let files = [
             &mut stored.tls_cert,
             &mut stored.tls_key,
@@ -59,12 +69,15 @@ impl ServeOptions {
         for file in files.into_iter().flatten() {
             *file = folder.join(&file);
         }
+
         if issued.is_address_found && table.get(ADVERTISE) == issued.serve.get(ADVERTISE) {
-            // The source address for a local destination is that address, so this changes only one that the machine has lost.
+            // Detect the address again, as the source address of a route to the former one. While the machine still has
+            // the former address, the result is that same address. So it changes only if the machine has lost it.
             let former = stored.advertise.as_deref();
             let current = former.and_then(|it| address_towards(&PeerAddress::new(it, 1)?));
             stored.advertise = current.map(|it| it.to_string()).or(stored.advertise);
         }
+
         stored.sources = Sources::of_file(path, table.keys().cloned().collect());
         stored.cluster_dir = Some(folder.to_owned());
         self.data = Some(self.data_directory());
@@ -90,13 +103,16 @@ pub(super) fn files(
         let path = std::path::absolute(path).map_err(|it| it.to_string())?;
         issued.insert("join".to_owned(), path.to_string_lossy().as_ref().into());
     }
+
     let peers = terminal::list::elements(&options.peers);
     let mut joins_only = invitation.cluster.is_some() && !peers.is_empty();
     let mut edits = Table::new();
     if let Some((earlier, settings)) = accepted(&given.data_directory().join(FOLDER))? {
         edits = settings;
+        // The user's edits are the settings that differ from those of the earlier invitation.
         edits.retain(|key, value| earlier.serve.get(key) != Some(value));
-        // A renewal keeps a named address, and a founder's right to found again after `hark node clean`.
+        // A renewed invitation keeps an address that was configured rather than detected. It also keeps a founding
+        // node's right to found a cluster again after `hark node clean`.
         if earlier.id == invitation.id {
             joins_only &= earlier.joins_only;
             let named = earlier.serve.get(ADVERTISE);
@@ -105,6 +121,7 @@ pub(super) fn files(
             }
         }
     }
+
     let typed = given.advertise.clone().or_else(|| given.named_host());
     edits.extend(typed.map(|host| (ADVERTISE.to_owned(), host.into())));
     let is_address_found =
@@ -115,6 +132,7 @@ pub(super) fn files(
             own_address(&peers)?.to_string().into(),
         );
     }
+
     let mut settings = issued.clone();
     settings.extend(edits);
     let id = invitation.id;
@@ -137,11 +155,11 @@ pub(super) fn files(
 }
 
 /// Reads both files of the accepted invitation, if there is one.
-fn accepted(folder: &Path) -> Result<Option<(Issued, Table)>, String> {
+fn accepted(folder: &Path) -> Result<Option<(IssuedSettings, Table)>, String> {
     if !folder.join(SETTINGS_FILE).exists() {
         return Ok(None);
     }
-    let (Edited { serve }, _) = read(&folder.join(SETTINGS_FILE))?;
+    let (EditedSettings { serve }, _) = read(&folder.join(SETTINGS_FILE))?;
     let (issued, _) = read(&folder.join(ISSUED_FILE))?;
     Ok(Some((issued, serve)))
 }

@@ -1,5 +1,5 @@
 //! Formats the fields of an event. Any of them may come from a client, so secrets are masked and control characters are
-//! escaped. Nodes get their names.
+//! escaped. Node ids are shown with the nodes' names.
 
 use std::fmt::{self, Debug};
 
@@ -11,7 +11,7 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::Writer;
 
-/// The fields that hold a node id, if they hold a number.
+/// The fields in which a number is a node id.
 const NODE_FIELDS: [&str; 4] = ["node", "leader", "from", "to"];
 
 /// Writes `message name=value name=value`.

@@ -16,16 +16,24 @@ use crate::ServeOptions;
 const RACK_BYTES_MAX: usize = 64;
 
 pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
-    let file = options.peers_file.as_deref().map(PeersFile::read);
-    let file = file.transpose()?;
+    let file = options
+        .peers_file
+        .as_deref()
+        .map(PeersFile::read)
+        .transpose()?;
     let (wanted, entry) = identity(options, file.as_ref())?;
+
     let own = entry.as_ref().map(|entry| &entry.address);
-    let advertise = options.advertise.as_deref().map(without_brackets);
-    let advertise = advertise.or_else(|| own.map(PeerAddress::host));
+    let advertise = options
+        .advertise
+        .as_deref()
+        .map(without_brackets)
+        .or_else(|| own.map(PeerAddress::host));
     check_advertised(advertise, options.peer_address.as_ref())?;
     check_rack(options.rack.as_deref())?;
     let is_id_tentative = entry.is_some() && !file.as_ref().is_some_and(PeersFile::names_are_ids);
     check_site(options.site, wanted.filter(|_| !is_id_tentative))?;
+
     let mut peers = list::elements(&options.peers);
     if peers.is_empty() && !options.peers.is_empty() {
         return Err(Failure::config(
@@ -36,6 +44,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     let of_file = file.iter().flat_map(PeersFile::addresses);
     peers.extend(of_file.filter(|it| Some(*it) != own).cloned());
     check_edge(options, &peers)?;
+
     let (bind, bind_source) = peer_bind(options, own, advertise, &peers);
     Ok(ClusterPlan {
         wanted,
@@ -77,11 +86,13 @@ fn identity(
 ) -> Outcome<(Option<NodeId>, Option<PeersEntry>)> {
     let is_listed = |name: &&str| file.is_some_and(|it| it.node(it.spelling(name)).is_some());
     let name = options.node_name.as_deref().filter(is_listed);
-    // Without its own address, the node would wait for itself.
+    // `--node-name` also selects the node's entry in the peers file, unless the node is an edge node or has
+    // `--peer-address`. A node that does not know its own address would wait for itself as a peer.
     let name = name.filter(|_| options.peer_address.is_none() && !options.edge);
     let Some(text) = options.id.as_deref().or(name) else {
         return Ok((None, None));
     };
+
     let text = file.map_or(text, |file| file.spelling(text));
     if let (Some(file), Some(path)) = (file, &options.peers_file)
         && let Some((id, address)) = file.node(text)
@@ -95,6 +106,7 @@ fn identity(
                 path.display()
             )));
         }
+
         let entry = PeersEntry {
             file: path.clone(),
             name: text.to_owned(),
@@ -103,6 +115,7 @@ fn identity(
         };
         return Ok((Some(id), Some(entry)));
     }
+
     let names = file.map_or_else(String::new, |file| {
         format!("; the names in the peers file are {}", file.names())
     });
@@ -129,6 +142,7 @@ fn peer_bind(
     if let Some(own) = own {
         return (listen_address(own), BindSource::PeersFile);
     }
+
     let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
     let advertised = advertise.and_then(|host| PeerAddress::new(host, port));
     let public = advertised.clone().filter(|it| !it.is_loopback());
@@ -136,15 +150,17 @@ fn peer_bind(
     if let Some(public) = public.filter(|_| options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {
-            // With --port, that entry may be another node of this machine.
+            // With `--port`, the listed peer may be another node on this machine, so its address is not used.
             [only] if options.address.port.is_none() => only,
             _ => &public,
         };
         return (listen_address(own), BindSource::Advertise);
     }
-    let loopback = advertised.filter(PeerAddress::is_loopback);
-    let loopback = loopback.and_then(|it| it.literal());
-    let loopback = loopback.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, port).into());
+
+    let loopback = advertised
+        .filter(PeerAddress::is_loopback)
+        .and_then(|it| it.literal())
+        .unwrap_or_else(|| (Ipv4Addr::LOCALHOST, port).into());
     (ListenAddress::Ip(loopback), BindSource::Default)
 }
 

@@ -16,9 +16,10 @@ use zeroize::Zeroizing;
 use crate::ServeOptions;
 
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
-/// The variable of a system that Hark replaces. It holds any text.
+/// The variable for the storage key in a system that Hark replaces. It holds a passphrase, which may be any text.
 const PASSPHRASE_VARIABLE: &str = "PUBSUB_STORAGE_KEY";
-/// Stored data depends on these two. The salt is fixed, because all nodes and backups must derive the same key.
+/// The salt for deriving a key from a passphrase. It is fixed, because all nodes and backups must derive the same key.
+/// Stored data depends on the salt and on `ITERATIONS`, so neither may change.
 const SALT: &[u8] = b"hark storage key 1";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
@@ -71,7 +72,8 @@ pub(crate) fn node_keys(
     read_keys(file, variables.or_invitation(options)?)
 }
 
-/// Returns what to add to an error about a wrong or missing key, which names only keys, because a passphrase becomes one.
+/// Adds advice about the passphrase to an error about a wrong or missing key. The error itself mentions only keys,
+/// because the store sees only the key that is derived from a passphrase.
 pub(crate) fn with_passphrase_advice(why: &str) -> String {
     match KeyVariables::in_environment().passphrase {
         Some(_) => format!(
@@ -82,8 +84,9 @@ pub(crate) fn with_passphrase_advice(why: &str) -> String {
     }
 }
 
-/// Runs before the node writes anything, so that a bad key leaves no files behind. The key of a passphrase comes last, so that
-/// it only decrypts once there are others.
+/// Reads the keys from the file and the variables. This runs before the node writes anything, so that a bad key leaves
+/// no files behind. The key derived from a passphrase comes last, so that it is used only for decryption once there are
+/// other keys.
 fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<Arc<Sealer>>> {
     let derived = variables.passphrase.map(|it| derive(&it));
     if derived.is_some() {
@@ -91,6 +94,7 @@ fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<A
             "hark: using the passphrase in {PASSPHRASE_VARIABLE} as an encryption key"
         ));
     }
+
     let joined =
         |own: &str, derived: &str| Sealer::from_text(&Zeroizing::new([own, derived].join("\n")));
     let keys = match (file, variables.keys, derived) {
@@ -110,6 +114,7 @@ fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<A
             joined(&text.map_err(refused)?, &derived)
         }
     };
+
     let keys = keys.map_err(|error| Failure::config(error.to_string()))?;
     Ok(Some(Arc::new(keys)))
 }

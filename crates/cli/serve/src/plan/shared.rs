@@ -10,7 +10,8 @@ use crate::ServeOptions;
 #[derive(Debug, Default)]
 struct Settings(Vec<String>);
 
-/// Returns each setting as `NAME=VALUE`, or as `NAME` for a switch. Holds the paths of secrets, but no secret.
+/// Returns each setting as `NAME=VALUE`, or as `NAME` for a switch. The result includes the paths of secret files, but
+/// never their contents.
 pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     let mut all = Settings::default();
     all.values("store", options.store.map(|it| it.engine().name()));
@@ -18,18 +19,22 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
         "encryption-key-file",
         options.encryption_key_file.as_deref(),
     );
+
     all.file("tls-cert", options.tls_cert.as_deref());
     all.file("tls-key", options.tls_key.as_deref());
     all.file("tls-client-ca", options.tls_client_ca.as_deref());
     all.switch("tls-only", options.tls_only);
     all.switch("require-login", options.require_login);
+
     all.values("allow-host", elements(&options.allow_host));
     all.values("allow-origin", elements(&options.allow_origin));
     all.values("trusted-proxy", elements(&options.trusted_proxy));
     all.values("proxy-protocol", elements(&options.proxy_protocol));
     all.switch("no-ui", options.no_ui);
+
     all.switch("mqtt-events", options.mqtt_events);
     all.switch("no-auto-create-topics", options.no_auto_create_topics);
+
     all.values("default-partitions", options.default_partitions);
     all.values(
         "default-mode",
@@ -46,6 +51,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
         "max-message-bytes",
         options.max_message_bytes.map(|it| it.0),
     );
+
     all.values("retention-interval", options.retention_interval);
     all.values(
         "commit-retention",
@@ -53,11 +59,13 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     );
     all.values("rebalance-delay", options.rebalance_delay);
     all.values("mqtt-linger", options.mqtt_linger);
+
     all.values("discovery", &options.discovery);
     all.values("failure-timeout", options.failure_timeout);
     all.values("rebuild-after", options.rebuild_after);
     all.values("rebuild-rate", options.rebuild_rate.map(|it| it.0));
     all.values("scrub-rate", options.scrub_rate.map(|it| it.0));
+
     all.0
 }
 

@@ -75,7 +75,7 @@ pub fn produce<'a>(
     Box::pin(async move {
         let bytes = load.batches * load.batch.bytes().len() as u64;
         let bar = byte_bar(what, bytes);
-        let pace = Arc::new(Pace::new(load.batches));
+        let pace = Arc::new(RunProgress::new(load.batches));
         let load = Arc::new(load);
         let tasks = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let mut producers = JoinSet::new();
@@ -96,7 +96,7 @@ pub fn produce<'a>(
 async fn work(
     broker: Broker,
     load: Arc<Load>,
-    pace: Arc<Pace>,
+    pace: Arc<RunProgress>,
     bar: indicatif::ProgressBar,
     tasks: usize,
 ) -> Outcome<LatencyHistogram> {
@@ -127,7 +127,7 @@ async fn work(
 
 /// The progress of a run, and the completion time of each tenth.
 #[derive(Debug)]
-struct Pace {
+struct RunProgress {
     started: Instant,
     batches: u64,
     begun: AtomicU64,
@@ -135,7 +135,7 @@ struct Pace {
     marks: Mutex<Vec<(u64, Duration)>>,
 }
 
-impl Pace {
+impl RunProgress {
     fn new(batches: u64) -> Self {
         Self {
             started: Instant::now(),

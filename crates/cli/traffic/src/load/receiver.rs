@@ -45,12 +45,14 @@ impl<'a> Receiver<'a> {
         let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
         let first = client.call(&request).await?;
         client.keep_refreshing_servers();
+
         run.emit(&Event::Receiver(event::Receiver {
             at: run.traffic.now(),
             receiver: id,
             name: node.name.clone(),
             duty,
         }));
+
         let mut receiver = Self {
             run,
             id,
@@ -74,6 +76,7 @@ impl<'a> Receiver<'a> {
                 if !is_over {
                     self.moved = Instant::now();
                 }
+
                 // Keep long polls short, because the senders may finish during one.
                 let wait = if is_over { PAUSE } else { POLL_WAIT / 2 };
                 let request =
@@ -87,7 +90,9 @@ impl<'a> Receiver<'a> {
                     }
                     Err(error) => return Err(error.into()),
                 }
-                if is_over && (is_silent || self.has_caught_up && self.has_own()) {
+
+                let is_finished = is_over && (is_silent || (self.has_caught_up && self.has_own()));
+                if is_finished {
                     self.run.emit(&Event::Stopped {
                         at: asked,
                         receiver: self.id,

@@ -21,12 +21,12 @@ struct ExpectedSeries {
     /// One past the last sequence number that must exist.
     end: u64,
     /// A digest of the acknowledged messages and their offsets.
-    acknowledged: Locations,
+    acknowledged: OffsetDigest,
 }
 
 /// An order-independent digest of (sequence number, offset) pairs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Locations {
+struct OffsetDigest {
     count: u64,
     sum: u64,
 }
@@ -37,19 +37,19 @@ pub struct ReadChecker {
     pub reading: ReaderKind,
     /// The reader's id in the event log.
     pub receiver: u32,
-    logs: Option<Logs>,
-    tracks: SortedMap<Series, Track>,
-    contents: SortedMap<u32, Contents>,
+    logs: Option<OriginLogOrder>,
+    tracks: SortedMap<Series, SeriesProgress>,
+    contents: SortedMap<u32, PartitionDigest>,
 }
 
 /// The highest sequence number per writer and origin log. If a writer fails over to another node, its messages are
 /// ordered within each log but not across logs.
 #[derive(Debug, Default)]
-struct Logs(SortedMap<Series, u64>);
+struct OriginLogOrder(SortedMap<Series, u64>);
 
 /// A digest of one partition as a reader saw it. Digests are equal if the records and offsets were.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Contents {
+struct PartitionDigest {
     records: u64,
     end: u64,
     /// A running CRC of offsets, keys and values.
@@ -58,12 +58,12 @@ struct Contents {
 
 /// A reader's progress in one series.
 #[derive(Debug, Default)]
-struct Track {
+struct SeriesProgress {
     /// One past the highest sequence number seen.
     next: u64,
     /// Missing ranges below `next`, as start and exclusive end.
     gaps: SortedMap<u64, u64>,
-    places: Locations,
+    places: OffsetDigest,
     /// Set after a duplicate arrives. The offsets in `places` then cannot be compared with the acknowledged ones.
     has_duplicates: bool,
 }
@@ -113,7 +113,7 @@ impl ReadChecker {
     /// Switches to the ordering rules of a gossip topic.
     pub fn of_logs(self) -> Self {
         Self {
-            logs: Some(Logs::default()),
+            logs: Some(OriginLogOrder::default()),
             ..self
         }
     }
@@ -127,6 +127,7 @@ impl ReadChecker {
             let contents = self.contents.entry(record.partition).or_default();
             contents.add(record.offset, key, value);
         }
+
         let mut place = Location {
             partition: record.partition,
             offset: Some(record.offset),
@@ -138,10 +139,12 @@ impl ReadChecker {
         };
         place.writer = Some(message.series.writer);
         place.number = Some(message.number);
+
         let is_misplaced = self.shape.partition_of(key.as_bytes()).0 != record.partition;
         if self.logs.is_none() && is_misplaced {
             findings.note(Problem::Misplaced, place, self.reading);
         }
+
         let track = self.tracks.entry(message.series).or_default();
         let order = track.meet(message.number);
         if order == Order::Again {
@@ -153,6 +156,7 @@ impl ReadChecker {
             Some(logs) => logs.judge(&message, record.partition, order),
             None => order,
         };
+
         let problem = match order {
             Order::Forward => None,
             // Duplicates and reordering are allowed in a group: after a rebalance, members reread uncommitted records.
@@ -163,6 +167,7 @@ impl ReadChecker {
         if let Some(problem) = problem {
             findings.note(problem, place, self.reading);
         }
+
         if track.gaps.len() > GAPS_MAX
             && let Some((first, end)) = track.gaps.pop_first()
         {
@@ -186,7 +191,7 @@ impl ReadChecker {
 
     /// Reports messages that never arrived, and messages at another offset than acknowledged.
     pub fn finish(&self, written: &ExpectedMessages, findings: &mut Findings) {
-        let nothing = Track::default();
+        let nothing = SeriesProgress::default();
         for (&series, known) in &written.0 {
             let track = self.tracks.get(&series).unwrap_or(&nothing);
             for (&first, &past) in &track.gaps {
@@ -240,7 +245,7 @@ impl ReadChecker {
     }
 }
 
-impl Logs {
+impl OriginLogOrder {
     fn judge(&mut self, message: &Message, log: u32, order: Order) -> Order {
         let series = Series {
             partition: log,
@@ -256,7 +261,7 @@ impl Logs {
     }
 }
 
-impl Locations {
+impl OffsetDigest {
     fn add(&mut self, number: u64, offset: u64) {
         let number = crc32c::crc32c(&number.to_le_bytes());
         let place = crc32c::crc32c_append(number, &offset.to_le_bytes());
@@ -265,7 +270,7 @@ impl Locations {
     }
 }
 
-impl Track {
+impl SeriesProgress {
     fn meet(&mut self, number: u64) -> Order {
         if number >= self.next {
             if number > self.next {
@@ -289,7 +294,7 @@ impl Track {
     }
 }
 
-impl Contents {
+impl PartitionDigest {
     fn add(&mut self, offset: u64, key: &str, value: &str) {
         self.records += 1;
         self.end = offset + 1;
@@ -306,7 +311,7 @@ impl Contents {
     }
 }
 
-impl fmt::Display for Contents {
+impl fmt::Display for PartitionDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let records = self.records;
         let end = self.end;

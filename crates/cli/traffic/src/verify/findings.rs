@@ -9,12 +9,13 @@ const EXAMPLES_MAX: usize = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Problem {
-    /// The record was acknowledged or read earlier, but is missing. A job was neither acknowledged nor failed.
+    /// The record was acknowledged or read earlier, but is missing. With `--queue`: the job was neither acknowledged
+    /// nor failed.
     Lost,
     /// The record was acknowledged, but no group member received it.
     Skipped,
     Duplicated,
-    /// A take that began after the job's ack was confirmed has returned the job.
+    /// The job was delivered again, by a take that began after its ack was confirmed.
     Redelivered,
     /// The job was leased while it, or another job with its key, had a live lease.
     Overlapping,

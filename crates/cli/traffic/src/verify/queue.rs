@@ -27,7 +27,7 @@ use crate::message::texts;
 use crate::nodes::Node;
 use crate::receive::{PAUSE, SILENCE_MAX};
 
-/// Short, so that abandoned jobs return soon.
+/// The lease duration. It is short, so that abandoned jobs are redelivered soon.
 pub const LEASE: Duration = Duration::from_secs(2);
 pub const MAX_ATTEMPTS: u32 = 5;
 pub const RETRY_MS: u64 = 20;
@@ -178,7 +178,7 @@ impl QueueRun<'_> {
             let page: QueueMessagesAnswer<'static> = client.call(&request).await?;
             for failed in &page.messages {
                 let (key, value) = failed.record.as_ref().map(texts).unwrap_or_default();
-                // The job of an unreadable entry remains unfinished.
+                // An unreadable entry is skipped, so the checker regards its job as unfinished.
                 let Some(message) = self.run.traffic.shape.read(key, value) else {
                     continue;
                 };

@@ -109,6 +109,7 @@ impl Reader<'_> {
             let events = receive::events(check.receiver, now, is_timed, &answer.records);
             events.iter().for_each(|event| log.write(event));
         }
+
         for record in &answer.records {
             let message = check.take(record, &mut state.findings);
             match self.reading {
@@ -124,11 +125,13 @@ impl Reader<'_> {
         for gap in &answer.gaps {
             state.remark_gap(gap);
         }
+
         self.cursor = Some(answer.cursor);
         if !answer.records.is_empty() {
             self.moved = Instant::now();
             return false;
         }
+
         let has_reached = check.has_reached(&state.written);
         drop(check);
         drop(state);

@@ -101,6 +101,7 @@ impl Run {
     /// Logs an event and, if it comes from a writer, updates the state.
     pub fn emit(&self, event: &Event) {
         self.log.borrow_mut().write(event);
+
         let wait = |writer, partition, from, to| Outage {
             writer,
             partition,
@@ -119,6 +120,7 @@ impl Run {
                 for wait in &batch.waits {
                     state.acknowledged_after.note(Duration::from_micros(*wait));
                 }
+
                 let series = Series {
                     writer: batch.sender,
                     partition: batch.partition,

@@ -16,7 +16,7 @@ pub(super) struct Columns {
     /// The names in column order; empty for a column without a name.
     names: Vec<String>,
     line: u64,
-    /// Whether the header has a space after every separator, so that spaces around values are layout too.
+    /// Whether the header has a space after every separator. Spaces around unquoted values are then padding, and are trimmed.
     is_padded: bool,
     /// The number of fields in the first row. It exceeds the header's if every row ends with a separator.
     width: Option<usize>,
@@ -39,6 +39,7 @@ impl Columns {
             }
             names.push(name.to_owned());
         }
+
         if let Some((option, name)) = needed
             .options()
             .find(|(_, it)| matching_name(names.iter(), it).is_none())
@@ -51,6 +52,7 @@ impl Columns {
             );
             return Err(line_error(line, why));
         }
+
         let last_named = names.iter().rposition(|name| !name.is_empty());
         Ok(Self {
             named: last_named.map_or(0, |at| at + 1),
@@ -75,6 +77,7 @@ impl Columns {
 
     pub(super) fn object(&mut self, row: &Row) -> Outcome<Vec<u8>> {
         self.check_width(row)?;
+
         let mut json = vec![b'{'];
         for (field, column) in row.fields().zip(1..) {
             let name = self.names.get(column - 1).map_or("", String::as_str);
@@ -94,6 +97,7 @@ impl Columns {
                 );
                 return Err(line_error(row.lines.first, why));
             }
+
             if json.len() > 1 {
                 json.push(b',');
             }
@@ -132,7 +136,7 @@ impl Columns {
     }
 }
 
-/// The row's encoding has been checked.
+/// Returns a field as text. The row's encoding must have been checked already.
 fn text(field: Field<'_>) -> &str {
     std::str::from_utf8(field.value).unwrap_or_default()
 }

@@ -1,11 +1,12 @@
-//! Tells UTF-8 from Windows-1252, which Excel writes for "CSV" in Western languages. The first row that is not ASCII decides.
+//! Distinguishes UTF-8 from Windows-1252, which Excel writes for "CSV" in Western languages. The first row that is not
+//! ASCII decides.
 
 use terminal::exit::Outcome;
 
 use super::rows::Row;
 use crate::publish::chunk::line_error;
 
-/// The characters of the bytes 0x80 to 0x9f. The others equal their code points.
+/// The characters of the bytes 0x80 to 0x9f in Windows-1252. Every other byte equals its Unicode code point.
 const HIGH_CHARACTERS: [char; 32] = [
     '€', UNUSED, '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', UNUSED, 'Ž', UNUSED,
     UNUSED, '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', UNUSED, 'ž', 'Ÿ',
@@ -33,6 +34,7 @@ impl Encoding {
         if values().all(<[u8]>::is_ascii) {
             return Ok(None);
         }
+
         let is_utf_8 = values().all(|it| std::str::from_utf8(it).is_ok());
         let why = match *self {
             Self::Undecided | Self::Utf8 if is_utf_8 => {
@@ -54,6 +56,7 @@ impl Encoding {
                 ));
             }
         };
+
         Err(line_error(
             row.lines.first,
             format_args!("{why}; save the file as CSV UTF-8"),
@@ -73,14 +76,15 @@ fn is_western(value: &[u8]) -> bool {
     words.all(|it| it.len() < FOREIGN_RUN) && value.iter().all(|it| character(*it) != UNUSED)
 }
 
-/// Returns false for ASCII, and for text such as `CAFÉ®` or `Spaß…`, whose last two bytes happen to be a rare character in UTF-8.
+/// Returns whether a value is valid UTF-8 and unlikely to be Windows-1252. Returns false for ASCII. Also returns false
+/// for Windows-1252 text such as `CAFÉ®` or `Spaß…`, whose last two bytes happen to form a rare character in UTF-8.
 fn is_clearly_utf_8(value: &[u8]) -> bool {
     let before = std::iter::once(&b' ').chain(value);
     let mut pairs = before.zip(value.iter().copied().map(character));
     let is_unlike_western = |(before, it): (&u8, char)| match it {
         'ß' => !before.is_ascii_alphabetic(),
         'Æ'..='Þ' => !before.is_ascii_uppercase(),
-        // The other first bytes of a character in UTF-8.
+        // The remaining bytes that can start a multi-byte character in UTF-8.
         'Â'..='ô' => true,
         _ => false,
     };

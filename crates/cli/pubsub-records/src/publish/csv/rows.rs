@@ -63,7 +63,8 @@ struct RawField {
 impl RowSplitter {
     pub(super) fn new(separator: u8) -> Self {
         let mut reader = ReaderBuilder::new().delimiter(separator).build();
-        // The reader would drop a byte order mark from its first input, which the check of quotes could not account for.
+        // Feed the reader an empty line first. It drops a byte order mark from its first input, and the check of quotes
+        // could not account for those bytes.
         reader.read_field(b"\n", &mut [0]);
         Self {
             reader,
@@ -133,6 +134,7 @@ impl RowSplitter {
         *input = rest;
         let value = self.scratch.get(..written).unwrap_or_default();
         self.row.text.extend_from_slice(value);
+
         let ends_row = match result {
             ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {
                 self.consume(raw);
@@ -141,12 +143,14 @@ impl RowSplitter {
             ReadFieldResult::Field { record_end } => record_end,
             ReadFieldResult::End => true,
         };
+
         // The last byte is the separator or the line end, unless the input has ended.
         let (raw, terminator) = raw.split_at(read.saturating_sub(1));
         self.consume(raw);
         if self.field.is_quoted {
             self.close_quote(terminator.is_empty())?;
         }
+
         let field = std::mem::take(&mut self.field);
         self.row.fields.push(FieldEnd {
             end: self.row.text.len(),
@@ -154,6 +158,7 @@ impl RowSplitter {
             is_indented: field.is_indented,
         });
         self.check_size()?;
+
         self.row.lines.last = self.line;
         self.count_lines(terminator);
         Ok(ends_row)
@@ -171,7 +176,8 @@ impl RowSplitter {
         }
     }
 
-    /// Checks that the field consumed its value, a second quote for each quote in it, and the two around it.
+    /// Checks that the quotes of a quoted field are balanced. The field must have consumed exactly its value, one extra
+    /// quote for each quote in the value, and the two enclosing quotes.
     fn close_quote(&mut self, is_at_end: bool) -> Outcome {
         let start = self.row.field_start();
         let value = self.row.text.get(start..).unwrap_or_default();

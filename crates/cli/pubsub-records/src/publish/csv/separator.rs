@@ -10,11 +10,11 @@ use crate::publish::chunk::line_error;
 use crate::publish::input::read_more;
 
 pub(super) const CANDIDATES: [u8; 4] = *b",;\t|";
-/// The most rows that are compared. Only the first two are waited for, so that a pipe is not held back.
+/// The maximum number of rows that are compared. Detection waits only for the first two, so that a slow pipe is not delayed.
 const ROWS_MAX: usize = 20;
 
 /// The first rows as one separator splits them.
-struct Trial {
+struct SeparatorTrial {
     separator: u8,
     splitter: RowSplitter,
     /// The number of fields and the line of each row, starting with the header.
@@ -50,13 +50,13 @@ pub(super) fn take_declared(head: &mut Vec<u8>) -> Option<u8> {
 
 /// Reads into `head` until the separator is known. `ended` says whether the input has ended.
 pub(super) fn detect(input: &mut impl Read, head: &mut Vec<u8>, ended: &mut bool) -> Outcome<u8> {
-    let mut trials = CANDIDATES.map(Trial::new);
+    let mut trials = CANDIDATES.map(SeparatorTrial::new);
     let mut tried = 0;
     loop {
         let new = head.get(tried..).unwrap_or_default();
         trials.iter_mut().for_each(|trial| trial.read(new, *ended));
         tried = head.len();
-        let is_settled = |trial: &Trial| trial.has_failed || trial.rows.len() >= 2;
+        let is_settled = |trial: &SeparatorTrial| trial.has_failed || trial.rows.len() >= 2;
         if *ended || trials.iter().all(is_settled) || tried > 2 * BATCH_BYTES_MAX {
             return choose(&trials);
         }
@@ -64,12 +64,13 @@ pub(super) fn detect(input: &mut impl Read, head: &mut Vec<u8>, ended: &mut bool
     }
 }
 
-fn choose(trials: &[Trial]) -> Outcome<u8> {
+fn choose(trials: &[SeparatorTrial]) -> Outcome<u8> {
     let splitting = || trials.iter().filter(|trial| trial.columns() > 1);
     let Some(best) = splitting().max_by_key(|trial| (trial.rank(), trial.columns())) else {
         return check_single_column(trials).map(|()| b',');
     };
-    let is_rival = |it: &&Trial| it.separator != best.separator && it.rank() == best.rank();
+    let is_rival =
+        |it: &&SeparatorTrial| it.separator != best.separator && it.rank() == best.rank();
     match splitting()
         .find(is_rival)
         .filter(|_| best.fitting_rows() > 0)
@@ -86,7 +87,7 @@ fn choose(trials: &[Trial]) -> Outcome<u8> {
 }
 
 /// Refuses a header without a separator above rows that have one: it is probably a title.
-fn check_single_column(trials: &[Trial]) -> Outcome {
+fn check_single_column(trials: &[SeparatorTrial]) -> Outcome {
     for trial in trials.iter().filter(|trial| trial.separator != b'|') {
         let wide = trial.rows.iter().find(|(width, _)| *width > 1);
         if let Some(((_, header), (width, line))) = trial.rows.first().zip(wide) {
@@ -105,7 +106,7 @@ const fn is_possible(separator: u8) -> bool {
     separator.is_ascii() && !matches!(separator, b'"' | b'\r' | b'\n')
 }
 
-impl Trial {
+impl SeparatorTrial {
     fn new(separator: u8) -> Self {
         Self {
             separator,
@@ -135,7 +136,8 @@ impl Trial {
             .count()
     }
 
-    /// Ranks by the rows that fit the header. In a tie, a tab wins because names rarely contain one, and `|` loses.
+    /// Ranks a separator by the number of rows that fit the header. In a tie, a tab ranks highest because column names
+    /// rarely contain one, and `|` ranks lowest.
     fn rank(&self) -> (usize, bool, bool) {
         (
             self.fitting_rows(),

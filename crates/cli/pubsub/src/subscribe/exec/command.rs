@@ -100,6 +100,7 @@ impl CommandHandler {
             let Some(code) = invocation.run(None, &self.phase).await? else {
                 return Ok(JobEnd::Unfinished);
             };
+
             if code == 0 {
                 return Ok(JobEnd::Done);
             }
@@ -107,6 +108,7 @@ impl CommandHandler {
             if runs > self.retries {
                 return self.give_up(message, &Cause::Command { code, runs }).await;
             }
+
             let pause = backoff.next_delay();
             note(&format!(
                 "hark: the command ended with {code} for {}: it runs again in {} s",
@@ -150,9 +152,10 @@ impl Invocation<'_> {
     }
 
     fn spawn(&self, stderr: Option<PipeWriter>) -> Outcome<Process> {
-        let of = self.message;
-        let (key, _) = contents(of)?;
-        let headers = serde_json::to_string(&of.headers).while_doing("write JSON")?;
+        let message = self.message;
+        let (key, _) = contents(message)?;
+        let headers = serde_json::to_string(&message.headers).while_doing("write JSON")?;
+
         let spawn = |key: Option<&[u8]>, headers: Option<&[u8]>| {
             let mut command = Command::new("sh");
             command
@@ -160,19 +163,20 @@ impl Invocation<'_> {
                 .arg(self.command)
                 .stdin(system::os::pipe::standard_input(self.input)?)
                 .env("HARK_TOPIC", self.topic)
-                .env("HARK_PARTITION", of.partition.to_string())
-                .env("HARK_OFFSET", of.offset.to_string())
-                .env("HARK_TIMESTAMP", of.timestamp.to_string())
+                .env("HARK_PARTITION", message.partition.to_string())
+                .env("HARK_OFFSET", message.offset.to_string())
+                .env("HARK_TIMESTAMP", message.timestamp.to_string())
                 .env("HARK_ATTEMPT", self.attempt.to_string());
             if let Some(stderr) = &stderr {
                 command.stderr(stderr.try_clone()?);
             }
             variable(&mut command, "HARK_KEY", key);
             variable(&mut command, "HARK_HEADERS", headers);
-            let deleted = of.message.is_none().then_some(&b"1"[..]);
+            let deleted = message.message.is_none().then_some(&b"1"[..]);
             variable(&mut command, "HARK_DELETED", deleted);
             Process::spawn(command)
         };
+
         // The system also limits the total size of the environment. If it is exceeded, omit the headers, then the key.
         let is_too_long = |error: &std::io::Error| error.kind() == ErrorKind::ArgumentListTooLong;
         let mut process = spawn(key.as_deref(), Some(headers.as_bytes()));
@@ -185,7 +189,8 @@ impl Invocation<'_> {
     }
 }
 
-/// Fails for the exit codes with which a shell reports a program that it cannot start. Every other message would fail too.
+/// Fails if the exit code is one with which a shell reports that it cannot start a program. The command would then fail
+/// for every other message too.
 pub(in crate::subscribe) fn check_started(code: i32, message: &RecordAnswer<'_>) -> Outcome {
     let cause = match code {
         126 => "a program is not executable",

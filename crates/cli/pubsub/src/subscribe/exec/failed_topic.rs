@@ -1,7 +1,7 @@
 //! `--failed-topic`: the dead-letter topic for messages that cannot be processed.
 //!
-//! No message may block the worker. If the topic rejects a message, it is published again with fewer parts. Every form
-//! identifies the original.
+//! No message may block the worker. If the failed topic rejects a message, the message is published again with fewer
+//! parts, such as without its headers or payload. Even the smallest form identifies the original message.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub(super) enum Cause {
 
 /// The parts of the original that a record in the failed topic has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum FailedRecordForm {
     Whole,
     WithoutHeaders,
     WithoutMessage,
@@ -70,7 +70,7 @@ impl FailedTopic {
         message: &RecordAnswer<'_>,
         cause: &Cause,
     ) -> Outcome<JobEnd> {
-        let mut form = Form::Whole;
+        let mut form = FailedRecordForm::Whole;
         let mut attempts = 0;
         let mut refusal: Option<CallError> = None;
         loop {
@@ -80,8 +80,9 @@ impl FailedTopic {
                 Err(error) if error.is_transient() => return Ok(JobEnd::Unfinished),
                 Err(error) => error,
             };
+
             attempts += 1;
-            let may_raise = form == Form::Whole && attempts < ATTEMPTS_AFTER_RAISE;
+            let may_raise = form == FailedRecordForm::Whole && attempts < ATTEMPTS_AFTER_RAISE;
             if may_raise
                 && error.code() == Some(ErrorCode::MessageTooLarge)
                 && self.raise_limit().await
@@ -89,6 +90,7 @@ impl FailedTopic {
                 sleep(PAUSE_AFTER_RAISE * (attempts - 1)).await;
                 continue;
             }
+
             let Some(smaller) = form.smaller(message).filter(|_| is_about_record(&error)) else {
                 let why = format!(
                     "cannot set {} aside in '{}': {error}",
@@ -100,6 +102,7 @@ impl FailedTopic {
             form = smaller;
             refusal.get_or_insert(error);
         }
+
         let what = cause.describe(&place(message));
         let topic = &self.name;
         note(&match refusal {
@@ -152,55 +155,72 @@ impl FailedTopic {
         is_raised
     }
 
-    fn record(&self, of: &RecordAnswer<'_>, cause: &Cause, form: Form) -> Outcome<PublishRequest> {
+    fn record(
+        &self,
+        original: &RecordAnswer<'_>,
+        cause: &Cause,
+        form: FailedRecordForm,
+    ) -> Outcome<PublishRequest> {
         let mut record = PublishRequest {
             topic: self.name.to_string(),
             // An empty payload, because `null` is a tombstone and would delete the key from a compacted topic.
             message: Some(String::new()),
             ..PublishRequest::default()
         };
-        if form == Form::Reference {
-            record.message = Some(reference(self.source.topic_of(of), of));
+        if form == FailedRecordForm::Reference {
+            record.message = Some(reference(self.source.topic_of(original), original));
             return Ok(record);
         }
+
         // Send key and payload as base64: JSON escapes can be six times as long, and exceed the request size limit.
-        let (key, message) = contents(of)?;
-        if form != Form::Empty {
+        let (key, message) = contents(original)?;
+        if form != FailedRecordForm::Empty {
             record.key = key.map(|key| BASE64_STANDARD.encode(key));
             record.key_encoding = Encoding::Base64;
         }
-        if matches!(form, Form::Whole | Form::WithoutHeaders) {
+        if matches!(
+            form,
+            FailedRecordForm::Whole | FailedRecordForm::WithoutHeaders
+        ) {
             record.message = message.map(|message| BASE64_STANDARD.encode(message));
             record.message_encoding = Encoding::Base64;
         }
-        if matches!(form, Form::Whole | Form::WithoutMessage) {
+
+        if matches!(
+            form,
+            FailedRecordForm::Whole | FailedRecordForm::WithoutMessage
+        ) {
             // The headers of an earlier failure are replaced, so a message that fails again and again does not grow.
-            let own = of.headers.0.iter();
-            let own = own.filter(|(name, _)| !name.starts_with(HEADER_PREFIX) && name != ID_HEADER);
+            let own = original
+                .headers
+                .0
+                .iter()
+                .filter(|(name, _)| !name.starts_with(HEADER_PREFIX) && name != ID_HEADER);
             record.headers = Headers(own.cloned().collect());
             // With the original id header, the failed topic would reject a second failure of this message as a
             // duplicate.
-            let named = |wanted: &str| of.headers.0.iter().find(|(name, _)| name == wanted);
+            let named = |wanted: &str| original.headers.0.iter().find(|(name, _)| name == wanted);
             if let Some((_, id)) = named(ID_HEADER).or_else(|| named(FAILED_ID_HEADER)) {
                 let header = (FAILED_ID_HEADER.to_owned(), id.clone());
                 record.headers.0.push(header);
             }
         }
-        record.headers.0.extend(self.headers(of, cause, form));
+
+        record.headers.0.extend(self.headers(original, cause, form));
         Ok(record)
     }
 
     fn headers(
         &self,
-        of: &RecordAnswer<'_>,
+        original: &RecordAnswer<'_>,
         cause: &Cause,
-        form: Form,
+        form: FailedRecordForm,
     ) -> impl Iterator<Item = (String, Vec<HeaderValue>)> {
         let mut headers = vec![
-            ("topic", self.source.topic_of(of).to_owned()),
-            ("partition", of.partition.to_string()),
-            ("offset", of.offset.to_string()),
-            ("timestamp", of.timestamp.to_string()),
+            ("topic", self.source.topic_of(original).to_owned()),
+            ("partition", original.partition.to_string()),
+            ("offset", original.offset.to_string()),
+            ("timestamp", original.timestamp.to_string()),
         ];
         headers.extend(self.group.clone().map(|group| ("group", group)));
         match cause {
@@ -211,9 +231,11 @@ impl FailedTopic {
                 headers.extend([("unopened", why.to_string()), ("runs", "0".to_owned())]);
             }
         }
-        if form != Form::Whole {
+
+        if form != FailedRecordForm::Whole {
             headers.push(("omitted", form.omitted().to_owned()));
         }
+
         let header = |(name, text)| {
             (
                 format!("{HEADER_PREFIX}{name}"),
@@ -235,7 +257,7 @@ impl Cause {
     }
 }
 
-impl Form {
+impl FailedRecordForm {
     fn smaller(self, message: &RecordAnswer<'_>) -> Option<Self> {
         Some(match self {
             Self::Whole if message.headers.is_empty() => Self::WithoutMessage,

@@ -1,4 +1,5 @@
-//! Leaves topics out of a poll while their fetched messages wait for slow keys, so that the other topics continue.
+//! Leaves a topic out of polls while all its fetched messages wait for a slow command with the same key, so that the
+//! other topics continue.
 
 use hark_client::CallError;
 use hark_client::consumer::Selection;
@@ -18,7 +19,8 @@ impl PausedTopics {
         self.0.is_empty()
     }
 
-    /// Returns the selection without these topics, or `None` if no poll can have it.
+    /// Returns the selection without the paused topics. Returns `None` if no topic is left, or if the selection would
+    /// exceed the server's limit on patterns.
     pub(super) fn narrow(&self, selection: &Selection) -> Option<Selection> {
         let has_patterns = selection.as_str().contains('*');
         let kept = selection.as_str().split(',');
@@ -28,14 +30,14 @@ impl PausedTopics {
         let excluded = self.0.keys().filter(|_| has_patterns);
         let mut entries = Vec::from_iter(kept.chain(excluded.map(|it| format!("!{it}"))));
         if !has_patterns {
-            // Repeats a name, because a request with only one has another kind of cursor.
+            // The first name is repeated, because a request that lists only one name uses another cursor format.
             entries.push(entries.first()?.clone());
         }
         let patterns = entries.iter().filter(|it| it.contains(['*', '!'])).count();
         (patterns <= PATTERNS_MAX).then(|| Selection::Several(entries.join(",")))
     }
 
-    /// Adds these topics to a response, as if they had no new messages.
+    /// Adds the paused topics to a response, as if they had no new messages.
     pub(super) fn complete(&self, answer: &mut PollAnswer<'_>) -> Result<(), CallError> {
         let broken = |why| CallError::InvalidResponse(format!("broken cursor: {why}"));
         let mut all: MultiCursor = answer.cursor.parse().map_err(broken)?;

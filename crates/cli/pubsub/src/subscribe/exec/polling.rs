@@ -11,13 +11,13 @@ use terminal::exit::Outcome;
 use tokio::time::{Instant, sleep};
 
 use super::{Event, PausedTopics, Runner};
-use crate::subscribe::held_back::HeldBack;
+use crate::subscribe::held_back::StalledCursor;
 
 const RECORDS_MAX: usize = 100;
 
 /// The commit in flight. There is at most one, because reordered `POST /commit` requests could rewind the offsets.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Committing {
+pub(super) enum CommitState {
     Idle,
     ByRequest,
     /// The commit request was rejected, because of a revoked partition or a lost membership. The next poll
@@ -35,13 +35,13 @@ impl Runner {
         let Some(place) = self.queue.uncommitted() else {
             return;
         };
-        if self.committing != Committing::Idle
+        if self.committing != CommitState::Idle
             || self.queue.has_handover_commit()
             || !std::mem::take(&mut self.may_commit)
         {
             return;
         }
-        self.committing = Committing::ByRequest;
+        self.committing = CommitState::ByRequest;
         let client = self.reader.context.client.clone();
         let member = Arc::clone(member);
         let cursor = self.topics.commit_cursor(&place);
@@ -52,13 +52,13 @@ impl Runner {
     }
 
     pub(super) fn on_committed(&mut self, place: &Positions, result: Result<(), CallError>) {
-        self.committing = Committing::Idle;
+        self.committing = CommitState::Idle;
         match result {
             Ok(()) => {
                 self.queue.committed(place);
                 self.may_commit = true;
             }
-            Err(error) if error.is_membership_lost() => self.committing = Committing::Refused,
+            Err(error) if error.is_membership_lost() => self.committing = CommitState::Refused,
             // The commit is sent again after the next successful poll or command.
             Err(_) => {}
         }
@@ -68,18 +68,22 @@ impl Runner {
         if self.is_polling || self.denied.is_some() {
             return;
         }
+
         let paused = self.topics_to_pause();
         let is_full =
-            self.is_stopping() || self.queue.waiting() >= self.ahead_max() && paused.is_none();
+            self.is_stopping() || (self.queue.waiting() >= self.ahead_max() && paused.is_none());
+        // A group member polls even when it needs no messages, because its polls are its heartbeats.
         if is_full && self.member.is_none() {
             return;
         }
+
         self.paused = paused.unwrap_or_default();
-        // Only a poll of all topics hands over the revoked partitions of the paused ones.
+        // A poll of all topics is sent periodically, because only such a poll hands over revoked partitions of paused topics.
         let is_full_poll_due = !self.paused.is_empty() && self.is_full_poll_due();
         if is_full_poll_due {
             self.paused = PausedTopics::default();
         }
+
         let commit = self.commit_for_poll();
         // Poll briefly until a server responds: only a response pins the start offset and enables unlimited retries.
         let is_brief = !self.reader.retry.is_connected()
@@ -94,12 +98,14 @@ impl Runner {
             _ if is_brief => (self.pause, RECORDS_MAX, POLL_WAIT_BRIEF),
             _ => (self.pause, RECORDS_MAX, idle_wait),
         };
+
         let never_commits = self.member.as_ref().is_some_and(|it| it.never_commits);
         let fetched = || self.fetched.clone().filter(|_| never_commits);
         let after = self.queue.after().or_else(fetched);
         self.after = after.filter(|_| !self.reads_at_commits);
         let keep_alive = (self.after.is_some() && self.running > 0).then(Positions::default);
         let request = self.poll(most, wait, commit.or(keep_alive).as_ref());
+
         let client = self.reader.context.client.clone();
         self.is_polling = true;
         self.tasks.spawn(async move {
@@ -112,13 +118,15 @@ impl Runner {
         RECORDS_MAX.max(self.jobs)
     }
 
-    /// Returns true if a slow key can leave a job slot idle that another topic could use.
+    /// Returns true if pausing topics can help: a slow key in one topic may leave a job slot idle that another topic
+    /// could use.
     const fn can_pause_topics(&self) -> bool {
         self.jobs > 1 && self.reader.topic.is_several()
     }
 
-    /// Returns the topics to leave out if a job slot is idle although enough messages are fetched. Each topic with waiting
-    /// messages then has a running command, so `--jobs` bounds the memory.
+    /// Returns the topics to leave out of the next poll. Topics are paused if a job slot is idle although enough
+    /// messages are fetched. Each topic with waiting messages then has a running command, so `--jobs` bounds the memory
+    /// use.
     fn topics_to_pause(&self) -> Option<PausedTopics> {
         let is_starved = self.running < self.jobs && self.queue.waiting() >= self.ahead_max();
         if !is_starved || !self.can_pause_topics() || self.is_stopping() {
@@ -145,15 +153,15 @@ impl Runner {
     /// Returns the positions that the next poll is to commit.
     fn commit_for_poll(&mut self) -> Option<Positions> {
         let is_due = match self.committing {
-            Committing::Refused => true,
-            Committing::Idle => self.queue.has_handover_commit(),
-            Committing::ByRequest | Committing::ByPoll(_) => false,
+            CommitState::Refused => true,
+            CommitState::Idle => self.queue.has_handover_commit(),
+            CommitState::ByRequest | CommitState::ByPoll(_) => false,
         };
         if !is_due {
             return None;
         }
         let place = self.queue.uncommitted();
-        self.committing = place.clone().map_or(Committing::Idle, Committing::ByPoll);
+        self.committing = place.clone().map_or(CommitState::Idle, CommitState::ByPoll);
         place
     }
 
@@ -182,11 +190,11 @@ impl Runner {
         answer: Result<PollAnswer<'static>, CallError>,
     ) -> Outcome {
         self.is_polling = false;
-        if let Committing::ByPoll(place) = &self.committing {
+        if let CommitState::ByPoll(place) = &self.committing {
             if answer.is_ok() {
                 self.queue.committed(place);
             }
-            self.committing = Committing::Idle;
+            self.committing = CommitState::Idle;
         }
         match answer {
             _ if self.is_stopping() => Ok(()),
@@ -203,18 +211,21 @@ impl Runner {
             // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(());
         }
-        let known = self.last_full_poll.and_then(|(_, generation)| generation);
+
+        let last_generation = self.last_full_poll.and_then(|(_, generation)| generation);
         if self.paused.is_empty() {
             self.last_full_poll = Some((Instant::now(), answer.generation));
-        } else if answer.generation == known {
+        } else if answer.generation == last_generation {
             self.paused.complete(&mut answer)?;
-            // The cursor stands still for a slow key, not for a transaction.
-            self.reader.held_back = HeldBack::default();
+            // The cursor is held back by a slow key, so the notice about an open transaction must not be printed.
+            self.reader.held_back = StalledCursor::default();
         } else {
-            // A rebalance concerns the paused topics too. The next poll reads these messages again.
+            // A rebalance also affects the paused topics, so this response is dropped. The next poll reads its messages
+            // again.
             self.last_full_poll = None;
             return Ok(());
         }
+
         self.reader.on_poll(&mut answer)?;
         if self.member.is_none() {
             if self.can_pause_topics() {
@@ -224,6 +235,7 @@ impl Runner {
             self.cursor = Some(answer.cursor);
             return Ok(());
         }
+
         self.idle
             .update(&answer, self.reader.missing_topic.is_missing());
         let topics = Topics::parse(&self.topics.selection, &answer)?;
@@ -231,11 +243,14 @@ impl Runner {
         let up_to = self.revocations.owned(&topics, answer.generation, after);
         let obsolete = self.topics.update(topics).into_iter().collect();
         self.queue.drop_topics(&obsolete);
-        let came = answer.records.len();
-        let records = answer.records.into_iter();
-        let messages = records.filter_map(|it| Some((self.topics.partition_of(&it)?, it)));
+
+        let received = answer.records.len();
+        let messages = answer
+            .records
+            .into_iter()
+            .filter_map(|record| Some((self.topics.partition_of(&record)?, record)));
         // A server of an earlier release redelivers uncommitted messages at once, so the next poll must wait.
-        let has_repeats = self.queue.fetch(messages.collect(), &up_to) < came;
+        let has_repeats = self.queue.fetch(messages.collect(), &up_to) < received;
         self.pause = if has_repeats {
             POLL_WAIT_BRIEF
         } else {
@@ -272,6 +287,7 @@ impl Runner {
                 return Ok(());
             }
         }
+
         self.fetched = None;
         Ok(())
     }

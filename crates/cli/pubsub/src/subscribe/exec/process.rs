@@ -11,10 +11,10 @@ use terminal::output::note;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-use super::watchdog::{self, Watched};
+use super::watchdog::{self, WatchedProcessGroup};
 
 pub(in crate::subscribe) const KILL_AFTER: Duration = Duration::from_secs(2);
-/// A shell reports death by a signal as this plus the signal's number.
+/// A shell reports that a signal killed a process with an exit code of this value plus the signal's number.
 pub(in crate::subscribe) const SIGNAL_BASE: i32 = 128;
 
 /// A command and its descendants, which are sent SIGTERM if this is dropped while it runs.
@@ -22,7 +22,7 @@ pub(in crate::subscribe) const SIGNAL_BASE: i32 = 128;
 pub(super) struct Process {
     /// `None` once the command has exited.
     group: Option<Pid>,
-    _watched: Watched,
+    _watched: WatchedProcessGroup,
     exit_code: JoinHandle<io::Result<i32>>,
 }
 
@@ -32,7 +32,7 @@ impl Process {
         let pid = Pid::from_child(&command.process_group(0).spawn()?);
         Ok(Self {
             group: Some(pid),
-            _watched: Watched::new(pid),
+            _watched: WatchedProcessGroup::new(pid),
             exit_code: spawn_blocking(move || wait_for_exit(pid)),
         })
     }

@@ -1,7 +1,8 @@
 //! The queue of fetched messages. It decides which may start, and up to which offset each partition can be committed.
 //!
-//! With `--jobs`, a message can overtake earlier ones that wait for their key. A commit cannot express such a hole, so
-//! a partition is released only after every message before the last started one has run.
+//! With `--jobs`, a message can overtake earlier messages that wait for a running command with the same key. A
+//! committed offset cannot express such a gap. So a revoked partition is released only after every message before the
+//! last started one has run.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use sorted::{SortedMap, SortedSet};
 use wire::cursor::placeholder::is_unresolved;
 
 type Message = RecordAnswer<'static>;
-/// The topic if several are read, whether the key is UTF-8 rather than base64, and its text.
+/// Identifies a message key: the topic (if several are read), whether the key is UTF-8 rather than base64, and its text.
 type Key = (Option<String>, bool, String);
 
 #[derive(Debug, Default)]
@@ -76,10 +77,14 @@ impl Queue {
         messages: Vec<(PartitionId, Message)>,
         up_to: &Positions,
     ) -> usize {
-        let places = up_to.iter().filter(|(_, at)| !is_unresolved(*at));
-        let places: SortedMap<_, _> = places.map(|(id, at)| (id, at.get())).collect();
+        let places: SortedMap<_, _> = up_to
+            .iter()
+            .filter(|(_, at)| !is_unresolved(*at))
+            .map(|(id, at)| (id, at.get()))
+            .collect();
         self.partitions
             .retain(|id, partition| places.contains_key(id) || partition.revoke());
+
         let mut firsts = SortedMap::new();
         for (id, message) in &messages {
             firsts.entry(*id).or_insert(message.offset);
@@ -89,6 +94,7 @@ impl Queue {
             partition.advance(firsts.get(&id).copied(), next);
         }
         self.drop_closed();
+
         let before = self.waiting.len();
         for (id, message) in messages {
             if let Some(partition) = self.partitions.get_mut(&id)
@@ -193,7 +199,8 @@ impl Queue {
         self.waiting.len()
     }
 
-    /// Returns the topics that have at least `min` waiting messages, or `None` unless all messages wait for their keys.
+    /// Returns the topics that have at least `min` waiting messages. Returns `None` unless every waiting message is
+    /// blocked by its key.
     pub(super) fn blocked_topics(&self, min: usize) -> Option<Vec<&str>> {
         let mut counts = SortedMap::<&str, usize>::new();
         for job in &self.waiting {
@@ -208,8 +215,8 @@ impl Queue {
         Some(counts.into_keys().collect())
     }
 
-    /// Returns the position from which the next poll reads. It lists revoked partitions too, so that their new owners
-    /// wait.
+    /// Returns the positions from which the next poll reads. They include revoked partitions that are still held, which
+    /// makes the new owners of those partitions wait.
     pub(super) fn after(&self) -> Option<Positions> {
         self.positions(|partition| partition.fetched)
     }
@@ -228,7 +235,8 @@ impl Queue {
         self.partitions.values().any(Partition::is_handing_over)
     }
 
-    /// Returns whether a partition with uncommitted messages from before its revocation has progress to commit.
+    /// Returns whether there is progress to commit in a partition that is being handed over, which means that it has
+    /// uncommitted messages from before its revocation.
     pub(super) fn has_handover_commit(&self) -> bool {
         let mut partitions = self.partitions.values();
         partitions.any(|it| it.is_handing_over() && it.uncommitted().is_some())
@@ -256,8 +264,9 @@ impl Partition {
     /// Applies a response whose first message is at `first` and whose cursor is at `next`.
     fn advance(&mut self, first: Option<u64>, next: u64) {
         if self.fetched.is_none() {
-            // The response began at the group's commit. Even an empty response must be committed: the records before it
-            // may have been deleted, and the group moves on to a successor topic only from the end.
+            // The response began at the group's committed offset. Even an empty response must be committed: the records
+            // before it may have been deleted, and the group moves on to a successor topic only after it has committed
+            // the end of this one.
             self.open = self.open.split_off(&first.unwrap_or(next));
             self.committed = first.unwrap_or(0);
             self.handover_end = 0;

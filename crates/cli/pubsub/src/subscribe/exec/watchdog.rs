@@ -1,7 +1,7 @@
 //! Kills the running commands when `hark sub` is killed. Otherwise they would run beside their retries on another worker.
 //!
-//! One shell, in a process group of its own, follows their process groups on a pipe. The kernel closes the pipe
-//! however `hark sub` ends.
+//! The watchdog is a shell in its own process group, which reads the commands' process group ids from a pipe. The
+//! kernel closes that pipe no matter how `hark sub` ends, and the shell then kills the process groups.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use parking_lot::Mutex;
 use rustix::process::Pid;
 
-/// A line adds or removes one process group.
+/// The watchdog's shell script. An input line `+ GROUP` adds a process group, and `- GROUP` removes one.
 const SCRIPT: &str = r#"trap '' HUP INT TERM; groups=' '
 while read -r change group; do
     case $change in
@@ -24,9 +24,10 @@ static SHELL: Mutex<Option<Child>> = Mutex::new(None);
 
 /// A process group that is killed if this process ends before the value is dropped.
 #[derive(Debug)]
-pub(super) struct Watched(Pid);
+pub(super) struct WatchedProcessGroup(Pid);
 
-/// Starts the watchdog, unless it runs. Call it before the command, which is then unwatched only for an instant.
+/// Starts the watchdog if it is not running yet. Call this before spawning a command, so that the command is unwatched
+/// only for an instant.
 pub(super) fn start() -> io::Result<()> {
     let mut shell = SHELL.lock();
     if shell.is_none() {
@@ -41,14 +42,14 @@ pub(super) fn start() -> io::Result<()> {
     Ok(())
 }
 
-impl Watched {
+impl WatchedProcessGroup {
     pub(super) fn new(group: Pid) -> Self {
         send('+', group);
         Self(group)
     }
 }
 
-impl Drop for Watched {
+impl Drop for WatchedProcessGroup {
     fn drop(&mut self) {
         send('-', self.0);
     }

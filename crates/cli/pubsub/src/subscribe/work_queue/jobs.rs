@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::post::{Delivery, Poster, Webhook};
 use super::stderr::StderrTail;
-use super::{Source, note_lost, while_leased};
+use super::{QueueSource, note_lost, while_leased};
 use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, check_started, place};
 use crate::subscribe::{ANSWER_TIMEOUT, DRAIN_TIMEOUT, StopEvents, StopReason};
 
@@ -39,7 +39,7 @@ pub(super) enum Action {
 
 #[derive(Debug)]
 struct Runner {
-    source: Source,
+    source: QueueSource,
     handler: Arc<Handler>,
     phase: watch::Sender<Phase>,
     jobs_max: usize,
@@ -64,7 +64,7 @@ struct JobEnd {
 }
 
 pub(super) async fn run(
-    source: Source,
+    source: QueueSource,
     action: Action,
     jobs_max: usize,
     mut stop_events: StopEvents,
@@ -84,11 +84,13 @@ pub(super) async fn run(
         jobs: JoinSet::new(),
         leases: SortedMap::new(),
     };
+
     let end = stop_events.of(runner.follow()).await;
     let limit = tokio::select! {
         () = runner.shut_down() => ANSWER_TIMEOUT,
         () = stop_events.stop.again() => HURRY,
     };
+
     // Terminates the commands that still run.
     runner.jobs.shutdown().await;
     let leases: Vec<_> = runner.leases.into_values().collect();
@@ -106,6 +108,7 @@ impl Runner {
             if self.source.reader.printer.is_done() {
                 return Ok(StopReason::Complete);
             }
+
             let capacity = match &self.handler.action {
                 Action::Exec(_) => self.jobs_max,
                 Action::Post(poster) => poster.capacity(),
@@ -206,7 +209,7 @@ impl Handler {
                 note_lost(&place(&leased.record), &why);
             }
         };
-        // A command outlives a lost lease: its ack counts until the message is delivered again.
+        // A command keeps running after its lease is lost, because its ack still counts until the message is redelivered.
         let outcome = self.verdict(&leased, opened, &is_lease_lost);
         let outcome = while_leased(&self.worker, &lease, report, outcome).await;
         let verdict = outcome.as_ref().unwrap_or(&Verdict::Release);
@@ -265,6 +268,7 @@ impl Handler {
             input,
             attempt: leased.attempt,
         };
+
         // The error output may quote a sealed message, which the nodes must not see.
         let captured = (!is_sealed).then(StderrTail::start).transpose();
         let (tail, stderr) = captured.while_doing("create a pipe")?.unzip();
@@ -275,6 +279,7 @@ impl Handler {
             Some(tail) => tail.finish().await,
             None => String::new(),
         };
+
         check_started(code, &leased.record)?;
         let verdict = verdict_of(code, tail, *self.phase.borrow() != Phase::Running);
         let consequence = match verdict {

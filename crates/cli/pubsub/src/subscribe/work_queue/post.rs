@@ -118,7 +118,8 @@ impl Poster {
         self.breaker.lock().capacity()
     }
 
-    /// Waits for the next change of the breaker. All jobs run on one thread, so none happens between a check and this call.
+    /// Waits for the next change of the breaker. All jobs run on one thread, so no change can be missed between a check
+    /// of the breaker and this call.
     pub(super) async fn changed(&self) {
         self.changes.notified().await;
     }
@@ -143,10 +144,12 @@ impl Poster {
             if turn.is_none() || delivery.is_lease_lost.load(Ordering::Relaxed) {
                 return Ok(Verdict::Release);
             }
+
             let request = self.endpoint.post(&delivery.webhook);
             let Some(reply) = during(delivery.phase, Phase::Draining, request).await else {
                 return Ok(Verdict::Release);
             };
+
             let nack = Verdict::Nack {
                 delay: reply.retry_after,
                 reason: reply.reason.clone(),
@@ -157,6 +160,7 @@ impl Poster {
                 ReplyKind::Gone => return Err(gone(&origin, &reply.reason)),
                 ReplyKind::Fault(kind) => kind,
             };
+
             let is_overdue = kind == FaultKind::Failed
                 && failing_since.get_or_insert_with(Instant::now).elapsed() >= self.max_block;
             let fault = Fault {

@@ -11,24 +11,24 @@ use terminal::stop::HURRY;
 use terminal::text::counted;
 use tokio::time::{Instant, timeout};
 
-use super::{Source, note_lost, while_leased};
+use super::{QueueSource, note_lost, while_leased};
 use crate::subscribe::topic_reader::FLUSH_TIMEOUT;
 use crate::subscribe::{ANSWER_TIMEOUT, StopEvents, StopReason};
 
-/// If a batch is read from a pipe within this time, the next one is twice as large. Otherwise it is one message, so that
-/// a slow reader holds none that other workers could process.
+/// If a batch is read from a pipe within this time, the next batch is twice as large. Otherwise the next batch has one
+/// message, so that a slow reader does not hold messages that other workers could process.
 const FAST_READ: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 struct QueuePrinter {
-    source: Source,
+    source: QueueSource,
     /// The leases of the current batch.
     leases: Vec<Lease>,
-    /// The number of those messages, from the first, that are in the output.
+    /// The number of messages at the start of the current batch that have been printed.
     printed: usize,
 }
 
-pub(super) async fn run(source: Source, mut stop_events: StopEvents) -> Outcome {
+pub(super) async fn run(source: QueueSource, mut stop_events: StopEvents) -> Outcome {
     let mut printer = QueuePrinter {
         source,
         leases: Vec::new(),
@@ -46,6 +46,7 @@ pub(super) async fn run(source: Source, mut stop_events: StopEvents) -> Outcome 
 impl QueuePrinter {
     async fn follow(&mut self) -> Outcome<StopReason> {
         self.source.connect().await?;
+
         let is_pipe = self.source.reader.stdout.is_pipe();
         let mut batch = if is_pipe { 1 } else { POLL_RECORDS_DEFAULT };
         while !self.source.reader.printer.is_done() {
@@ -53,6 +54,7 @@ impl QueuePrinter {
                 break;
             };
             self.leases = records.iter().map(Lease::from).collect();
+
             let reader = &mut self.source.reader;
             let begun = Instant::now();
             for leased in &records {
@@ -64,12 +66,15 @@ impl QueuePrinter {
                 }
                 self.printed += 1;
             }
+
             let read = async {
                 reader.queue_output().await?;
                 reader.stdout.taken().await
             };
-            // The acknowledgement reports lost leases.
+            // Lost leases are ignored here, because the acknowledgement reports them.
             while_leased(&self.source.worker, &self.leases, drop, read).await?;
+
+            // The batch grows while the pipe is read quickly. A slow reader gets one message at a time.
             if is_pipe {
                 batch = if begun.elapsed() <= FAST_READ {
                     (2 * records.len()).clamp(1, POLL_RECORDS_DEFAULT)

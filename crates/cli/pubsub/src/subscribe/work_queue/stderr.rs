@@ -1,4 +1,4 @@
-//! Passes on a command's standard error, and keeps its end as the reason of a failure.
+//! Forwards a command's standard error, and keeps its last bytes as the reason for a failure.
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use model::limits::REASON_BYTES_MAX;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Leaves room for the exit code in a reason.
+/// The number of bytes that are kept. It leaves room for the exit code within the size limit of a reason.
 const TAIL_BYTES: usize = REASON_BYTES_MAX - 32;
 /// The wait for the end of the output. A process that the command left in the background may keep the pipe open.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -16,7 +16,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct StderrTail(watch::Receiver<Vec<u8>>);
 
 impl StderrTail {
-    /// Also returns the end of the pipe that the command writes to.
+    /// Starts forwarding. Also returns the write end of the pipe, which becomes the command's standard error.
     pub(super) fn start() -> io::Result<(Self, PipeWriter)> {
         let (from, to) = io::pipe()?;
         let (sender, tail) = watch::channel(Vec::new());
@@ -48,7 +48,7 @@ fn copy(mut from: PipeReader, tail: &watch::Sender<Vec<u8>>) {
     }
 }
 
-/// Decodes a tail, which may begin within a character and grow by replacement characters.
+/// Decodes the kept bytes. They may begin in the middle of a character, and replacement characters may make the text longer.
 fn text(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let start = text.ceil_char_boundary(text.len().saturating_sub(TAIL_BYTES));

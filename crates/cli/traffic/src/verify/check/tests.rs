@@ -17,8 +17,10 @@ struct Topic {
 fn received(
     shape: &MessageTemplate,
     key: &str,
-    (series, number): (Series, u64),
-    (partition, offset): (u32, u64),
+    series: Series,
+    number: u64,
+    partition: u32,
+    offset: u64,
 ) -> RecordAnswer<'static> {
     let message = Message {
         series,
@@ -54,7 +56,7 @@ impl Topic {
                 let number = next.entry(series).or_default();
                 let offset = &mut ends[partition as usize];
                 written.acknowledge(series, *number, 1, *offset);
-                let record = received(&shape, &key, (series, *number), (partition, *offset));
+                let record = received(&shape, &key, series, *number, partition, *offset);
                 records.push(record);
                 *number += 1;
                 *offset += 1;
@@ -202,7 +204,7 @@ fn only_acknowledged_or_previously_read_messages_must_exist() {
 
 #[test]
 fn gaps_fill_in_any_order_and_are_bounded() {
-    let mut track = Track::default();
+    let mut track = SeriesProgress::default();
     assert_eq!(track.meet(0), Order::Forward);
     assert_eq!(track.meet(10), Order::Forward);
     for number in [5, 1, 9, 2, 3, 4, 8, 7, 6] {
@@ -217,7 +219,7 @@ fn gaps_fill_in_any_order_and_are_bounded() {
     let series = topic.say(0).series;
     let key = topic.records[0].key.as_deref().unwrap();
     for number in (0..10 * GAPS_MAX as u64).map(|number| 2 * number) {
-        let record = received(&topic.shape, key, (series, number), (series.partition, 0));
+        let record = received(&topic.shape, key, series, number, series.partition, 0);
         check.take(&record, &mut findings);
     }
     assert_eq!(check.tracks[&series].gaps.len(), GAPS_MAX);
@@ -274,7 +276,7 @@ fn gossip_topics_are_ordered_per_origin_log_only() {
         let mut check = ReadChecker::new(&shape, ReaderKind::Live).of_logs();
         let mut findings = Findings::default();
         for &(log, number) in come {
-            let record = received(&shape, "k", (series, number), (log, number));
+            let record = received(&shape, "k", series, number, log, number);
             let read = check.take(&record, &mut findings).unwrap();
             assert_eq!((read.series, read.number, read.micros), (series, number, 0));
         }

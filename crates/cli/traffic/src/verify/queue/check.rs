@@ -2,7 +2,8 @@
 //!
 //! A lease is *live* from the response of its take until its worker sends an ack, a nack or a rejection, or until its
 //! duration has passed since the take or the last confirmed extension was sent. The queue starts its timer later than
-//! that, so a live lease is certainly valid. A lease that arrives expired follows only the events before its take.
+//! that, so a live lease is certainly valid. If a lease has already expired when it arrives, the checker assumes only
+//! that it was granted after the events that preceded its take request.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub(super) struct QueueChecker {
     newest: SortedMap<String, (JobId, Duration)>,
 }
 
-/// A key belongs to one series, so the jobs of a key are ordered by number.
+/// Identifies a job. All jobs with the same key belong to one series, so `number` gives their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct JobId {
     pub series: Series,
@@ -71,7 +72,7 @@ impl QueueChecker {
         !self.jobs.get(&job).is_some_and(|it| it.is_delivered)
     }
 
-    /// Records a delivery, and returns the promises that it breaks.
+    /// Records a delivery, and returns the guarantees that it violates.
     pub(super) fn on_delivery(&mut self, lease: &Lease, take: RoundTrip) -> Vec<Problem> {
         let history = self.job(lease.job);
         history.is_delivered = true;
@@ -130,7 +131,7 @@ impl QueueChecker {
             .collect()
     }
 
-    /// Checks that a job does not follow a later one of its key, in its first attempt or in any other.
+    /// Checks that a job is not delivered after a later job with the same key. This applies to redeliveries too.
     fn check_order(&mut self, lease: &Lease, take: RoundTrip) -> Option<Problem> {
         let delivery = (lease.job, take.received);
         let newest = self.newest.entry(lease.key.clone()?).or_insert(delivery);

@@ -55,7 +55,7 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
             for answer in [Extend, Nack, GiveBack, Reject] {
                 worker.answer(answer).await?;
             }
-            // The other acks travel with the take.
+            // Half of the time, acks get a request of their own. Otherwise they are sent with the next take.
             if random().is_multiple_of(2) {
                 worker.answer(Answer::Ack).await?;
             }
@@ -79,10 +79,12 @@ impl Worker<'_> {
             ack: acks.iter().map(|it| it.text.clone()).collect(),
             ..TakeRequest::default()
         });
+
         let (taken, trip) = match self.send::<TakeAnswer<'static>>(request).await {
             Ok(response) => response,
             Err(error) => return self.retry(Answer::Ack, acks, error).await,
         };
+
         self.on_results(Answer::Ack, &acks, &taken.results, trip);
         for gap in &taken.gaps {
             self.queue.run.state.borrow_mut().remark_gap(gap);
@@ -111,12 +113,14 @@ impl Worker<'_> {
             findings.note(Problem::Corrupted, place, ReaderKind::AtEnd);
             return None;
         };
+
         let lease = Lease {
             job: JobId::of(&message),
             key: record.key.as_deref().map(str::to_owned),
             text: leased.lease.clone(),
             duration: Duration::from_millis(leased.lease_ms),
         };
+
         let mut checker = queue.checker.borrow_mut();
         if checker.is_new(lease.job) {
             let time = take.received.saturating_sub(traffic.after(message.micros));
@@ -126,6 +130,7 @@ impl Worker<'_> {
             queue.report(problem, lease.job);
         }
         queue.run.state.borrow_mut().counts.delivered += 1;
+
         if let Some(last) = queue.last_delivery.replace(Some(Instant::now()))
             && last < traffic.ends.get()
         {
@@ -176,7 +181,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Returns true if the queue has refused all leases. A fallback coordinator of a gossip topic forgets its own.
+    /// Returns true if the queue has refused all leases of a request. On a gossip topic that includes an unknown group,
+    /// because a fallback coordinator forgets the leases that it has granted.
     fn is_refusal(&self, error: &CallError) -> bool {
         match error.code() {
             Some(ErrorCode::LeaseLost | ErrorCode::InvalidLease) => true,
@@ -194,7 +200,8 @@ impl Worker<'_> {
         let leases: Vec<Lease> = due.map(|it| it.2).collect();
         let mut checker = self.queue.checker.borrow_mut();
         for lease in leases.iter().filter(|_| answer != Answer::Extend) {
-            // A confirmed extension would make the lease live again for the checker.
+            // Cancel any planned extension of this lease. Its confirmation would make the checker regard the lease as
+            // live again.
             self.agenda.retain(|it| it.2.text != lease.text);
             checker.release(lease);
             if answer == Answer::Reject {

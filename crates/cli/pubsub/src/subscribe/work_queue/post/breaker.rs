@@ -1,7 +1,9 @@
-//! A circuit breaker with slow start. It decides which job may send a request, and tells a failing job from an outage.
+//! A circuit breaker with slow start. It decides which job may send a request, and distinguishes a failing job from an
+//! outage of the endpoint.
 //!
-//! After a fault, all requests pause. One job at a time then probes the endpoint, the one with the fewest faults first. So
-//! if a job causes the faults itself, another gets through, and that is the evidence on which it is charged attempts.
+//! After a fault, all requests pause. One job at a time then probes the endpoint, starting with the job that has the
+//! fewest faults. If one job causes the faults itself, another job's request succeeds. That is the evidence on which
+//! the failing job is *charged*: its failure counts as one of its message's attempts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,9 +15,9 @@ const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The longest wait of a job that is rate limited while others get through.
 const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The number of failing jobs that the worker looks past for one that gets through.
+/// The maximum number of extra jobs that the worker takes, one for each failing job, to find a job that succeeds.
 const SUSPECTS_MAX: usize = 32;
-/// The strikes at which a job is charged. A single one is common at the start of an outage.
+/// The number of strikes at which a job is charged an attempt. A single strike is common at the start of an outage.
 const STRIKES_MAX: u32 = 2;
 const CHARGED_IDS_MAX: usize = 256;
 
@@ -45,8 +47,9 @@ pub(super) struct Ticket(u64);
 pub(super) struct Fault {
     pub(super) kind: FaultKind,
     pub(super) retry_after: Option<Duration>,
-    /// Replaces the evidence of other jobs, which cannot be tried while they wait behind this one's key. Such a job looks
-    /// like an outage, so only the user can set a limit.
+    /// True if the job has blocked later messages of its key for longer than the user allows. The job is then charged
+    /// without the evidence of another job's success, because the blocked messages cannot be tried. Such a job cannot
+    /// be distinguished from an outage, so only the user can set this limit.
     pub(super) has_blocked_too_long: bool,
 }
 
@@ -86,7 +89,7 @@ struct Job {
     faults: u32,
     /// The value of `responses` at the job's first fault. The job is a suspect from then on.
     suspect_since: Option<u64>,
-    /// The faults that this job alone has had after another got through.
+    /// The number of times that this job was the only one to fail, after another job had succeeded.
     strikes: u32,
 }
 
@@ -114,7 +117,7 @@ impl Breaker {
         }
     }
 
-    /// Returns the number of jobs that the worker should hold. Each suspect makes room for another job.
+    /// Returns the number of jobs that the worker should hold. Each suspect (a job that has had a fault) allows one more.
     pub(super) fn capacity(&self) -> usize {
         let suspects = self.jobs.iter().filter(|it| it.suspect_since.is_some());
         self.window + suspects.count().min(SUSPECTS_MAX)
@@ -151,7 +154,8 @@ impl Breaker {
         if now < self.paused_until || sending.count() >= self.window {
             return false;
         }
-        // Suspects of earlier outages make bad probes. They get their turn while the endpoint is up.
+        // During an outage, suspects of earlier outages come last, because they may fail for reasons of their own. They
+        // get their turn while the endpoint is up.
         let is_down = self.is_down;
         let rank = |it: &&mut Job| (it.faults, is_down && it.suspect_since.is_some());
         let is_ready = |it: &&mut Job| it.state == JobState::Waiting && it.not_before <= now;
@@ -170,7 +174,7 @@ impl Breaker {
     /// Records a response that is not a fault. Returns true if it ends an outage.
     pub(super) fn on_response(&mut self, ticket: Ticket) -> bool {
         let is_probe = |it: &Job| it.ticket == ticket && it.state == JobState::Probing;
-        // A request from before the outage proves nothing.
+        // Only a probe can end an outage. A response to a request from before the outage does not show a recovery.
         if self.is_down && !self.jobs.iter().any(is_probe) {
             return false;
         }
@@ -186,23 +190,27 @@ impl Breaker {
         let Some(job) = self.jobs.iter_mut().find(|it| it.ticket == ticket) else {
             return Decision::Retry(Duration::ZERO);
         };
+
         let is_probe = std::mem::replace(&mut job.state, JobState::Waiting) == JobState::Probing;
         let have_others_passed = job.suspect_since.is_some_and(|it| it < self.responses);
         let is_rate_limited = fault.kind == FaultKind::RateLimited;
         if is_rate_limited && have_others_passed {
             job.not_before = now + job.backoff.next_delay();
         }
-        // A job that runs into a rate limit keeps its place for the first probe. Newer jobs would starve it otherwise.
-        if fault.kind == FaultKind::Failed || is_rate_limited && is_probe {
+
+        // A rate limit counts against a job only if its request was a probe. So a job that runs into a rate limit keeps
+        // its place for the first probe. Newer jobs would starve it otherwise.
+        if fault.kind == FaultKind::Failed || (is_rate_limited && is_probe) {
             job.faults += 1;
             job.suspect_since.get_or_insert(self.responses);
         }
+
         if fault.kind == FaultKind::Failed && self.failing.add(&job.id) {
             job.strikes += u32::from(have_others_passed);
-            if job.strikes >= STRIKES_MAX
+            let is_job_at_fault = job.strikes >= STRIKES_MAX
                 || fault.has_blocked_too_long
-                || self.charged.contains(&job.id)
-            {
+                || self.charged.contains(&job.id);
+            if is_job_at_fault {
                 self.charged.retain(|it| *it != job.id);
                 self.charged.truncate(CHARGED_IDS_MAX - 1);
                 self.charged.push_front(job.id.clone());
@@ -210,6 +218,7 @@ impl Breaker {
                 return Decision::CountAttempt;
             }
         }
+
         // The requests that were in flight at the start of an outage count as one fault.
         let pause = if is_probe || !self.is_down {
             self.backoff.next_delay()

@@ -23,14 +23,14 @@ use tokio::time::timeout;
 use super::breaker::FaultKind;
 use crate::webhook_secrets::WebhookSecrets;
 
-/// The headers of a record that its request gets. Others could change the request's framing or forge a login.
+/// The record headers that are forwarded as HTTP headers. Others could change the request's framing or forge a login.
 const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
 const ID_BYTES: usize = 16;
-/// The wait for the start of a response's body. The status has decided the outcome already.
+/// The timeout for reading the start of a response's body. It is short, because the status already decides the outcome.
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// The receiver of the webhooks. Its HTTP client has none of the logins and certificates for Hark.
+/// The receiver of the webhooks. Its HTTP client does not use the credentials and certificates that are meant for Hark.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     http: reqwest::Client,
@@ -46,7 +46,7 @@ pub(in crate::subscribe::work_queue) struct Webhook {
     pub(super) id: String,
     headers: HeaderMap,
     body: Bytes,
-    /// True if the body was sealed. The response may quote it, so the nodes must not see that.
+    /// True if the message was sealed. The response may quote the decrypted body, so it must not be passed on to the nodes.
     is_confidential: bool,
 }
 
@@ -92,7 +92,8 @@ impl Endpoint {
                 .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
                 .redirect(Policy::none())
                 .pool_max_idle_per_host(idle_max)
-                // Expires first, so that an unreachable host is not mistaken for a slow job.
+                // The connect timeout expires before the request timeout, so that an unreachable host is not mistaken
+                // for a slow job.
                 .connect_timeout(limit / 2)
                 .timeout(limit);
             builder.build().while_doing("create an HTTP client")
@@ -112,7 +113,8 @@ impl Endpoint {
 
     pub(super) async fn post(&self, webhook: &Webhook) -> Reply {
         let mut outcome = self.request(&self.http, webhook).send().await;
-        // A server may close a connection just as it is reused, which says nothing about the server or the job.
+        // Retry once on a new connection. A server may close a pooled connection just as it is reused, which is not a
+        // fault of the endpoint or the job.
         if outcome
             .as_ref()
             .is_err_and(|it| !it.is_connect() && !it.is_timeout())
@@ -174,7 +176,8 @@ impl Webhook {
     }
 }
 
-/// Derives the id from the record alone, so that all workers, both sides of a network partition and a redrive agree.
+/// Derives the webhook id from the record alone, so that it is the same on all workers, on both sides of a network
+/// partition, and after a redrive.
 ///
 /// Offsets repeat after a topic is recreated or changes its partitions, so the hash includes the time and the contents.
 fn webhook_id(topic: &str, record: &RecordAnswer<'_>) -> String {
@@ -209,24 +212,26 @@ fn guess_type(body: &[u8]) -> &'static str {
 impl Reply {
     async fn of_response(mut response: Response, is_confidential: bool) -> Self {
         let status = response.status().as_u16();
-        let mut start = Vec::new();
+        let mut body_start = Vec::new();
         let read = async {
-            while start.len() < REASON_BYTES_MAX
+            while body_start.len() < REASON_BYTES_MAX
                 && let Ok(Some(chunk)) = response.chunk().await
             {
-                start.extend(chunk.iter().take(REASON_BYTES_MAX - start.len()));
+                body_start.extend(chunk.iter().take(REASON_BYTES_MAX - body_start.len()));
             }
         };
         let _ = timeout(BODY_TIMEOUT, read).await;
-        let text = joined(String::from_utf8_lossy(&start).split_whitespace(), " ");
+
+        let text = joined(String::from_utf8_lossy(&body_start).split_whitespace(), " ");
         let delay = retry_after(response.headers()).filter(|it| !it.is_zero());
         let mut reason = match status {
             300..=399 => format!("status {status}: redirects are not followed"),
             _ if is_confidential || text.is_empty() => format!("status {status}"),
             _ => format!("status {status}: {text}"),
         };
-        // A node would cut out the middle instead.
+        // Truncate the end here, because a node shortens a long reason by cutting out its middle.
         reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+
         Self {
             kind: match status {
                 200..=299 => ReplyKind::Accepted,
