@@ -88,6 +88,7 @@ pub(crate) fn queue(group: &GroupDescription) -> Option<Queue> {
     let queue = group.queue.as_ref()?;
     let settings = &queue.settings;
     let totals = &queue.totals;
+
     Some(Queue {
         topic: fields::label(queue.topic.as_ref()),
         config: Some(QueueConfig {

@@ -16,6 +16,7 @@ pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusRespon
     let names = monitor.node_names();
     let nodes = cluster.nodes.into_iter().map(|it| node(it, &names));
     let texts = |topics: &[TopicName]| topics.iter().map(TopicName::to_string).collect();
+
     Ok(StatusResponse {
         node: door.name().to_owned(),
         id: fields::node(status.node),

@@ -89,6 +89,7 @@ pub(crate) async fn configure(
             return Err(GrpcError::request(why));
         }
     }
+
     let mut changes = Reconfiguration {
         partitions: request.partitions,
         copies: ReplicationChanges {
@@ -106,6 +107,7 @@ pub(crate) async fn configure(
     for field in &request.reset {
         reset(&mut changes, field)?;
     }
+
     let changed = door.client().reconfigure(&name, changes).await?;
     Ok(topic(door, &changed))
 }
@@ -181,6 +183,7 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         retention_policy: word(RETENTION_POLICY, topic.deletes_consumed),
         stamp: word(STAMP, topic.stamps_publisher),
     };
+
     let effective = TopicConfig {
         retention_ms: effective.retention.map(millis),
         retention_bytes: effective.retention_bytes,
@@ -189,6 +192,7 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         min_isr: topic.effective_in_sync_min().map(u32::from),
         ..config.clone()
     };
+
     Topic {
         name: topic.name.to_string(),
         id: topic.id.to_string(),

@@ -81,7 +81,7 @@ pub(crate) fn preferred_node(
         (Some(_), Some(_)) => Err(GrpcError::request(
             "give 'prefer' or 'prefer_name', not both",
         )),
-        // The prefix keeps a number from being read as a name.
+        // The `0b` prefix marks the text as a node id in binary, so that it cannot be mistaken for a node name.
         (id, None) => Ok(door.resolve_replica(id.map(|id| format!("0b{id:b}")))?),
         (None, Some(name)) => Ok(door.resolve_replica(Some(name))?),
     }

@@ -54,7 +54,8 @@ pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, GrpcError>
     M::decode(bytes).map_err(GrpcError::malformed)
 }
 
-/// Like [`decode`], and also limits the fields of the messages that the fields with these `numbers` hold.
+/// Like [`decode`], but also limits the total number of fields in nested messages. `numbers` are the field numbers of those
+/// messages.
 pub(crate) fn decode_nested<M: Message + Default>(
     bytes: Bytes,
     numbers: &[u32],

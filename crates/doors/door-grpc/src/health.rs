@@ -13,7 +13,7 @@ use crate::frames::encode;
 use crate::incoming::Payload;
 use crate::outgoing::{HEARTBEAT, Outgoing};
 
-/// Small, because unauthenticated clients can send a request and keep the call open.
+/// The maximum size of a request. It is small, because unauthenticated clients can send a request and keep the call open.
 const REQUEST_BYTES_MAX: usize = 1024;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

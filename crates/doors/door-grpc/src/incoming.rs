@@ -188,12 +188,14 @@ impl Incoming<'_> {
         let mut taken = Messages::default();
         let mut received = 0;
         let mut size = 0;
+
         while taken.all.len() < count && (size < bytes || taken.all.is_empty()) {
             let frame = match frames::split(&mut self.buffer, self.limit) {
                 Ok(Some(frame)) => frame,
                 Err(refusal) if taken.all.is_empty() => return Err(refusal),
                 Ok(None) | Err(_) => break,
             };
+
             received += PREFIX_BYTES + frame.bytes.len();
             let message = if frame.is_compressed {
                 match Box::pin(self.expand(frame.bytes, &mut taken.memory)).await {
@@ -206,6 +208,7 @@ impl Incoming<'_> {
             size += message.len();
             taken.all.push(message);
         }
+
         if received > 0 {
             taken.memory.add(self.reader.serve(received));
         }

@@ -42,6 +42,7 @@ pub(crate) async fn answer(
 pub(crate) async fn lease(door: &Door, take: LeaseRequest) -> Result<TakeResponse, GrpcError> {
     let group = take.group.clone();
     let taken = door.client().take(take).await?;
+
     let gaps = taken.gaps.into_iter().map(|it| gap(String::new(), it));
     let away = taken.unavailable.into_iter();
     let mut response = TakeResponse {
@@ -50,6 +51,7 @@ pub(crate) async fn lease(door: &Door, take: LeaseRequest) -> Result<TakeRespons
         gaps: gaps.collect(),
         unavailable: away.map(|it| unavailable(None, it)).collect(),
     };
+
     let leases = trim(&mut response);
     if !leases.is_empty() {
         let verdict = Verdict::Nack {
@@ -62,9 +64,10 @@ pub(crate) async fn lease(door: &Door, take: LeaseRequest) -> Result<TakeRespons
             leases,
             verdict,
         };
-        // After a failure, these leases expire.
+        // If giving the records back fails, their leases simply expire.
         let _ = door.client().answer(answer).await;
     }
+
     Ok(response)
 }
 

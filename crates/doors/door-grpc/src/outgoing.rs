@@ -29,8 +29,8 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
 pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 
-/// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure.
-/// Only the call's own task may use it, because a send wakes nothing.
+/// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure. Only the
+/// call's own task may use it, because a send does not wake the task that polls the response body.
 #[derive(Debug)]
 pub struct Outgoing {
     door: Door,
@@ -70,12 +70,14 @@ pub(crate) fn streamed(
         door: door.clone(),
         frames: frames.clone(),
     });
+
     let producer = BodyProducer::new(Box::pin(async move {
         let ended = tokio::select! {
             biased;
             ended = deadline.limit(call) => ended,
             () = frames.closed() => Err(GrpcError::cancelled()),
         };
+
         if let Err(refusal) = &ended {
             refusal.count_if_unauthenticated(&door);
         }
@@ -84,6 +86,7 @@ pub(crate) fn streamed(
             .send(Frame::trailers(trailers(ended.as_ref().err())))
             .await;
     }));
+
     let body = stream::poll_fn(move |_| match sent.try_recv() {
         Ok(frame) => Poll::Ready(Some(Ok::<_, Infallible>(frame))),
         Err(TryRecvError::Empty) => Poll::Pending,

@@ -45,6 +45,7 @@ pub(crate) async fn stream(
     let _slot = door.reader_slot()?;
     let wants_heartbeats = payload.wants_heartbeats;
     let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
+
     let is_logged_in = || door.client().has_all_rights().map(drop);
     let logged_out = door.client().until_denied(is_logged_in);
     let closing = door.listener().closing().map(|()| LimitError::Closing);
@@ -53,6 +54,7 @@ pub(crate) async fn stream(
         closing.map(GrpcError::from).boxed(),
         logged_out.map(GrpcError::from).boxed(),
     ]);
+
     loop {
         let next = async {
             incoming.receive_ahead(1).await;
@@ -67,12 +69,14 @@ pub(crate) async fn stream(
         let Some(messages) = messages else {
             return Ok(());
         };
+
         let mut published = pin!(publish(&door, messages));
         let (responses, denied) = tokio::select! {
             biased;
             done = &mut published => done,
             () = incoming.receive_ahead(ROUND_BYTES) => published.await,
         };
+
         incoming.unless_stalled(outgoing.send(responses)).await?;
         denied.map_or(Ok(()), Err)?;
     }
@@ -132,6 +136,7 @@ pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> 
         Some(Ok(acks)) if acks != Acks::None => acks,
         Some(_) => return Err(GrpcError::request("'acks' is 'all', 'local' or 'copies=N'")),
     };
+
     let negative = || GrpcError::request("a timestamp is not negative: milliseconds since 1970");
     let timestamp = request
         .timestamp
@@ -148,6 +153,7 @@ pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> 
             ));
         }
     };
+
     let headers = request.headers.into_iter().map(|header| Header {
         name: header.name.into(),
         value: header.value,
@@ -160,6 +166,7 @@ pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> 
     };
     let id = (!request.id.is_empty()).then(|| request.id.into());
     broker::set_id(&mut record, id)?;
+
     let partition = request.partition.map(PartitionIndex);
     Ok(Message {
         topic,

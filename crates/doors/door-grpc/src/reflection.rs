@@ -17,7 +17,7 @@ use crate::frames::{decode, encode};
 use crate::incoming::Payload;
 use crate::outgoing::Outgoing;
 
-/// Small, because unauthenticated clients can send requests.
+/// The maximum size of a request. It is small, because unauthenticated clients can send requests.
 const REQUEST_BYTES_MAX: usize = 1024;
 
 /// Responds to requests until the client ends the stream, or leaves a response unread for the body timeout.
@@ -67,6 +67,7 @@ fn respond(request: Option<&ReflectionRequest>) -> ReflectionResponse {
         }),
         None => None,
     };
+
     response.unwrap_or_else(|| {
         ReflectionResponse::ErrorResponse(ErrorResponse {
             error_code: Status::NotFound as i32,

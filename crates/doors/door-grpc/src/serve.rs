@@ -110,6 +110,7 @@ impl Handler for Methods {
         if found.is_none() && !is_grpc(request.headers()) {
             return self.others.handle(request, from);
         }
+
         let label = found.map_or(UNMATCHED, |(path, _)| path);
         // Host and origin need no check: browsers cannot send a valid gRPC request without a CORS preflight.
         if let Err((status, refusal)) = check(request.method(), request.headers()) {
@@ -118,6 +119,7 @@ impl Handler for Methods {
             *response.status_mut() = status;
             return Box::pin(std::future::ready(response));
         }
+
         let door = self.door.clone();
         let calls = Arc::clone(&self.calls);
         let headers = request.headers();
@@ -125,6 +127,7 @@ impl Handler for Methods {
         let agent = user_agent(headers);
         from.activity.set_protocol("grpc");
         let visitor = door.visitor(from, proof, agent, forwarded_for(headers));
+
         Box::pin(async move {
             let answered = match found {
                 Some(&(path, method)) => call(&door, &calls, &visitor, path, method, request).await,
@@ -169,14 +172,16 @@ async fn call(
     } else {
         door.clone()
     };
+
     let (mut parts, body) = request.into_parts();
     let payload = Payload::new(&parts.headers, body)?;
-    // Waiting takes count as streams, so that they leave room on the connection for answers.
+    // A `Take` may wait for minutes, so it counts as a streaming call. That leaves HTTP/2 streams free for `Answer` calls.
     if (matches!(method, Method::Streaming(_)) || path == TAKE)
         && let Some(slot) = parts.extensions.remove::<StreamingSlot>()
     {
         slot.acquire().await?;
     }
+
     match method {
         Method::Unary(run) => {
             let answer = deadline.limit(run(door.clone(), payload)).await;

@@ -32,7 +32,8 @@ const FIRST_RECORDS_MAX: usize = 16;
 /// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;
 
-/// Each item is a partial response. Protocol Buffers joins the lists of concatenated messages.
+/// Encodes each item as a partial response. The parts can be concatenated, because Protocol Buffers merges the repeated fields
+/// of concatenated messages.
 static ENCODING: Encoding = Encoding {
     has_cursors: false,
     write: |to, item, _| {
@@ -44,7 +45,7 @@ static ENCODING: Encoding = Encoding {
             Delivery::Gap(missing) => part.gaps.push(gap(String::new(), *missing)),
             Delivery::Unavailable(_) => {}
         }
-        // A vector always has room.
+        // Encoding fails only if the buffer is full, and a `Vec` grows as needed.
         let _ = part.encode(to);
     },
 };
@@ -62,18 +63,21 @@ pub(crate) async fn subscribe(
         None => alone(&door, request).await?,
     };
     drop(memory);
+
     let may_read = || match &topics {
         TopicSelection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
         TopicSelection::Several(topics) => door.client().check_topics(topics),
     };
     let mut denied = pin!(door.client().until_denied(may_read));
     let mut closing = pin!(door.listener().closing());
+
     // The last response without its records and gaps. It is sent again as the heartbeat.
     let mut previous = SubscribeResponse::default();
     let mut response_due = Instant::now();
     let mut records_max = subscription
         .assignment()
         .map_or(usize::MAX, |_| FIRST_RECORDS_MAX);
+
     loop {
         let is_ready = async {
             let wait = response_due.saturating_duration_since(Instant::now());
@@ -90,6 +94,7 @@ pub(crate) async fn subscribe(
             denied = &mut denied => return Err(denied.into()),
             ready = is_ready => ready?,
         }
+
         let items = subscription
             .pop_encoded(&ENCODING, RESPONSE_BYTES)
             .unwrap_or_default();
@@ -100,9 +105,11 @@ pub(crate) async fn subscribe(
         if !response.records.is_empty() {
             records_max = usize::MAX;
         }
+
         let encoded = frames::encode_after(&items, &response);
         (response.records, response.gaps, response.start) = Default::default();
         previous = response;
+
         tokio::select! {
             biased;
             sent = outgoing.send(encoded) => sent?,
@@ -122,6 +129,7 @@ async fn alone(
     if cursor.is_some() && !request.start.is_empty() {
         return Err(GrpcError::request("give 'cursor' or 'start', not both"));
     }
+
     let filter = door::key_filter(request.key, request.key_prefix, ErrorCode::InvalidRequest)?;
     let last = LastRecords::parse("start", &request.start)?;
     let start = match last {
@@ -135,10 +143,12 @@ async fn alone(
     };
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
+
     let slot = door.reader_slot()?;
     let partitions = partitions(request.partitions)?;
     let read = ReaderTopics::of(&topics, partitions.as_deref());
     let memory = door.reserve_reader(read, None).await?;
+
     let mut subscription = match topics.clone() {
         TopicSelection::One(topic) => {
             let cursor = cursor.map(door::parse_read_cursor).transpose()?;
@@ -164,6 +174,7 @@ async fn alone(
             Subscription::to_topics(door, slot, topics, start, options).await?
         }
     };
+
     subscription.keep_memory(memory);
     subscription.set_filter(filter);
     Ok((topics, subscription))
@@ -192,12 +203,12 @@ async fn member(
     door: &Door,
     request: SubscribeRequest,
 ) -> Result<(TopicSelection, Subscription), GrpcError> {
-    let of_others = [
+    let not_for_groups = [
         ("cursor", !request.cursor.is_empty()),
         ("partitions", !request.partitions.is_empty()),
         ("order", !matches!(request.order.as_str(), "" | "partition")),
     ];
-    if let Some((name, _)) = of_others.iter().find(|(_, is_given)| *is_given) {
+    if let Some((name, _)) = not_for_groups.iter().find(|(_, is_given)| *is_given) {
         let why = format!(
             "a group assigns the partitions and continues at its commits: leave out '{name}'"
         );
@@ -209,6 +220,7 @@ async fn member(
     if request.consumer.is_empty() {
         return Err(GrpcError::request("'group' needs 'consumer'"));
     }
+
     let options = MemberOptions {
         after: None,
         prefer: fields::preferred_node(door, request.prefer, &request.prefer_name)?,
@@ -223,6 +235,7 @@ async fn member(
             "give 'max_uncommitted' or 'commit: false', not both",
         ));
     }
+
     let topics = selection(&request)?;
     let member = MemberSettings {
         options,
@@ -231,6 +244,7 @@ async fn member(
         group: request.group,
         consumer: request.consumer,
     };
+
     let slot = door.reader_slot()?;
     let names = Some((member.group.as_str(), member.consumer.as_str()));
     let read = ReaderTopics::of(&topics, None);
@@ -260,6 +274,7 @@ fn next_response(
         filtered: subscription.is_filtered(),
         ..SubscribeResponse::default()
     };
+
     let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor_entries());
     while room > 0
         && response.records.len() < records_max
@@ -275,12 +290,14 @@ fn next_response(
                 .gaps
                 .push(gap(label(subscription.label()), missing)),
             Delivery::Unavailable(away) => {
-                let away = away.into_iter();
-                let away = away.map(|(topic, it)| unavailable(topic.as_ref(), it));
-                response.unavailable = away.collect();
+                response.unavailable = away
+                    .into_iter()
+                    .map(|(topic, it)| unavailable(topic.as_ref(), it))
+                    .collect();
             }
         }
     }
+
     response.cursor = subscription.cursor_text();
     if let Some(held) = subscription.assignment() {
         response.generation = held.generation;

@@ -11,7 +11,7 @@ use crate::frames;
 use crate::incoming::Payload;
 use crate::publish::{message_of, receipt};
 
-/// The numbers of the request's fields that have lists of their own.
+/// The protobuf field numbers of the request's nested messages that contain lists themselves.
 const MESSAGES_FIELD: u32 = 2;
 const ACK_FIELD: u32 = 4;
 

@@ -1,4 +1,5 @@
-//! The `Work` method: leases messages against the worker's credit, and accepts its answers on the same stream.
+//! The `Work` method: leases messages up to the credit that the worker has granted, and accepts its answers (ack, nack, extend
+//! or reject) on the same stream.
 //!
 //! Answers are applied while a take waits, so neither delays the other. A busy worker sends acks together with new
 //! credit. Those become one take, which costs one call to the coordinator, one write to disk and one response.
@@ -32,7 +33,7 @@ const CONCURRENT_ANSWERS_MAX: usize = 32;
 struct WorkStream {
     door: Door,
     settings: TakeRequest,
-    /// The pattern of the stream's takes.
+    /// The template for the stream's takes.
     take: LeaseRequest,
     /// The unused credit, including that of the take in progress.
     credit: AtomicUsize,
@@ -60,6 +61,7 @@ pub(crate) async fn work(
     let Some(first) = door.unless_closing(incoming.next(1, 0)).await?? else {
         return Ok(());
     };
+
     let settings = settings_of(&frames::decode(
         first.all.first().cloned().unwrap_or_default(),
     )?);
@@ -73,6 +75,7 @@ pub(crate) async fn work(
         last_response: Mutex::new(Some(Instant::now())),
     };
     stream.may_take()?;
+
     // Unlike `select!`, this polls only the parts that were woken. The first part to end cancels the others.
     let mut parts = FuturesUnordered::from_iter([
         stream.receive(first, incoming).boxed(),
@@ -81,7 +84,8 @@ pub(crate) async fn work(
         stream.until_interrupted().boxed(),
     ]);
     let ended = parts.next().await.unwrap_or(Ok(()));
-    // Completes a response that is being sent.
+
+    // Finish a response that is still being sent, so that the stream does not end in the middle of a message.
     tokio::select! {
         biased;
         _ = stream.last_response.lock() => {}
@@ -107,10 +111,12 @@ impl WorkStream {
             if parsed.is_err() {
                 round.credit = 0;
             }
+
             if let Some(response) = self.ack_and_take(&mut round).await {
                 incoming.unless_stalled(self.send(response)).await?;
             }
             self.grant(round.credit);
+
             if !round.answers.is_empty() {
                 let answers = stream::iter(round.answers).map(|it| apply(&self.door, it));
                 let mut responses = answers.run_in_order(CONCURRENT_ANSWERS_MAX).boxed();
@@ -118,6 +124,7 @@ impl WorkStream {
                     incoming.unless_stalled(self.send(response)).await?;
                 }
             }
+
             parsed?;
             drop(memory);
             incoming.receive_ahead(1).await;
@@ -128,8 +135,8 @@ impl WorkStream {
         }
     }
 
-    /// Serves a round of only acks and credit with a take that does not wait, and leaves the unused credit in the round.
-    /// If that take fails, the round is unchanged: repeating an ack is harmless.
+    /// Fast path for a round that has only acks and credit: serves both with one take that does not wait, and leaves the unused
+    /// credit in the round. If that take fails, the round is unchanged, which is safe because repeating an ack is harmless.
     async fn ack_and_take(&self, round: &mut Round) -> Option<WorkResponse> {
         let can_take = round.credit > 0 && self.credit() == 0 && self.outgoing.is_ready();
         let acks = match round.answers.as_slice() {
@@ -153,7 +160,7 @@ impl WorkStream {
         self.credit.load(Ordering::Relaxed)
     }
 
-    /// All parts run in one task, so changes of the credit do not race.
+    /// Adds credit. The load and the store cannot race, because all parts of the stream run in one task.
     fn grant(&self, more: usize) {
         if more > 0 {
             let credit = self.credit().saturating_add(more);
@@ -168,7 +175,8 @@ impl WorkStream {
             while self.credit() == 0 {
                 self.credit_granted.notified().await;
             }
-            // Leases would expire in the send buffer of a worker that does not read.
+            // Take only once the response can be sent. Otherwise leases would expire in the send buffer of a worker that does
+            // not read.
             self.outgoing.ready().await?;
             let take = LeaseRequest {
                 max_records: self.credit(),

@@ -169,6 +169,7 @@ pub(crate) async fn import(
 ) -> Reply {
     let fields = "up to 1000 'users' with 'name' and optionally 'password_hash', up to 1000 'acls', and optionally the flag 'dry_run'";
     let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
+
     let mut import = AccessImport {
         users: Vec::new(),
         rules: request
@@ -185,10 +186,12 @@ pub(crate) async fn import(
     for user in request.users {
         let keys = user
             .password_hash
-            .map(|it| login::mosquitto::parse_hash(&it.0));
-        let keys = keys.transpose().map_err(AccessError::from)?;
+            .map(|it| login::mosquitto::parse_hash(&it.0))
+            .transpose()
+            .map_err(AccessError::from)?;
         import.users.push((user.name, keys));
     }
+
     let outcome = door.client().import_access(&import).await?;
     reply::ok(&ImportAnswer {
         users_added: outcome.users_added,

@@ -11,7 +11,7 @@ use listener_http::BodyReader;
 use model::ErrorCode;
 use model::limits::PEER_ANSWER_BYTES_MAX;
 
-/// `POST /admin/backup`: answers one call.
+/// `POST /admin/backup`: handles one call of the backup protocol.
 pub(crate) async fn call(door: Door, request: Request) -> Reply {
     door.client().check_backup()?;
     let (parts, body) = request.into_parts();
@@ -20,7 +20,8 @@ pub(crate) async fn call(door: Door, request: Request) -> Reply {
         let message = "a call is bytes: send 'content-type: application/octet-stream'";
         return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
     }
-    // A lower limit for publishes must not refuse a batch or a queue that the backup could read.
+    // Use the limit for responses between nodes, not the lower one for publishes. Otherwise a restore could refuse a batch or a
+    // queue that the backup was able to read.
     let (call, _memory) =
         BodyReader::whole(body, coding, door.budget(), PEER_ANSWER_BYTES_MAX).await?;
     let answer = door.client().backup(call).await?;

@@ -39,14 +39,16 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
         }
     };
     let (last, samples) = door.client().history(&subject).await?;
+
     let mut steps = SortedMap::<Timestamp, SampleAnswer>::new();
     if matches!(subject, MetricScope::Topic(_)) {
-        // A topic has no sample of a step without traffic.
+        // A topic has no sample for a step without traffic, so every step starts with zero rates.
         let times = std::iter::successors(Some(last), |it| Some(it.before(HISTORY_STEP)));
         for time in times.take(HISTORY_STEPS) {
             steps.entry(time).or_default().rates = Some(RatesAnswer::default());
         }
     }
+
     for (node, sample) in samples.into_iter().filter(|(_, it)| it.time <= last) {
         let step = steps.entry(sample.time).or_default();
         match sample.figures {
@@ -64,6 +66,7 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
             }
         }
     }
+
     let samples = steps.into_iter().map(|(time, it)| SampleAnswer {
         time: time.as_millis(),
         ..it

@@ -179,23 +179,27 @@ fn totals(page: &mut Page, c: &Counters, memory: &Memory) {
         .value(c.published.bytes);
     page.counter("publishes_failed", "Appends refused or failed")
         .value(c.publishes_failed);
+
     page.counter("records_delivered", "Records handed to readers")
         .value(c.delivered.records);
     page.counter("bytes_delivered", "Bytes of batches handed to readers")
         .value(c.delivered.bytes);
     page.counter("commits", "Group commits acknowledged")
         .value(c.commits);
+
     page.counter("calls_sent", "Calls to other nodes")
         .value(c.calls.sent);
     page.counter("calls_failed", "Calls to other nodes that failed")
         .value(c.calls.failed);
     page.counter("calls_answered", "Calls of other nodes that were answered")
         .value(c.calls.answered);
+
     let help = "Bytes of gossiped messages received from other nodes";
     page.counter("bytes_copied", help).value(c.bytes_copied);
     let help = "Bytes of gossiped messages received more than once";
     page.counter("bytes_copied_again", help)
         .value(c.bytes_copied_again);
+
     let help = "Answers whose slow clients lost their memory to others";
     page.counter("http_answers_read_again", help)
         .value(memory.answers.taken_back());
@@ -206,12 +210,14 @@ fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
         .value(c.polls_waiting);
     page.gauge("bytes_in_flight", "Bytes accepted, not yet acknowledged")
         .value(c.bytes_in_flight);
+
     let help = "Bytes of bodies that are being read and served";
     page.gauge("http_body_bytes", help)
         .value(memory.requests.bytes());
     let help = "Bytes of answers that clients have not taken yet";
     page.gauge("http_answer_bytes", help)
         .value(memory.answers.bytes());
+
     page.gauge("topics", "Topics that users created, in the cluster")
         .value(status.topics);
     page.gauge("partitions", "Partitions of users' topics, in the cluster")
@@ -225,14 +231,17 @@ fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
     let help = "Partitions of users' topics whose nodes are down, in the cluster";
     page.gauge("partitions_unavailable", help)
         .value(status.partitions.unavailable);
+
     page.gauge("groups", "Groups that this node coordinates")
         .value(status.groups);
+
     let help = "Messages of gossip topics that this node has accepted and no other node has yet";
     page.gauge("unsent_messages", help)
         .value(status.unsent_messages);
     let help = "Acknowledged messages that were deleted before any other node had them";
     page.counter("discarded_messages", help)
         .value(status.discarded_messages);
+
     page.gauge("uptime_seconds", "Seconds since the start")
         .value(status.uptime.as_secs());
     page.gauge("store_ok", "Whether appends are taken")

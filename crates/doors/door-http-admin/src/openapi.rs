@@ -39,6 +39,7 @@ fn document() -> Value {
             paths[operation.path][operation.method.to_lowercase()] = operation.json;
         }
     }
+
     let error = json!({"application/json": {"schema": schemas::reference::<ErrorAnswer>()}});
     json!({
         "openapi": "3.1.0",
@@ -72,6 +73,7 @@ fn render(key: &str, value: &Value, depth: usize) -> String {
         4 => matches!(key, "parameters" | "responses" | "properties" | "oneOf"),
         _ => false,
     };
+
     let (open, close, entries): (_, _, Vec<String>) = match value {
         Value::Object(object) => {
             let mut entries = Vec::from_iter(object);
@@ -88,6 +90,7 @@ fn render(key: &str, value: &Value, depth: usize) -> String {
         }
         scalar => return scalar.to_string(),
     };
+
     if !is_expanded || entries.is_empty() {
         return format!("{open}{}{close}", entries.join(", "));
     }

@@ -16,7 +16,7 @@ use quota::{BudgetUsage, Quota, Quotas, Tenant, UNLIMITED};
 use serde::Deserialize;
 
 const USERS_MAX: usize = 100;
-/// The weight of an object beside its memory, by which users are ranked.
+/// The bytes that each counted object, such as a connection or a topic, adds to a user's memory when users are ranked.
 const OBJECT_BYTES: usize = 4096;
 
 #[derive(Debug, Deserialize)]
@@ -68,6 +68,7 @@ pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply 
     let topics_of = |tenant: &Tenant| tenant.name().and_then(|it| topics.get(it).copied());
     let mut tenants = monitor.active_tenants();
     tenants.retain(|it| it.name().is_some_and(is_wanted));
+
     // Topics are counted in the catalog, so their creator need not be active.
     let mut creators = Vec::from_iter(topics.iter().filter(|it| *it.1 > 0 && is_wanted(it.0)));
     creators.sort_by_key(|it| Reverse(*it.1));
@@ -77,6 +78,7 @@ pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply 
             tenants.push(creator);
         }
     }
+
     tenants.sort_by_cached_key(|it| {
         let objects: usize = Quota::ALL.into_iter().map(|quota| it.count(quota)).sum();
         Reverse(memory_of(it) + OBJECT_BYTES * (objects + topics_of(it).unwrap_or(0)))
@@ -85,6 +87,7 @@ pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply 
         .iter()
         .take(USERS_MAX)
         .map(|it| user_usage(it, topics_of(it)));
+
     reply::ok(&QuotaUsageAnswer {
         budgets: door.budgets(&monitor).iter().map(budget).collect(),
         users: users.collect(),

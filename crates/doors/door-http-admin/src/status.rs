@@ -33,10 +33,12 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         Health::Failed(why) => Some(why.clone()),
         Health::Ok | Health::Full => status.stranded,
     };
+
     let options = door.options();
     let shown = |dir: &Option<PathBuf>| dir.as_ref().map(|it| it.display().to_string());
     let tls = door.listener().tls();
     let certificate_expires = tls.and_then(|tls| tls.server.report().expires());
+
     reply::ok(&StatusAnswer {
         unsent_messages: status.unsent_messages,
         discarded_messages: status.discarded_messages,

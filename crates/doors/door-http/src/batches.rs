@@ -76,12 +76,14 @@ pub(crate) async fn append(
     }
     let may_redirect = !parts.headers.contains_key(NO_REDIRECT_HEADER);
     drop(parts);
+
     let id = query.topic_id.as_deref().map(topic_id).transpose()?;
     let limit = door.limits().body_bytes_max.min(BATCH_BYTES_MAX);
     let (bytes, _memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let batch = Batch::parse_of_client(bytes, door.client().now());
     let (batch, copies) = checked(&door, batch.map_err(PublishError::from)?).await?;
     door.client().check_failed_copies(&topic, &copies).await?;
+
     let records = batch.header().record_count;
     let partition = PartitionIndex(query.partition);
     let acks = query.acks.into();
@@ -93,6 +95,7 @@ pub(crate) async fn append(
         .client()
         .append(&topic, expected, partition, batch, acks)
         .await;
+
     if matches!(
         (&appended, expected),
         (Err(PublishError::Superseded), ExpectedTopic::Exactly(_))
@@ -102,6 +105,7 @@ pub(crate) async fn append(
         );
         return Err(HttpError::new(ErrorCode::TopicChanged, message));
     }
+
     match appended? {
         Some(receipt) => {
             let partitions = id.and_then(|id| door.client().grown_partitions(&topic, id));

@@ -105,6 +105,7 @@ pub(crate) fn request(
     if query.max == Some(0) {
         return Err(HttpError::invalid_query("'max' is at least 1"));
     }
+
     let max_records = query.max.unwrap_or(BROWSE_RECORDS_DEFAULT);
     let fields = query.search_in.as_deref().map(search_fields).transpose()?;
     Ok(BrowseRequest {
@@ -143,6 +144,7 @@ fn start(query: &BrowseQuery, now: Timestamp) -> Result<BrowseCursor, HttpError>
         Order::Newest => BrowseKind::Newest,
         Order::Oldest => BrowseKind::Oldest,
     });
+
     match (&query.from, &query.cursor, &query.since) {
         (None, None, None) if kind == Some(BrowseKind::Oldest) => {
             Ok(BrowseCursor::new(BrowseKind::Oldest, StartAt::Earliest))
@@ -158,13 +160,12 @@ fn start(query: &BrowseQuery, now: Timestamp) -> Result<BrowseCursor, HttpError>
         }
         (None, Some(text), None) => {
             let cursor = parse_cursor(text, "cursor", "next", |it| it != BrowseKind::Head)?;
-            if kind.is_none_or(|kind| kind == cursor.kind) {
-                Ok(cursor)
-            } else {
-                Err(HttpError::invalid_query(
+            if kind.is_some_and(|kind| kind != cursor.kind) {
+                return Err(HttpError::invalid_query(
                     "this cursor belongs to the other 'order'",
-                ))
+                ));
             }
+            Ok(cursor)
         }
         (None, None, Some(_)) if kind == Some(BrowseKind::Oldest) => Err(HttpError::invalid_query(
             "'since' returns the newest records first: leave out 'order'",

@@ -29,7 +29,8 @@ pub(crate) fn respond(request: &Parts) -> Option<Response> {
     Some(refusal.into_response())
 }
 
-/// Java's `HttpURLConnection` accepts `text/html` by default, but is a program and gets the text.
+/// Returns true if the request asks for an HTML page. Java's `HttpURLConnection` accepts `text/html` by default, but is not a
+/// browser, so it gets the plain-text index.
 fn wants_a_page(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|it| it.to_str().ok());
     text(header::ACCEPT).is_some_and(|accept| accept.contains("text/html"))

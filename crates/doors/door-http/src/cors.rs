@@ -60,8 +60,9 @@ pub(crate) fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
     allowed.iter().any(|it| it.matches(origin))
 }
 
-/// Returns whether the page has the origin of the request's URL. A proxy may have replaced `Host`, so the browser's own
-/// statement counts too. Pages cannot set that header, and a rebound host name without TLS does not get it.
+/// Returns whether the page has the same origin as the request's URL. A proxy may have replaced `Host`, so the browser's
+/// `Sec-Fetch-Site: same-origin` counts too. Pages cannot set that header, and after DNS rebinding a browser does not send it
+/// without TLS.
 fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
     let site = headers.get("sec-fetch-site");
     site.is_some_and(|it| it == "same-origin") || is_origin_of(origin, headers.get(header::HOST))

@@ -12,7 +12,7 @@ use model::{ErrorClass, ErrorCode};
 const PASSWORD_CHALLENGE: &str = r#"Basic realm="hark", charset="UTF-8""#;
 pub(crate) const TOKEN_CHALLENGE: &str = r#"Bearer realm="hark""#;
 
-/// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler reserves its size.
+/// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler has room for an error.
 #[derive(Debug)]
 pub struct HttpError(Box<ErrorParts>);
 
@@ -100,6 +100,7 @@ impl HttpError {
             message: refusal.message().to_owned(),
             ..ErrorBody::default()
         };
+
         match refusal.details() {
             Some(RefusalDetails::OutOfRange {
                 partition,
@@ -119,6 +120,7 @@ impl HttpError {
             }
             None => {}
         }
+
         Self(Box::new(ErrorParts {
             status: status_of(code),
             code,
@@ -137,6 +139,7 @@ impl IntoResponse for HttpError {
         let mut response = crate::reply::plain(status, "application/json", text);
         let detail = ErrorDetail(Arc::new(answer.error));
         response.extensions_mut().insert(detail);
+
         let headers = response.headers_mut();
         headers.extend(self.0.header);
         if code == ErrorCode::TooManyConnections {
@@ -160,6 +163,7 @@ impl IntoResponse for HttpError {
             }
             _ => {}
         }
+
         response
     }
 }

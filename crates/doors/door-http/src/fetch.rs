@@ -62,12 +62,14 @@ pub(crate) async fn batches(
         wait: door::wait_time(query.timeout_ms),
     };
     drop(query);
+
     let name = poll.topic.clone();
     if reader.is_head() {
         door.client().check_readable(&name).await?;
         return Ok(reply::head(OCTETS));
     }
     reader.check_stored_locally(&door, &name)?;
+
     let topics = ReaderTopics::One(&name, poll.partitions.as_deref());
     let _memory = door.reserve_reader(topics, None).await?;
     if let Some(keyed) = keyed {
@@ -79,6 +81,7 @@ pub(crate) async fn batches(
             "stored batches cannot leave out records: read last-per-key with a poll or a stream";
         return Err(HttpError::invalid_query(why));
     }
+
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);
     reader.connection.allow_parking();

@@ -45,18 +45,21 @@ pub(crate) async fn follow(
 ) -> Result<Subscription, HttpError> {
     let slot = door.reader_slot()?;
     let now = door.client().now();
-    let keyed = KeyedRead::new(query.key, query.key_prefix, query.key_encoding)?;
-    let keyed = keyed.starting(query.cursor.as_deref(), &mut query.from)?;
+    let keyed = KeyedRead::new(query.key, query.key_prefix, query.key_encoding)?
+        .starting(query.cursor.as_deref(), &mut query.from)?;
+
     let topic = match topics {
         TopicSelection::One(topic) => topic,
         TopicSelection::Several(topics) => {
             multi_topic::refuse_partitions(query.partition.as_deref())?;
             let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
             let options = read_options(door, query.prefer.as_ref(), query.order)?;
+
             let memory = door
                 .reserve_reader(ReaderTopics::Several(&topics), None)
                 .await?;
             let start = keyed.multi_start(door, &topics, start).await?;
+
             let mut subscription =
                 Subscription::to_topics(door, slot, topics, start, options).await?;
             subscription.keep_memory(memory);
@@ -64,14 +67,17 @@ pub(crate) async fn follow(
             return Ok(subscription);
         }
     };
+
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
+
     let read = ReaderTopics::One(&topic, partitions.as_deref());
     let memory = door.reserve_reader(read, None).await?;
     let start = keyed
         .start(door, &topic, partitions.as_deref(), start)
         .await?;
+
     let mut subscription =
         Subscription::to_topic(door, slot, topic, partitions, start, options).await?;
     subscription.keep_memory(memory);

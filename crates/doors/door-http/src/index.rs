@@ -18,12 +18,14 @@ pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) 
     // The host goes into shell examples, so it must not be able to close their quotes.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte);
     let host = host.filter(|host| host.bytes().all(is_plain));
+
     let scheme = if door.tls_mode() == "required" {
         "https"
     } else {
         "http"
     };
     let url = format!("{scheme}://{}", host.unwrap_or("HOST"));
+
     let mut text = format!(
         "This is Hark. Try it:\n\n  \
          curl -d '{{\"topic\":\"hello\",\"message\":\"world\"}}' '{url}/publish'\n  \
@@ -37,6 +39,7 @@ pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) 
     for route in door.routes().all() {
         text.push_str(&format!("  {:<7}{}\n", route.method, route.path));
     }
+
     Ok(reply::plain(
         StatusCode::OK,
         "text/plain; charset=utf-8",

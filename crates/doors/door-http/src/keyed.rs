@@ -1,4 +1,4 @@
-//! The parameters that select by key, and the start `last:N`.
+//! The parameters that filter records by key, and the start position `last:N`.
 
 use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use crate::convert::decode;
 use crate::door::Door;
 use crate::error::HttpError;
 
-/// A reader's filter, and the start that depends on it.
+/// A reader's key filter, and its `last:N` start position, which counts only matching records.
 #[derive(Debug, Default)]
 pub(crate) struct KeyedRead {
     pub(crate) filter: Option<KeyFilter>,
@@ -36,7 +36,8 @@ impl KeyedRead {
         Ok(Self { filter, last: None })
     }
 
-    /// Takes `from` out of the request if it is `last:N`. With a cursor it stays, and is refused like any other.
+    /// Takes `from` out of the request if it is `last:N`. If the request also has a cursor, `from` stays, and is later refused
+    /// like any other `from` that comes with a cursor.
     pub(crate) fn starting(
         mut self,
         cursor: Option<&str>,
@@ -49,7 +50,7 @@ impl KeyedRead {
         Ok(self)
     }
 
-    /// Returns `None` for an ordinary read, which then keeps nothing while it waits.
+    /// Returns `None` for a read without a filter or `last:N`, so that an ordinary read holds no allocation while it waits.
     pub(crate) fn boxed(self) -> Option<Box<Self>> {
         (self.filter.is_some() || self.last.is_some()).then(|| Box::new(self))
     }

@@ -1,4 +1,4 @@
-//! The routes for the workers of a queue: take messages, and answer for their leases.
+//! The routes with which the workers of a queue take messages, and then ack, nack, extend or reject their leases.
 
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ pub(crate) async fn take(
     // A take may wait for minutes, and keeps little of the body.
     take.shrink();
     drop(memory);
+
     reader.connection.allow_parking();
     let earliest_cancel = Instant::now() + CANCEL_DELAY;
     let closed = async {
@@ -43,10 +44,11 @@ pub(crate) async fn take(
     let taken = tokio::select! {
         biased;
         taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
-        // The worker has probably exited, so a message leased to it would use an attempt. If it still reads, it gets the
-        // results of its acks and the messages that are ready.
+        // The worker has probably exited, so a message leased to it would use up a delivery attempt. In case the worker is
+        // still reading, respond at once with the results of its acks and the messages that are ready.
         () = closed, if !take.wait.is_zero() => door.client().take(LeaseRequest { wait: Duration::ZERO, ..take.clone() }).await?,
     };
+
     let mut answer = TakeAnswer {
         records: Vec::new(),
         results: taken.acks.iter().map(lease_result).collect(),
@@ -58,6 +60,7 @@ pub(crate) async fn take(
                 Err(broker::TopicError::Unknown(_))
             ),
     };
+
     let sizes = taken.records.iter().map(|it| it.delivered.record.size());
     if sizes.sum::<usize>() > UNCOUNTED_BYTES {
         return paced::take(&door, take.topic, taken.records, &answer);

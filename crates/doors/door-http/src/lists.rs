@@ -1,6 +1,7 @@
 //! The routes that list topics and groups, with filters and pages.
 //!
-//! Lists can be long, so this optimised crate also builds their handlers for the paths under `/admin`.
+//! Lists can be long, so their handlers for the paths under `/admin` are built here too: this crate is compiled with
+//! optimizations.
 
 use axum::routing::{MethodRouter, get};
 use broker::{GroupFilter, ListKind, NameFilter, TopicFilter};
@@ -129,11 +130,13 @@ async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
             ListKind::Groups
         })
         .await;
+
     if query == GroupsQuery::default() {
         let list = door.client().groups().await;
         let reports = list.groups.into_iter().map(Into::into).collect();
         return reply::ok(&groups_answer(reports, list.silent, door.client()));
     }
+
     let filter = GroupFilter {
         names: name_filter(query.contains, query.after, query.max)?,
         topic: query.topic.as_deref().map(topic_name).transpose()?,
@@ -144,6 +147,7 @@ async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
         let why = "'after' cannot be combined with 'sort=lag', because lags change between pages";
         return Err(HttpError::invalid_query(why));
     }
+
     let list = door.client().group_page(&filter).await;
     let mut answer = groups_answer(list.page.entries, list.silent, door.client());
     answer.total = Some(list.page.total as u64);

@@ -28,7 +28,8 @@ use crate::record_text::{RecordText, TextPosition};
 use crate::reply::{self, Reply};
 use crate::stream::{begin_event, event, last_event_id};
 
-/// Moves events from a session to a response. It is a task, because the session must also run while the client does not read.
+/// Moves events from an MQTT session to an HTTP response. It runs as a separate task, because the session must keep running
+/// while the client is not reading.
 struct Pump {
     door: Door,
     connection: Arc<Connection>,
@@ -37,8 +38,8 @@ struct Pump {
     piece: Vec<u8>,
 }
 
-/// The reason for ending a stream, unless the client cannot be given one.
-type End = Option<HttpError>;
+/// The reason for ending a stream. `None` if no error event can be sent to the client.
+type EndReason = Option<HttpError>;
 
 pub(crate) async fn publish(
     door: Door,
@@ -52,11 +53,13 @@ pub(crate) async fn publish(
         Some(2) => MqttQos::ExactlyOnce,
         Some(_) => return Err(HttpError::invalid_request("'qos' is 0, 1 or 2")),
     };
+
     let template = Record {
         key: Some(request.name.clone().into()),
         headers: headers(request.headers)?,
         ..Record::default()
     };
+
     // Each message repeats the name and the headers.
     let repeated = template.size() + template.headers.len() * size_of::<Header>();
     let lengths = request.messages.iter().map(|it| repeated + it.len());
@@ -67,10 +70,12 @@ pub(crate) async fn publish(
         return Err(HttpError::new(ErrorCode::BodyTooLarge, why));
     }
     door.budget().grow(&mut memory, bytes).await?;
+
     let mut payloads = Vec::new();
     for text in request.messages {
         payloads.push(decode("a message", text.into(), request.message_encoding)?);
     }
+
     let answer = MqttPublishedAnswer {
         name: request.name,
         published: payloads.len() as u64,
@@ -96,16 +101,20 @@ pub(crate) async fn stream(
     if request.filters.is_empty() {
         return Err(HttpError::invalid_request("'filters' needs an MQTT filter"));
     }
-    let filters = request.filters.iter().map(|it| it.parse::<Filter>());
-    let filters = filters
+    let filters = request
+        .filters
+        .iter()
+        .map(|it| it.parse::<Filter>())
         .collect::<Result<_, _>>()
         .map_err(HttpError::invalid_request)?;
     let cursor = last_event_id(&headers)?.or(request.cursor);
+
     let slot = door.reader_slot()?;
     let follower = door
         .client()
         .follow_mqtt(filters, !request.skip_retained, cursor)
         .await?;
+
     let (pieces, mut receiver) = mpsc::channel(1);
     let pump = Pump {
         door,
@@ -118,10 +127,12 @@ pub(crate) async fn stream(
         pump.run().await;
         drop(slot);
     }));
+
     let pieces = futures_util::stream::poll_fn(move |cx| {
         receiver.poll_recv(cx).map(|it| it.map(Ok::<_, Infallible>))
     });
     let mut response = reply::plain(StatusCode::OK, EVENTS, Body::from_stream(pieces));
+    // Disable response buffering in nginx and similar proxies.
     let unbuffered = HeaderValue::from_static("no");
     response
         .headers_mut()
@@ -142,7 +153,7 @@ impl Pump {
         }
     }
 
-    async fn forward(&mut self) -> Result<Infallible, End> {
+    async fn forward(&mut self) -> Result<Infallible, EndReason> {
         self.send(MqttEvent::Idle).await?;
         loop {
             let ready = poll_fn(|cx| self.follower.poll_event(cx)).now_or_never();
@@ -165,7 +176,7 @@ impl Pump {
         }
     }
 
-    async fn send(&mut self, event: MqttEvent) -> Result<(), End> {
+    async fn send(&mut self, event: MqttEvent) -> Result<(), EndReason> {
         let id = self.follower.cursor(&event);
         match event {
             MqttEvent::Message(record) => {
@@ -186,14 +197,14 @@ impl Pump {
     }
 
     /// Encodes a record at the client's pace.
-    async fn write(&mut self, record: &MqttRecord) -> Result<(), End> {
+    async fn write(&mut self, record: &MqttRecord) -> Result<(), EndReason> {
         let mut text = RecordText::new(&record.delivered, &mut None);
         if let Some(topic) = &record.topic {
             text = text.with_topic(topic);
         }
         let mut from = TextPosition::default();
         while let Some(rest) = text.write(from, &mut self.piece, PIECE_BYTES) {
-            // No error event fits into the middle of a record.
+            // An error event cannot be sent in the middle of a record, so the stream ends without one.
             self.flush().await.map_err(|_| None)?;
             from = rest;
         }
@@ -201,7 +212,7 @@ impl Pump {
         Ok(())
     }
 
-    async fn flush(&mut self) -> Result<(), End> {
+    async fn flush(&mut self) -> Result<(), EndReason> {
         loop {
             let failure = poll_fn(|cx| match self.follower.drive(cx) {
                 Ok(()) => Poll::Pending,

@@ -1,7 +1,8 @@
 //! HTTP on an MQTT port: the upgrade to MQTT over WebSocket at any path, and nothing else.
 //!
-//! Devices send any `Host` and `Origin`, so only browsers are checked. A page that the client port would refuse may still log
-//! in with a password or token, as a dashboard does. It is refused while the node has no users, and so checks no password.
+//! Devices send arbitrary `Host` and `Origin` headers, so only requests from browsers are checked. A web page that the client
+//! port would refuse may still connect and log in with a password or token, as a dashboard does. Such a page is refused while
+//! the node has no users, because the node then checks no password.
 
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ impl MqttPort {
     }
 }
 
-/// Closes the connection too, so that it does not keep the slot of an HTTP client.
+/// Builds an error response that also closes the connection, so that the connection does not keep the slot of an HTTP client.
 fn last_response(refusal: HttpError) -> Response {
     let close = HeaderValue::from_static("close");
     let mut response = refusal.into_response();

@@ -39,14 +39,16 @@ impl Origin {
     fn split(text: &str) -> Result<Self, &'static str> {
         let text = text.to_ascii_lowercase();
         let (scheme, authority) = text.split_once("://").ok_or("it has no scheme")?;
-        let in_schemes = |it: char| it.is_ascii_alphanumeric() || "+-.".contains(it);
-        if scheme.is_empty() || !scheme.chars().all(in_schemes) {
+        let is_scheme_char = |it: char| it.is_ascii_alphanumeric() || "+-.".contains(it);
+        if scheme.is_empty() || !scheme.chars().all(is_scheme_char) {
             return Err("its scheme is invalid");
         }
+
         let authority = authority.strip_suffix('/').unwrap_or(authority);
         if authority.contains(['/', '?', '#', '@']) {
             return Err("an origin has no path, query or login");
         }
+
         let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) if !authority.ends_with(']') => (host, port),
             _ => (authority, ""),
@@ -56,6 +58,7 @@ impl Origin {
             (_, "*") => Port::Any,
             _ => Port::Number(port.parse().map_err(|_| "its port is invalid")?),
         };
+
         check_host(scheme, host)?;
         Ok(Self {
             scheme: scheme.to_owned(),

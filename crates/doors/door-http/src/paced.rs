@@ -31,7 +31,7 @@ use wire::{Batch, REPEAT_HEADER};
 
 use self::locations::{Location, Locations};
 pub(crate) use self::page::page;
-use self::topics::Runs;
+use self::topics::TopicRuns;
 pub(crate) use self::topics::poll_topics;
 use crate::door::Door;
 use crate::error::HttpError;
@@ -55,7 +55,7 @@ pub(crate) enum Item {
 
 /// The kind of a response's items, for reading them again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum ItemKind {
     Records,
     Browsed { truncate: Option<usize> },
     Batches,
@@ -78,21 +78,21 @@ pub(crate) struct PacedResponse {
     topic: TopicName,
     /// `None` if the items may lie in any predecessor of the topic.
     id: Option<TopicId>,
-    /// Further JSON fields for each unsent item, or for none.
+    /// Additional JSON fields for each unsent item. Empty if the items have none.
     fields: VecDeque<String>,
-    /// The topics of the items, if each item names its own. They take the place of `topic` and `id`.
-    runs: Option<Box<Runs>>,
+    /// The topics of the items, in a response where each item names its own topic. They override `topic` and `id`.
+    runs: Option<Box<TopicRuns>>,
     begin: Vec<u8>,
     /// The log positions of all items that are not completely sent.
     locations: Locations,
-    form: Form,
+    form: ItemKind,
     separator: &'static [u8],
     /// The progress within the first item.
     taken: TextPosition,
     /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
     items: Evictable<Items>,
-    /// The bytes sent in this turn.
+    /// The bytes sent since this response last let other responses take their turn.
     sent: usize,
     end: Vec<u8>,
 }
@@ -125,8 +125,8 @@ impl PacedResponse {
             begin,
             locations: items.iter().map(Item::location).collect(),
             form: match items.front() {
-                Some(Item::Batch(..)) => Form::Batches,
-                _ => Form::Records,
+                Some(Item::Batch(..)) => ItemKind::Batches,
+                _ => ItemKind::Records,
             },
             separator: b"",
             taken: TextPosition::default(),
@@ -149,7 +149,7 @@ impl PacedResponse {
         Some(Self {
             runs: subscription
                 .label()
-                .map(|name| Runs::of_one_record(name, id)),
+                .map(|name| TopicRuns::of_one_record(name, id)),
             ..Self::new(door, name.clone(), id, begin, [Item::Record(record)].into())
         })
     }
@@ -195,8 +195,7 @@ impl PacedResponse {
             while let Some(item) = items.queue.front()
                 && piece.len() < PIECE_BYTES
             {
-                let text = items.text.take();
-                let text = text.unwrap_or_else(|| {
+                let text = items.text.take().unwrap_or_else(|| {
                     let text = item.text(&mut self.encodings);
                     let text = match self.fields.front() {
                         Some(fields) => text.with_fields(fields),
@@ -212,6 +211,7 @@ impl PacedResponse {
                     items.text = Some(text);
                     break;
                 }
+
                 (self.taken, self.encodings) = Default::default();
                 self.locations.next();
                 self.fields.pop_front();
@@ -223,9 +223,11 @@ impl PacedResponse {
                     piece.extend_from_slice(self.separator);
                 }
             }
+
             let is_first = !std::mem::replace(&mut items.is_begun, true);
             (piece.len() > before, is_first)
         };
+
         let (has_written, is_first) = self.items.with(write).unwrap_or_default();
         if is_first {
             // Restart the eviction timer: serializing a large record may have used it up.
@@ -237,11 +239,14 @@ impl PacedResponse {
     async fn read_again(&mut self) -> Result<(), RecordsLost> {
         let first = self.locations.clone().next().ok_or(RecordsLost)?;
         let mut left = usize::MAX;
-        if let Some(run) = self.runs.as_ref().and_then(|runs| runs.current()) {
-            self.topic = run.0.clone();
-            self.id = Some(run.1);
-            left = run.2;
+        if let Some((topic, id, left_in_topic)) = self.runs.as_ref().and_then(|runs| runs.current())
+        {
+            self.topic = topic.clone();
+            self.id = Some(*id);
+            left = *left_in_topic;
         }
+
+        // One read covers the next records that ascend in one partition, up to a size limit.
         let mut next = first.offset;
         let mut bytes = 0;
         let follows = |location: &Location| {
@@ -254,6 +259,7 @@ impl PacedResponse {
         let in_topic = self.locations.clone().take(left);
         let count = in_topic.take_while(follows).count();
         let wanted = self.locations.clone().take(count);
+
         let position = (first.partition, first.offset);
         let poll = PollRequest {
             topic: self.topic.clone(),
@@ -264,15 +270,20 @@ impl PacedResponse {
             max_records: count,
             wait: REREAD_TIMEOUT,
         };
+
         let bytes = memory_cost(wanted.clone().map(|location| location.bytes));
         let memory = self.door.budget().response_memory(bytes).await;
-        let found = read_items(&self.door, poll, self.form).await;
-        let found = found.map_err(|_| RecordsLost)?.into_iter().zip(wanted);
+        let found = read_items(&self.door, poll, self.form)
+            .await
+            .map_err(|_| RecordsLost)?
+            .into_iter()
+            .zip(wanted);
         let is_same = |(item, location): &(Item, Location)| item.location() == *location;
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
         if items.is_empty() {
             return Err(RecordsLost);
         }
+
         self.items = self.door.budget().keep_in(memory, Items::new(items));
         Ok(())
     }
@@ -369,7 +380,8 @@ impl Item {
             Self::Browsed(it) => (it.delivered.partition, it.delivered.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
-        // The log has another record in the place of a repeated value. No record has this size, so none is taken for it.
+        // A record with the repeat header stands in for a different record in the log. It gets size 0, which no record has, so
+        // that reading again never mistakes the stored record for it.
         let is_marker = |it: &Header| it.name == REPEAT_HEADER;
         let bytes = match self {
             Self::Record(it) if it.record.headers.iter().any(is_marker) => 0,
@@ -410,26 +422,30 @@ impl Items {
     }
 }
 
-async fn read_items(door: &Door, poll: PollRequest, form: Form) -> Result<Vec<Item>, FetchError> {
+async fn read_items(
+    door: &Door,
+    poll: PollRequest,
+    form: ItemKind,
+) -> Result<Vec<Item>, FetchError> {
     let request = ReadRequest {
         max_bytes: ReadAllowance::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
-        // The request for a page may have forbidden subscribing.
+        // The original browse request may have forbidden subscribing to a gossip topic, so reading again never subscribes.
         mode: match form {
-            Form::Browsed { .. } => ReadMode::Passive,
-            Form::Records | Form::Batches => ReadMode::Subscribing,
+            ItemKind::Browsed { .. } => ReadMode::Passive,
+            ItemKind::Records | ItemKind::Batches => ReadMode::Subscribing,
         },
         ..poll.into()
     };
-    if form == Form::Batches {
+    if form == ItemKind::Batches {
         let batches = door.client().read(vec![request]).await.remove(0)?;
         return Ok(Item::batches(batches.parts).collect());
     }
     let polled = door.client().poll(request).await?;
     let id = polled.cursor.topic();
     let item = |record| match form {
-        Form::Browsed { truncate } => Item::Browsed(BrowsedRecord::new(id, &record, truncate)),
-        Form::Records | Form::Batches => Item::Record(record),
+        ItemKind::Browsed { truncate } => Item::Browsed(BrowsedRecord::new(id, &record, truncate)),
+        ItemKind::Records | ItemKind::Batches => Item::Record(record),
     };
     Ok(polled.records.into_iter().map(item).collect())
 }

@@ -127,6 +127,7 @@ pub(crate) async fn poll(
         let why = "'topic_ids' needs several topics or a pattern";
         return Err(HttpError::invalid_query(why));
     }
+
     if query.group.is_some() {
         // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
@@ -136,6 +137,7 @@ pub(crate) async fn poll(
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
+
         Box::pin(wait_in_group(&door, &reader, poll, options)).await
     } else {
         let options = read_options(&door, query.prefer.as_ref(), query.order)?;
@@ -144,6 +146,7 @@ pub(crate) async fn poll(
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
+
         reader.check_stored_locally(&door, &poll.topic)?;
         match keyed {
             None => Box::pin(wait(&door, &reader, poll, options)).await,
@@ -191,7 +194,7 @@ impl PollQuery {
 }
 
 fn check_plain_query(query: &PollQuery) -> Result<(), HttpError> {
-    // Generated clients send the default of every parameter.
+    // Generated clients send every parameter, so a parameter with its default value counts as absent.
     let has_session =
         (query.session_timeout_ms).is_some_and(|it| it != millis(SESSION_TIMEOUT_DEFAULT));
     let of_groups = [

@@ -151,6 +151,7 @@ pub(crate) async fn records(
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
+
     let mut headers = if is_many {
         Vec::new()
     } else {
@@ -161,6 +162,7 @@ pub(crate) async fn records(
     let (named_id, id_source) = named_id.unzip();
     headers.extend(id_source);
     drop(parts);
+
     let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
     if is_many {
@@ -172,11 +174,13 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own headers and ids: leave out 'keep_headers' and 'id_header'";
             return Err(HttpError::invalid_query(message));
         }
+
         let id = id.into_prefix()?;
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         let publish = bulk::publish_lines(&door, topic, placement, acks, id, reader);
         return Box::pin(publish).await;
     }
+
     let limit = door.limits().body_bytes_max;
     let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let mut record = Record {

@@ -1,6 +1,7 @@
 //! Streams a page of a queue's messages, whose JSON can be six times as large as their records.
 //!
-//! A copy in the failed topic is listed at the position of its original, so an evicted page cannot be read again.
+//! A message's copy in the topic for failed messages is listed at the position of the original message. So a page that was
+//! evicted from memory cannot be read again from its positions.
 
 use std::collections::VecDeque;
 use std::iter::from_fn;
@@ -31,7 +32,8 @@ enum Part {
     Record(Delivered),
 }
 
-/// Responds with a [`QueueMessagesAnswer`]. Each message comes without its `record`, which is beside it.
+/// Responds with a [`QueueMessagesAnswer`]. Each element of `messages` is a message without its `record` field, and the record
+/// to send in that field.
 pub async fn respond(
     door: Door,
     messages: Vec<(QueueMessageAnswer<'static>, Option<Delivered>)>,

@@ -51,10 +51,12 @@ impl RecordText {
             let text = json(&record_answer(delivered));
             return Self(vec![Part::Raw(text.into())]);
         }
+
         let encodings = encodings.get_or_insert_with(|| Encodings {
             key: encoding(record.key.as_ref()),
             message: encoding(record.value.as_ref()),
         });
+
         // Serialize a template without user data, so that searching it for a field name cannot match inside a value.
         let frame = json(&RecordAnswer {
             topic: None,
@@ -67,6 +69,7 @@ impl RecordText {
             key_encoding: encodings.key,
             message_encoding: encodings.message,
         });
+
         let mut parts = PartsBuilder {
             parts: Vec::new(),
             rest: frame.into(),
@@ -77,6 +80,7 @@ impl RecordText {
         parts.text_or_null(record.value.as_ref(), encodings.message);
         parts.up_to(b"\"headers\":", b"{}");
         parts.headers(&record.headers);
+
         let PartsBuilder { mut parts, rest } = parts;
         parts.push(Part::Raw(rest));
         Self(parts)

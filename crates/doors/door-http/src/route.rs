@@ -22,9 +22,9 @@ pub struct RouteTable {
 
 #[derive(Debug)]
 pub struct Route {
-    /// In upper case.
+    /// The HTTP method, in upper case.
     pub method: &'static str,
-    /// With parameters in braces, as in the OpenAPI file.
+    /// The path, with parameters in braces as in the OpenAPI file.
     pub path: &'static str,
     router: fn() -> MethodRouter,
 }

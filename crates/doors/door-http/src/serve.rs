@@ -97,12 +97,14 @@ impl Handler for Routes {
         let (mut parts, body) = request.into_parts();
         let label = self.door.routes().label(parts.uri.path());
         from.activity.set_protocol("http");
+
         // TLS needs no host check: the browser has already matched the name against the certificate.
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
             mqtt::log_refusal(&self.door, &parts, from, &refusal);
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
         }
+
         if let Some(service) = &self.door.options().mqtt_service
             && mqtt::is_requested(&parts)
         {
@@ -116,12 +118,14 @@ impl Handler for Routes {
             let why = "on this port, MQTT is at /mqtt; an MQTT port takes any path";
             mqtt::log_refusal(&self.door, &parts, from, &HttpError::invalid_request(why));
         }
+
         if self.door.options().serves_console
             && let Some(response) = console::respond(&parts)
         {
             self.door.count_request(console::PATH, response.status());
             return Box::pin(ready(response));
         }
+
         parts.extensions.insert(Arc::clone(from));
         let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, from) else {
             return self.route(self.door.clone(), label, parts, body);
@@ -129,6 +133,7 @@ impl Handler for Routes {
         if let Some(authenticated) = self.door.authenticate_now(&visitor) {
             return self.route(self.door.with(authenticated), label, parts, body);
         }
+
         let routes = self.clone();
         Box::pin(async move {
             match routes.door.authenticate(&visitor).await {
@@ -161,6 +166,7 @@ impl Routes {
     ) -> BoxFuture<'static, Response> {
         let accepts_only_events = accepts_only_events(&parts.headers);
         let has_login_form = log_in::has_own_form(&parts.headers);
+
         // A link or an image on any web page must not make this node subscribe to a gossip topic.
         let door = if is_by_link(&parts.method, &parts.headers) {
             door.with(door.passive())
@@ -169,6 +175,7 @@ impl Routes {
         };
         parts.extensions.insert(door.clone());
         let answer = self.router.call(Request::from_parts(parts, body));
+
         // Rare steps are boxed, because every waiting request holds this future.
         Box::pin(async move {
             let Ok(mut response) = answer.await;
@@ -176,6 +183,7 @@ impl Routes {
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
             }
+
             if response.status() == StatusCode::UNAUTHORIZED {
                 door.count_missing_login();
             }
@@ -183,6 +191,7 @@ impl Routes {
                 log_in::withdraw_password_challenge(&mut response);
             }
             door.count_request(label, response.status());
+
             if accepts_only_events {
                 as_retry_event(response)
             } else {

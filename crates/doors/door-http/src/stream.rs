@@ -53,6 +53,7 @@ pub(crate) async fn stream(
     }
     let is_event_source = accepts_only_events(&headers) && is_browser(&headers);
     drop(headers);
+
     let mut response = if reader.is_head() {
         match &topics {
             TopicSelection::One(topic) => {
@@ -66,6 +67,7 @@ pub(crate) async fn stream(
             TopicSelection::One(topic) => reader.check_stored_locally(&door, topic)?,
             TopicSelection::Several(topics) => reader.check_named_stored_locally(&door, topics)?,
         }
+
         let subscription = follow(&door, topics, query).await?;
         let client = Client {
             door,
@@ -76,6 +78,7 @@ pub(crate) async fn stream(
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
+
     // Disable response buffering in nginx and similar proxies.
     response
         .headers_mut()
@@ -162,6 +165,7 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
             },
             Step::End => return None,
         };
+
         return Some((Ok(block), next));
     }
 }

@@ -11,8 +11,8 @@ use crate::serve::refused;
 use crate::short_requests::handler_of;
 use crate::{Origin, console};
 
-/// Returns a handler that refuses API requests. `waits_for` completes the message "waiting for …", which pages of
-/// `origins` may read.
+/// Returns a handler that refuses API requests. `waits_for` completes the error message "waiting for …". Web pages from
+/// `origins` may read that error.
 pub fn waiting_handler(
     origins: Vec<Origin>,
     serves_console: bool,

@@ -43,7 +43,7 @@ use crate::reply::Reply;
 pub(crate) use self::decoder::Decoder;
 use self::decoder::Message;
 use self::handshake::Handshake;
-use self::publishes::{Progress, Publishes};
+use self::publishes::{PendingPublishes, PublishProgress};
 use self::socket::{ReadError, Socket};
 
 /// Maximum number of records to send before receipts and incoming frames are handled.
@@ -86,6 +86,7 @@ pub(crate) async fn socket(
         }
         _ => Some(follow(&door, topics, query).await?),
     };
+
     let (accept, upgraded) = handshake.into_parts();
     tasks::spawn(contain(async move {
         // An error means that the client disconnected before the upgrade.
@@ -94,7 +95,7 @@ pub(crate) async fn socket(
         };
         let session = Session {
             socket: Socket::new(upgraded, &door),
-            publishes: Publishes::new(door.clone(), topic.clone()),
+            publishes: PendingPublishes::new(door.clone(), topic.clone()),
             keepalive: Keepalive::new(PING_TIMEOUT_INTERVALS),
             next_ping: Instant::now() + door.options().heartbeat,
             door,
@@ -102,13 +103,14 @@ pub(crate) async fn socket(
         };
         session.run(topic.as_ref(), subscription).await;
     }));
+
     Ok(Handshake::answer(accept))
 }
 
 struct Session {
     door: Door,
     socket: Socket,
-    publishes: Publishes,
+    publishes: PendingPublishes,
     keepalive: Keepalive,
     next_ping: Instant,
     /// Keeps the connection slot until the session ends.
@@ -117,7 +119,7 @@ struct Session {
 
 enum Event {
     Received(Result<Message, ReadError>),
-    Published(Progress),
+    Published(PublishProgress),
     PingDue,
     Closing,
 }
@@ -143,8 +145,8 @@ impl Session {
         publishes.finish().await;
     }
 
-    /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The frame
-    /// is of a kind that all readers know, because some fail on an unknown one.
+    /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The position goes in
+    /// an empty `unavailable` frame, which all clients know, because some clients fail on an unknown kind of frame.
     async fn send_position(&mut self, cursor: Option<String>) -> Result<(), SessionEnded> {
         if cursor.is_none() {
             return Ok(());
@@ -177,7 +179,7 @@ impl Session {
             return self.close(code, why).await;
         }
         if let Some(subscription) = subscription {
-            // The frame also says that all partitions are available.
+            // The position frame also reports that all partitions are available, so it is sent only while that is true.
             if is_idle && subscription.is_filtered() && !subscription.has_unavailable() {
                 return self.send_position(Some(subscription.cursor_text())).await;
             }
@@ -222,8 +224,8 @@ impl Session {
     async fn handle(&mut self, event: Event) -> Result<(), SessionEnded> {
         match event {
             Event::Received(message) => self.on_message(message).await?,
-            Event::Published(Progress::Begun) => return Ok(()),
-            Event::Published(Progress::Done(outcome)) => self.feed_outcome(outcome).await?,
+            Event::Published(PublishProgress::Begun) => return Ok(()),
+            Event::Published(PublishProgress::Done(outcome)) => self.feed_outcome(outcome).await?,
             Event::PingDue => self.ping().await?,
             Event::Closing => return self.close(code::AWAY, "the node is shutting down").await,
         }
@@ -259,7 +261,7 @@ impl Session {
                 // The client can still read, so send its outstanding receipts first.
                 let receipts = async {
                     while let Some(progress) = self.publishes.next().await {
-                        if let Progress::Done(outcome) = progress {
+                        if let PublishProgress::Done(outcome) = progress {
                             self.feed_outcome(outcome).await?;
                         }
                     }

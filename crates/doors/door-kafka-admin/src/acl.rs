@@ -123,7 +123,8 @@ pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
     let (pattern_type, name) = match NameScope::of(pattern) {
         NameScope::Prefix("") => (LITERAL, WILDCARD.to_owned()),
         NameScope::Prefix(prefix) => (PREFIXED, prefix.to_owned()),
-        // Kafka cannot express a name that is one star. It must not look like the wildcard.
+        // Kafka cannot express the literal name `*`. Show it in Hark's escaped form, so that it does not look like the
+        // wildcard.
         NameScope::Exact(name) if name == WILDCARD => (LITERAL, pattern.to_owned()),
         NameScope::Exact(name) => (LITERAL, name.into_owned()),
     };
@@ -131,6 +132,7 @@ pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
         ANONYMOUS => KAFKA_ANONYMOUS,
         user => user,
     };
+
     let name = StrBytes::from(name);
     let principal = StrBytes::from(format!("User:{user}"));
     let binding = |operation| {
@@ -147,12 +149,15 @@ pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
         };
         Some((operation, binding))
     };
+
     if rule.operation != Operation::Admin {
         return Vec::from_iter(binding(rule.operation));
     }
-    let covered = ADMIN_OPERATIONS.into_iter();
-    let covered = covered.filter(|it| login::applies_to(*it, &rule.resource));
-    covered.filter_map(binding).collect()
+    ADMIN_OPERATIONS
+        .into_iter()
+        .filter(|it| login::applies_to(*it, &rule.resource))
+        .filter_map(binding)
+        .collect()
 }
 
 pub(crate) fn rule(acl: &AclCreation) -> Result<AclEntry, KafkaError> {
@@ -161,6 +166,7 @@ pub(crate) fn rule(acl: &AclCreation) -> Result<AclEntry, KafkaError> {
             "a rule applies to all hosts, so the host must be *",
         ));
     }
+
     let principal = match acl.principal.strip_prefix("User:") {
         Some(KAFKA_ANONYMOUS) => ANONYMOUS,
         Some(ANONYMOUS) => {
@@ -171,6 +177,7 @@ pub(crate) fn rule(acl: &AclCreation) -> Result<AclEntry, KafkaError> {
         Some(user) => user,
         None => return Err(invalid_request("a principal must have the form User:NAME")),
     };
+
     let mut operations = ADMIN_OPERATIONS.into_iter().chain(OTHER_OPERATIONS);
     let operation = operations.find(|it| operation_code(*it) == Some(acl.operation));
     Ok(AclEntry {
@@ -199,13 +206,14 @@ pub(crate) fn access_error(error: impl Into<AccessError>) -> KafkaError {
     }
 }
 
-/// Makes the changes of one request in turn. After a timeout it fails the rest at once, so that they do not each wait.
+/// Applies the access changes of one request in order. After a timeout, the remaining changes fail at once, so that each of
+/// them does not wait for the same timeout.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
+pub(crate) struct AccessChangeSequence {
     outage: Option<KafkaError>,
 }
 
-impl Changes {
+impl AccessChangeSequence {
     pub(crate) async fn make<T>(
         &mut self,
         change: impl Future<Output = Result<T, AccessError>>,
@@ -233,9 +241,10 @@ fn resource(acl: &AclCreation) -> Result<Pattern, KafkaError> {
             ));
         }
     };
-    let pattern = scope.pattern();
-    let pattern =
-        pattern.ok_or_else(|| invalid_request("a prefix must not end with a backslash"))?;
+    let pattern = scope
+        .pattern()
+        .ok_or_else(|| invalid_request("a prefix must not end with a backslash"))?;
+
     match acl.resource_type {
         TOPIC => Ok(Pattern::Topic(pattern)),
         GROUP => Ok(Pattern::Group(pattern)),

@@ -20,16 +20,16 @@ pub(crate) const RESOURCE_BYTES: usize = 16 << 10;
 /// A setting as a response shows it.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
-    pub(crate) value: Sourced,
+    pub(crate) value: SourcedValue,
     /// The value that this one overrides, or the broker setting that it comes from.
-    pub(crate) inherited: Option<Sourced>,
+    pub(crate) inherited: Option<SourcedValue>,
     pub(crate) kind: Kind,
     pub(crate) is_read_only: bool,
     pub(crate) documentation: Option<&'static str>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Sourced {
+pub(crate) struct SourcedValue {
     pub(crate) name: &'static str,
     pub(crate) text: StrBytes,
     pub(crate) source: Source,

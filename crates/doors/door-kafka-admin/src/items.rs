@@ -13,11 +13,11 @@ use model::TopicName;
 /// Runs the items of a request in turn. Once the cluster is unavailable, the remaining items fail at once, because each
 /// would wait for the same timeout.
 #[derive(Debug, Default)]
-pub(crate) struct Sequence {
+pub(crate) struct ItemSequence {
     outage: Option<KafkaError>,
 }
 
-impl Sequence {
+impl ItemSequence {
     pub(crate) async fn run<T>(
         &mut self,
         item: impl Future<Output = Result<T, KafkaError>>,
@@ -57,7 +57,7 @@ pub(crate) fn distinct<T, K: Hash + Eq>(
     kept
 }
 
-/// Parses the name of a topic that must exist. Kafka reports an invalid name as unknown there.
+/// Parses the name of a topic that must already exist. In such requests, Kafka reports an invalid name as an unknown topic.
 pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
     match name.parse::<TopicName>() {
         Ok(_) => topic_name(name),

@@ -2,11 +2,13 @@
 //!
 //! A batch takes a [`Turn`] when it arrives, is checked concurrently with others, and then waits for the batch before it.
 //!
-//! A refused batch comes again, and those that the client had already sent behind it must not be stored first. The leader
-//! cannot see that for a producer that it does not know yet, or that is not idempotent. So they are refused here too:
-//! - For an idempotent producer, every batch that continues the sequence of a refused one. A retry starts again earlier.
-//! - For other producers only after a redirect, until the first batch returns or the client pauses. After other errors Kafka
-//!   does not keep their order either.
+//! A client retries a refused batch, and the batches that it had already sent behind it must not be stored before the retry.
+//! The leader cannot detect this for a producer that it does not know yet, or that is not idempotent. So this module refuses
+//! those later batches too:
+//! - For an idempotent producer, it refuses every batch that continues the sequence of a refused one. A retry is accepted,
+//!   because it starts at an earlier sequence number.
+//! - For other producers, it refuses batches only after a redirect, until the first batch is sent again or the client pauses.
+//!   After other errors, Kafka does not keep their order either.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,12 +22,13 @@ use tokio::time::Instant;
 
 /// The number of partitions with a refusal that a connection remembers.
 const REFUSALS_MAX: usize = 16 * 1024;
-/// A pause that is taken for a client's backoff. Clients wait 100 ms or longer by default.
+/// The shortest pause between batches that counts as a client's retry backoff. Clients wait 100 ms or longer by default.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest time that a redirect holds back a client that neither pauses nor repeats its batch.
 const REDIRECT_PERIOD_MAX: Duration = Duration::from_secs(2);
 
-/// Partitions are identified by a keyed hash, which is smaller than their names. A collision only orders more batches.
+/// The order of one connection's batches in each partition. Partitions are identified by a keyed hash, which is smaller than
+/// their names. A collision is harmless: it only puts the batches of two partitions into one order.
 #[derive(Debug, Default)]
 pub(crate) struct AppendOrder {
     hasher: RandomState,
@@ -34,9 +37,9 @@ pub(crate) struct AppendOrder {
     refusals: Mutex<HashMap<u64, Refusal>>,
 }
 
-/// The header fields that tell a retry from a later batch.
+/// The header fields that distinguish a retry from a later batch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Mark {
+pub(crate) enum OrderingMark {
     Idempotent { start: Position, end: Position },
     Plain { checksum: [u8; 4] },
 }
@@ -53,7 +56,7 @@ pub(crate) struct Position {
 pub(crate) struct Turn<'a> {
     order: &'a AppendOrder,
     partition: u64,
-    mark: Mark,
+    mark: OrderingMark,
     previous: Option<Arc<Notify>>,
     release: Arc<Notify>,
 }
@@ -70,7 +73,7 @@ enum Refusal {
 }
 
 impl AppendOrder {
-    pub(crate) fn enqueue(&self, topic: &str, index: i32, mark: Mark) -> Turn<'_> {
+    pub(crate) fn enqueue(&self, topic: &str, index: i32, mark: OrderingMark) -> Turn<'_> {
         let partition = self.hasher.hash_one((topic, index));
         let release = Arc::default();
         Turn {
@@ -99,7 +102,9 @@ impl Turn<'_> {
     pub(crate) fn would_overtake(&self, now: Instant) -> bool {
         let mut refusals = self.order.refusals.lock();
         let continued = match (refusals.remove(&self.partition), self.mark) {
-            (Some(Refusal::UpTo(refused)), Mark::Idempotent { start, end }) if start == refused => {
+            (Some(Refusal::UpTo(refused)), OrderingMark::Idempotent { start, end })
+                if start == refused =>
+            {
                 Refusal::UpTo(end)
             }
             (
@@ -108,7 +113,7 @@ impl Turn<'_> {
                     first,
                     last,
                 }),
-                Mark::Plain { checksum: own },
+                OrderingMark::Plain { checksum: own },
             ) if own != checksum
                 && now < last + BACKOFF_MIN
                 && now < first + REDIRECT_PERIOD_MAX =>
@@ -121,15 +126,16 @@ impl Turn<'_> {
             }
             _ => return false,
         };
+
         refusals.insert(self.partition, continued);
         true
     }
 
     pub(crate) fn note_failure(&self) {
-        let Mark::Idempotent { end, .. } = self.mark else {
+        let OrderingMark::Idempotent { end, .. } = self.mark else {
             return;
         };
-        // Batches that were released early fail in any order.
+        // Batches that were released early can fail in any order, so an earlier batch must not overwrite a later one's refusal.
         let known = self.order.refusals.lock().get(&self.partition).copied();
         let is_covered = matches!(known, Some(Refusal::UpTo(known))
             if known.producer == end.producer && known.sequence.is_after(end.sequence));
@@ -140,8 +146,8 @@ impl Turn<'_> {
 
     pub(crate) fn note_redirect(&self, now: Instant) {
         match self.mark {
-            Mark::Idempotent { .. } => self.note_failure(),
-            Mark::Plain { checksum } => self.note(Refusal::Redirect {
+            OrderingMark::Idempotent { .. } => self.note_failure(),
+            OrderingMark::Plain { checksum } => self.note(Refusal::Redirect {
                 checksum,
                 first: now,
                 last: now,
@@ -177,20 +183,20 @@ mod tests {
 
     use super::*;
 
-    fn numbered(number: u32) -> Mark {
+    fn numbered(number: u32) -> OrderingMark {
         let at = |number| Position {
             producer: (7, 0),
             sequence: Sequence::ZERO.wrapping_add(number),
         };
-        Mark::Idempotent {
+        OrderingMark::Idempotent {
             start: at(number),
             end: at(number + 1),
         }
     }
 
-    fn plain(number: u32) -> Mark {
+    fn plain(number: u32) -> OrderingMark {
         let checksum = number.to_be_bytes();
-        Mark::Plain { checksum }
+        OrderingMark::Plain { checksum }
     }
 
     #[test]
@@ -213,7 +219,7 @@ mod tests {
     /// Batch 0 is redirected. Each step is a batch's number, its time in milliseconds, and whether it is refused.
     #[test]
     fn batches_behind_a_redirect_are_refused_until_the_client_retries() {
-        let check = |mark: fn(u32) -> Mark, steps: &[(u32, u64, bool)]| {
+        let check = |mark: fn(u32) -> OrderingMark, steps: &[(u32, u64, bool)]| {
             let order = AppendOrder::default();
             let start = Instant::now();
             order.enqueue("a", 0, mark(0)).note_redirect(start);

@@ -25,7 +25,7 @@ use crate::session::Context;
 #[derive(Debug, Clone)]
 pub struct Broker {
     pub id: NodeId,
-    /// The node that clients are sent to instead, because it has the same address. Usually `id`.
+    /// The id under which clients see this node. It differs from `id` if the node shares its address with another node.
     pub listed_as: NodeId,
     pub host: StrBytes,
     pub port: i32,
@@ -40,7 +40,7 @@ pub struct OwnHost {
     pub is_main_address_fixed: bool,
     /// The host at which other machines reach the node.
     pub advertised: Option<String>,
-    /// The name on whose addresses the client port listens.
+    /// The host name on whose addresses the client port listens.
     pub of_main_port: Option<String>,
     pub of_extra_ports: Vec<Option<String>>,
 }
@@ -89,11 +89,12 @@ pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
         Port::Extra(index) => Some(client.listener_addresses(index)),
     };
     let has_main_addresses = nodes.len() > 1 || used.is_overridden;
+
     let broker = |node: NodeRoute| {
         // Until a node has reported its address, this node takes its requests and forwards them.
         let advertised = listeners.as_ref().and_then(|all| {
-            let known = all.get(&node.id).or_else(|| all.get(&client.node()));
-            known?.as_deref()
+            let reported = all.get(&node.id).or_else(|| all.get(&client.node()));
+            reported?.as_deref()
         });
         let main = has_main_addresses.then_some(node.address.as_str());
         let address = advertised.or(main);
@@ -108,6 +109,7 @@ pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
         }
     };
     let mut brokers = Vec::from_iter(nodes.into_iter().map(broker));
+
     let is_guessed = |id| listeners.as_ref().is_some_and(|all| !all.contains_key(&id));
     merge_shared_addresses(&mut brokers, is_guessed);
     Ok(brokers)

@@ -96,7 +96,7 @@ pub fn decode<R: Decodable + HeaderVersion>(
     version: i16,
     fields_max: usize,
 ) -> Result<Decoded<R>, String> {
-    let mut fields = Fields {
+    let mut fields = FieldLimitedBuf {
         bytes: frame.clone(),
         left: fields_max,
         is_text: true,
@@ -144,18 +144,18 @@ fn encode_frame(
     Ok(frame)
 }
 
-/// A buffer that ends after a number of reads.
+/// A buffer that limits the number of fields that can be decoded from it: it appears empty after that many reads.
 ///
 /// The decoders compare the length of an array with [`Buf::remaining`] before they allocate it, so that is capped too.
 /// Strings and records are slices of the frame, and may have any length that the frame holds.
-struct Fields {
+struct FieldLimitedBuf {
     bytes: Bytes,
     left: usize,
     /// True while all fields of variable length are strings. As in Kafka, bytes in them that are not UTF-8 are replaced.
     is_text: bool,
 }
 
-impl Buf for Fields {
+impl Buf for FieldLimitedBuf {
     fn remaining(&self) -> usize {
         match self.left {
             0 => 0,
@@ -173,7 +173,7 @@ impl Buf for Fields {
     }
 }
 
-impl ByteBuf for Fields {
+impl ByteBuf for FieldLimitedBuf {
     fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
         self.bytes.slice(range)
     }
@@ -184,7 +184,7 @@ impl ByteBuf for Fields {
 
     fn try_get_bytes(&mut self, size: usize) -> Result<Bytes, NotEnoughBytesError> {
         let bytes = self.bytes.try_get_bytes(size)?;
-        // A replacement takes up to three times the bytes, which counts as that many fields.
+        // Replacing invalid UTF-8 can triple the size of a string. That memory is charged as the equivalent number of fields.
         let left = self.left.checked_sub(3 * size / FIELD_BYTES);
         Ok(
             match left.filter(|_| self.is_text && str::from_utf8(&bytes).is_err()) {

@@ -22,7 +22,7 @@ use crate::error::Close;
 use crate::session::Session;
 use crate::share::exchange::end_session;
 
-/// A request or response with its place among the requests in flight, which bounds the channels.
+/// A request or response with its permit for being in flight. The permits bound the length of the channels.
 struct InFlight<T> {
     value: T,
     turn: OwnedSemaphorePermit,
@@ -54,7 +54,7 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
     let _ = tokio::time::timeout(listener::LINGER, writer.shutdown()).await;
 }
 
-/// Polls the jobs for the first time in the order of their arrival, and passes on their outcomes in that order.
+/// Runs the jobs concurrently. Each job is first polled in the order of arrival, and outcomes are passed on in that order.
 async fn run(
     mut jobs: UnboundedReceiver<InFlight<Job>>,
     finished: UnboundedSender<InFlight<Outcome>>,

@@ -16,12 +16,12 @@ use crate::session::Context;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(crate) struct CutOff {
+pub(crate) struct CutOffMonitor {
     disconnect: Notify,
     next_check: Mutex<Instant>,
 }
 
-impl CutOff {
+impl CutOffMonitor {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             disconnect: Notify::new(),

@@ -6,10 +6,10 @@ use wire::Batch;
 /// The size of a batch's base offset and length, which the leader epoch follows.
 const LEADER_EPOCH_AT: usize = 12;
 
-/// Appends a batch. Copies it, unless it has `shared_from` bytes and `buf` can share them.
+/// Appends a batch. It is copied, unless it has at least `shared_from` bytes and `buf` can reference them without a copy.
 ///
-/// Clears the leader epoch, which the checksum does not cover. Epochs start again in a successor, and librdkafka never
-/// commits a position whose epoch is lower than that of its last commit.
+/// Clears the leader epoch, which the checksum does not cover. Epochs start again from 0 in a topic's successor, and librdkafka
+/// never commits a position whose epoch is lower than that of its last commit.
 pub(crate) fn put_batch(buf: &mut impl ByteBufMut, batch: &Batch, shared_from: usize) {
     let bytes = batch.bytes();
     buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());

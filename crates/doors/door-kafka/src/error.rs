@@ -73,7 +73,7 @@ impl KafkaError {
         Self::new(code, "this node is cut off from the majority")
     }
 
-    /// Replaces the code of a missing right, which refers to a topic by default.
+    /// Replaces the code of an authorization error, which is `TOPIC_AUTHORIZATION_FAILED` by default.
     pub fn denied_as(self, code: ResponseError) -> Self {
         match self.code {
             ResponseError::TopicAuthorizationFailed => Self { code, ..self },

@@ -13,7 +13,7 @@ use uuid::Uuid;
 pub(crate) struct FetchTurn(Mutex<Option<(Uuid, TopicName)>>);
 
 impl FetchTurn {
-    /// Puts the topics that the previous response did not reach first.
+    /// Rotates the topics, so that those which the previous response did not reach come first.
     pub(crate) fn reorder(&self, topics: &mut [FetchTopic]) {
         if let Some((id, name)) = self.0.lock().take()
             && let Some(last) = topics
@@ -24,8 +24,9 @@ impl FetchTurn {
         }
     }
 
-    /// `sizes` has the bytes of each topic's records. `limit` is the node's limit for the response, of which a large batch
-    /// may leave up to half unused.
+    /// Remembers the last topic with records, if the response was cut short. `sizes` has the bytes of each topic's records, and
+    /// `limit` is the node's limit for the response. Half of the limit counts as cut short, because a large batch may leave up
+    /// to half of it unused.
     pub(crate) fn note(&self, topics: &[FetchableTopicResponse], sizes: &[usize], limit: usize) {
         if topics.len() > 1 && sizes.iter().sum::<usize>() >= limit / 2 {
             let last = sizes.iter().rposition(|bytes| *bytes > 0);

@@ -21,7 +21,7 @@ use crate::session::Context;
 
 /// Requests about different groups of one batch that run at the same time.
 pub const GROUPS_IN_FLIGHT_MAX: usize = 16;
-/// Stands for an id that no member can have, so that the coordinator still decides which error applies.
+/// The replacement for an invalid id. No member can have it, and the coordinator still decides which error applies.
 const NO_SUCH_ID: &str = "\0";
 
 pub fn group_name(id: &GroupId) -> Result<GroupName, ResponseError> {
@@ -96,7 +96,7 @@ pub(crate) fn offset_code(error: &OffsetError) -> i16 {
         OffsetError::UnknownPartition => ResponseError::UnknownTopicOrPartition.code(),
         OffsetError::Subscribed => ResponseError::GroupSubscribedToTopic.code(),
         OffsetError::Unstable => ResponseError::UnstableOffsetCommit.code(),
-        // The protocol has no error for this. The partition's owner reads and commits those records.
+        // The protocol has no error for a commit in another member's partition. The owner will read and commit those records.
         OffsetError::Refused(Error::NotOwner) => 0,
         OffsetError::Refused(error) => refusal_code(error).code(),
     }

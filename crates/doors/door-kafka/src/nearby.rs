@@ -1,6 +1,6 @@
 //! Sends a consumer with `client.rack` to a replica in its rack (KIP-392).
 //!
-//! A consumer that soon returns cannot reach that replica, so this node serves it for a while.
+//! If a consumer returns soon after a referral, it probably cannot reach that replica, so this node serves it for a while.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use model::{PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Shorter than the five minutes after which clients return by themselves.
+/// The minimum time between two referrals for a partition. It is shorter than the five minutes after which clients return to
+/// the leader by themselves.
 const REFERRAL_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of partitions remembered per connection. Further ones are served without a referral.
 const PARTITIONS_MAX: usize = 4096;

@@ -12,8 +12,9 @@ use crate::{ApiTable, OwnHost, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The large requests that may get their whole buffer before they have arrived. The budget counts only received bytes, and a
-/// buffer that exists already cannot reuse the memory of an evicted request.
+/// The maximum number of large requests that may allocate their whole buffer before their bytes have arrived. It is limited
+/// because the budget counts only received bytes, and a buffer that is already allocated cannot reuse the memory of an evicted
+/// request.
 const PREALLOCATIONS_MAX: usize = 8;
 
 /// The state that all Kafka ports of a node share.

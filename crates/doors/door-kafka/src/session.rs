@@ -16,7 +16,7 @@ use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
 use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
-use crate::cut_off::CutOff;
+use crate::cut_off::CutOffMonitor;
 use crate::fetch_turn::FetchTurn;
 use crate::limits::{CLIENT_ID_BYTES_MAX, CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::nearby::Referrals;
@@ -34,7 +34,7 @@ pub struct Session {
     pub(crate) redirects: Redirects,
     pub(crate) referrals: Referrals,
     pub(crate) appends: AppendOrder,
-    pub(crate) cut_off: CutOff,
+    pub(crate) cut_off: CutOffMonitor,
     pub(crate) fetch_turn: FetchTurn,
     pub(crate) serials: KnownSerials,
     pub(crate) share: tokio::sync::Mutex<Option<ShareSession>>,
@@ -81,7 +81,7 @@ impl Session {
             redirects: Redirects::default(),
             referrals: Referrals::default(),
             appends: AppendOrder::default(),
-            cut_off: CutOff::new(Instant::now()),
+            cut_off: CutOffMonitor::new(Instant::now()),
             fetch_turn: FetchTurn::default(),
             serials: KnownSerials::default(),
             share: tokio::sync::Mutex::default(),

@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use crate::session::Session;
 
 impl Session {
-    /// Returns the `throttle_time_ms` of a response, which is counted only when it is sent, and has about `unsent_bytes`.
+    /// Returns the `throttle_time_ms` of a response. The response counts towards the rate only when it is sent, so the caller
+    /// passes its approximate size as `unsent_bytes`.
     pub(crate) fn throttle_time_ms(&self, rate: Quota, unsent_bytes: usize) -> i32 {
         let activity = &self.connection.activity;
         let tenant = activity.tenant();
@@ -25,7 +26,8 @@ impl Session {
             .unwrap_or(i32::MAX)
     }
 
-    /// Returns the rate that the request must wait for, which begins with these bytes.
+    /// Returns the exceeded rate limit that the next request must wait for, if any. `frame` holds the first bytes of that
+    /// request.
     pub(crate) fn exceeded_rate(&self, frame: &[u8]) -> Option<Quota> {
         let key = frame
             .get(4..)
@@ -44,7 +46,8 @@ impl Session {
         applying.find(|it| !self.delay(*it).is_zero())
     }
 
-    /// Waits for the bytes so far, but not for those of other connections in the meantime, which could starve this one.
+    /// Waits out the delay that the user's bytes have caused so far. Bytes that other connections transfer in the meantime do
+    /// not extend the wait, because they could starve this connection.
     pub(crate) async fn wait_for(&self, rate: Quota) {
         let mut left = self.delay(rate);
         while !left.is_zero() {

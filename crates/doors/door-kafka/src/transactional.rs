@@ -12,13 +12,15 @@ use wire::transaction::Serial;
 use crate::cut_off::unless_cut_off;
 use crate::session::Context;
 
-/// A connection usually serves one producer. An id that it has forgotten costs one retry.
+/// The number of producers whose serial a connection remembers. A connection usually serves one producer, and a forgotten one
+/// costs one retry.
 const REMEMBERED_MAX: usize = 64;
 
 /// The serial of the latest transaction that each producer has mentioned on a connection.
 ///
-/// Without an epoch for each transaction, an EndTxn that was delayed on an abandoned connection could end the next one
-/// (KAFKA-17754). So it is valid only for the transaction that its connection knows. A live client that is refused repeats it.
+/// Without a new epoch for each transaction, an EndTxn that was delayed on an abandoned connection could end the producer's
+/// next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its connection knows of. A live client
+/// whose EndTxn is refused sends it again.
 #[derive(Debug, Default)]
 pub(crate) struct KnownSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
 

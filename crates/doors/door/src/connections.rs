@@ -1,4 +1,5 @@
-//! Shows the listener's connections to the broker, which lists them for other nodes too, and closes those of deleted users.
+//! Exposes the listener's connections to the broker. The broker lists them, also for other nodes, and closes the connections of
+//! deleted users.
 
 use std::cmp::Reverse;
 

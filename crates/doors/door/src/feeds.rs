@@ -1,4 +1,4 @@
-//! The common part of the two kinds of feed, each of which is one read for many readers at the end of a topic.
+//! Code that the two kinds of feed share. A feed is one read that serves many readers who wait at the end of a topic.
 //!
 //! A [subscription's feed](crate::subscription) reads when its fastest subscriber asks, wakes all of them, and keeps encoded
 //! records. A [filtered feed](crate::filtered) reads continuously, wakes only the readers of a key, and keeps records by key.
@@ -21,7 +21,7 @@ const READ_RECORDS_MAX: usize = 1024;
 pub(crate) struct FeedKey {
     pub(crate) topic: TopicName,
     pub(crate) options: ReadOptions,
-    /// True if the readers began with a snapshot. Their cursors say so, in case the topic changes to gossip mode.
+    /// True if the readers began with a snapshot. Their cursors record this, in case the topic changes to gossip mode.
     pub(crate) follows_snapshot: bool,
     is_passive: bool,
 }
@@ -36,8 +36,8 @@ impl FeedKey {
         }
     }
 
-    /// Reads after `head`, with the rights of `door`. Returns `None` after anything unusual: an error, an unavailable
-    /// partition or a change of mode.
+    /// Reads the records after `head`, with the rights of `door`. Returns `None` after an error, an unavailable partition or a
+    /// change of mode.
     pub(crate) async fn read(
         &self,
         door: &Door,

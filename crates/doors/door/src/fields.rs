@@ -21,7 +21,7 @@ pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
     })
 }
 
-/// Parses the cursor at which a reader of one topic continues. That may be the head of a browsed page.
+/// Parses the cursor at which a reader of one topic continues. Also accepts the `head` cursor of a browsed page.
 pub fn parse_read_cursor(text: &str) -> Result<Cursor, Refusal> {
     parse_cursor(text).or_else(|refusal| {
         let browsed: BrowseCursor = text.parse().map_err(|_| refusal)?;

@@ -1,7 +1,8 @@
 //! Polls that deliver only the records of a key or prefix.
 //!
-//! The client's node filters, so leaders need to know nothing of it. A reader scans a backlog by itself, in bounded steps. At
-//! the end of whole topics it waits in a shared [feed](self::feed) for each, which wakes it only for its own records.
+//! The node that the client is connected to does the filtering, so partition leaders need not know the filter. A reader scans a
+//! backlog by itself, in bounded steps. A reader of all partitions that has reached the end waits in a shared
+//! [feed](self::feed) for each topic. The feed wakes the reader only for records that match its filter.
 
 mod feed;
 mod recent;
@@ -29,24 +30,25 @@ use crate::{Door, ReadOptions, Refusal, memory_cost};
 pub const FILTER_IN_GROUP: &str = "a group or queue cannot filter by key, because its members share one position, and \
                                    would skip each other's messages";
 const FILTER_BYTES_MAX: usize = 1024;
-/// The records of one step of a scan. The first step reads as many as the reader wants, and later ones grow.
+/// The limit up to which the steps of a scan grow, in records. The first step reads as many records as the reader asked for.
 const STEP_RECORDS_MAX: usize = 4096;
 const STEP_GROWTH: usize = 4;
 /// The number of steps that a poll may take even if its time is up.
 const STEPS_MIN: usize = 16;
-/// A shorter poll does not use a feed. It must see every acknowledged record, and a feed may lag a little.
+/// The shortest wait for which a poll uses a feed. A shorter poll must see every acknowledged record, and a feed may lag a
+/// little.
 const SHARED_WAIT_MIN: Duration = Duration::from_secs(1);
-/// A poll of more topics does not use feeds, each of which waits at its topic's leaders by itself.
+/// The maximum number of topics for which a poll uses feeds, because each feed sends its own long poll to its topic's leaders.
 const SHARED_TOPICS_MAX: usize = 128;
 
-/// A poll's demands, and the progress of its own reads.
+/// The filter and the limits of one filtered poll, and the progress of the reads that it makes without a feed.
 struct KeyScan<'a> {
     filter: &'a KeyFilter,
     max_records: usize,
     until: Instant,
     steps: usize,
     step_records: usize,
-    /// The bytes read in this turn.
+    /// The bytes read since the scan last let other responses take their turn.
     bytes: usize,
 }
 
@@ -75,7 +77,8 @@ pub fn key_filter(
 }
 
 impl Door {
-    /// Polls one topic until a record matches, there is a gap, or the time is up. The cursor passes the other records.
+    /// Polls one topic until a record matches, there is a gap, or the wait is over. The returned cursor also moves past the
+    /// records that do not match.
     pub fn poll_filtered<'a>(
         &'a self,
         mut poll: PollRequest,
@@ -86,6 +89,7 @@ impl Door {
             let mut scan = KeyScan::new(filter, poll.max_records, poll.wait);
             let subscriber = (poll.partitions.is_none() && poll.wait >= SHARED_WAIT_MIN)
                 .then(|| KeySubscriber::new(self, [&poll.topic], options));
+
             let mut polled = loop {
                 if let (Some(subscriber), ReadStart::Cursor(cursor)) =
                     (&subscriber, &mut poll.start)
@@ -101,11 +105,13 @@ impl Door {
                         };
                     }
                 }
+
                 let mut request = options.request(self, poll.clone());
                 (request.max_records, request.wait) = scan.next_step(self).await;
                 // Only the matches count as delivered.
                 request.is_repeated = true;
                 let mut polled = self.client().poll(request).await?;
+
                 let is_idle = polled.records.is_empty();
                 scan.select(&mut polled.records);
                 if is_final(&poll, &polled) || scan.is_over(is_idle) {
@@ -113,12 +119,15 @@ impl Door {
                 }
                 poll.start = ReadStart::Cursor(polled.cursor);
             };
+
+            // The scan may have found more matches than the caller asked for.
             truncate_records(
                 &mut polled.records,
                 &mut polled.gaps,
                 &mut polled.cursor,
                 poll.max_records,
             );
+
             let bytes = polled.records.iter().map(|it| it.record.size()).sum();
             self.client()
                 .deliver_shared(&poll.topic, (polled.records.len(), bytes))?;
@@ -139,15 +148,17 @@ impl Door {
                     .then(|| self.client().readable_topics(&poll.topics))
                     .filter(|it| it.len() <= SHARED_TOPICS_MAX)
                     .unwrap_or_default();
-                // It outlives the poll's own read, so that another reader starts the feeds.
+                // The subscriber stays registered during this poll's own read, because a feed starts only with two subscribers.
                 let subscriber = KeySubscriber::new(self, ids.keys(), ReadOptions::of(&poll));
                 let shared = self.wait_in_feeds(&subscriber, ids, &mut poll, &scan);
                 if let Some(polled) = shared.await {
                     return Ok(polled);
                 }
+
                 let mut request = poll.clone();
                 (request.max_records, request.wait) = scan.next_step(self).await;
                 let mut polled = self.client().poll_topics(request).await?;
+
                 let is_idle = polled.topics.is_empty();
                 let mut room = poll.max_records;
                 for topic in &mut polled.topics {
@@ -158,10 +169,12 @@ impl Door {
                     }
                     room = room.saturating_sub(topic.records.len());
                 }
+
                 polled
                     .topics
                     .retain(|it| !it.records.is_empty() || !it.gaps.is_empty());
-                if is_idle || !polled.topics.is_empty() || scan.is_over(false) {
+                let is_done = is_idle || !polled.topics.is_empty() || scan.is_over(false);
+                if is_done {
                     return Ok(polled);
                 }
                 poll.start = MultiReadStart::After(polled.cursor);
@@ -169,7 +182,8 @@ impl Door {
         })
     }
 
-    /// Returns `None` if the poll must read by itself, from its start, which may have advanced.
+    /// Waits for matches in the shared feeds. Returns `None` if the poll must read without them. It then continues from
+    /// `poll.start`, which this function may have advanced.
     async fn wait_in_feeds(
         &self,
         subscriber: &KeySubscriber<'_>,
@@ -180,15 +194,19 @@ impl Door {
         let MultiReadStart::After(start) = &mut poll.start else {
             return None;
         };
-        let cursors = ids.values().map(|id| start.of_topic(*id));
-        let mut cursors = cursors
+
+        let mut cursors = ids
+            .values()
+            .map(|id| start.of_topic(*id))
             .collect::<Option<Vec<_>>>()
             .filter(|it| !it.is_empty())?;
+
         let changed = self.client().wait_shared_topics(&poll.topics, &ids);
         let Some(found) = subscriber.next(&mut cursors, scan, changed).await else {
             cursors.iter().for_each(|it| start.insert(it));
             return None;
         };
+
         let mut topics = Vec::new();
         let mut room = poll.max_records;
         for (((name, id), cursor), mut records) in ids.iter().zip(&mut cursors).zip(found) {
@@ -207,6 +225,7 @@ impl Door {
                 });
             }
         }
+
         cursors.iter().for_each(|it| start.insert(it));
         Some(MultiPollResponse {
             topics,
@@ -249,7 +268,7 @@ impl<'a> KeyScan<'a> {
         *records = matches.map(detached).collect();
     }
 
-    /// `is_idle` says that the last read found no record at all.
+    /// Returns true if the scan must end. `is_idle` is true if the last read found no record at all, matching or not.
     fn is_over(&self, is_idle: bool) -> bool {
         Instant::now() >= self.until && (is_idle || self.steps >= STEPS_MIN)
     }
@@ -261,7 +280,7 @@ fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
     let ReadStart::Cursor(before) = &poll.start else {
         return has_items;
     };
-    // Chosen partitions may mean nothing in a successor, and the caller must see the change.
+    // The partitions that the caller chose may not exist in the topic's successor, so the caller must see the change.
     let has_left_topic = !before.awaits_topic() && before.topic() != polled.cursor.topic();
     let has_ended_snapshot = before.is_in_snapshot() && !polled.cursor.is_in_snapshot();
     has_items
@@ -270,7 +289,7 @@ fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
         || has_left_topic && poll.partitions.is_some()
 }
 
-/// Copies a small record, so that it does not pin the records that were read with it.
+/// Copies a small record, so that it does not keep the buffer of the whole read alive.
 fn detached(found: &Delivered) -> Delivered {
     let record = match found.record.size() {
         ..=PIECE_BYTES => truncated_copy(&found.record, usize::MAX),

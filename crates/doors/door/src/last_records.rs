@@ -1,4 +1,4 @@
-//! The starts `last:N` and `last-per-key`, which become a cursor before the read begins.
+//! The start positions `last:N` and `last-per-key`, which are resolved to a cursor before the read begins.
 
 use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
 use futures_util::future::BoxFuture;
@@ -10,10 +10,10 @@ use crate::{Door, ReadOptions, Refusal};
 pub(crate) const LAST_PREFIX: &str = "last:";
 pub(crate) const LAST_PER_KEY: &str = "last-per-key";
 const LAST_RECORDS_MAX: usize = 10_000;
-/// Each topic needs a search of its own.
+/// The maximum number of topics for `last:N`. It is low because each topic needs a separate search.
 const LAST_TOPICS_MAX: usize = 100;
 
-/// A start before the newest records that match the reader's filter.
+/// A start position before the newest records that match the reader's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LastRecords {
     Count(usize),
@@ -33,7 +33,7 @@ impl LastRecords {
         }
     }
 
-    /// Counts the records over all of these partitions.
+    /// Resolves the start position in one topic. `N` counts the records of all these partitions together.
     pub fn in_topic<'a>(
         self,
         door: &'a Door,
@@ -52,7 +52,7 @@ impl LastRecords {
         })
     }
 
-    /// Counts the records in each topic.
+    /// Resolves the start position in several topics. `N` counts the records of each topic separately.
     pub fn in_topics<'a>(
         self,
         door: &'a Door,
@@ -66,6 +66,7 @@ impl LastRecords {
                 Self::Count(count) => count,
                 Self::PerKey => return Err(needs_one_whole_topic()),
             };
+
             let listing = ReadOptions::default().multi_poll(door, topics.clone(), latest);
             let listed = door.client().poll_topics(listing).await?;
             if let Some((topic, outage)) = listed.unavailable.first() {
@@ -79,6 +80,7 @@ impl LastRecords {
                 );
                 return Err(Refusal::new(ErrorCode::InvalidFrom, why));
             }
+
             let mut searches = Vec::new();
             for topic in listed.ids.keys() {
                 searches.push(
@@ -87,10 +89,11 @@ impl LastRecords {
                 );
             }
             let starts = door.unless_closing(join_all(searches)).await?;
+
             let mut cursor = listed.cursor;
             for (id, start) in listed.ids.values().zip(starts) {
                 let start = start?;
-                // The start may lie in a predecessor.
+                // The start may lie in a predecessor of the topic, under another id, so the topic's own entry must go.
                 cursor.topics.remove(&(*id).into());
                 if !start.awaits_topic() {
                     cursor.insert(&start);

@@ -91,7 +91,7 @@ impl Door {
         Self::behind(Vec::new(), name, address, client, listener)
     }
 
-    /// Creates a door that believes the client addresses which these proxies forward.
+    /// Creates a door that trusts the client addresses which these proxies forward.
     pub fn behind(
         trusted_proxies: Vec<TrustedProxy>,
         name: String,
@@ -250,6 +250,7 @@ impl Door {
         let has_proxy = !self.shared.trusted_proxies.is_empty() || self.listener().has_proxies();
         let tls = self.listener().tls();
         let now = self.client.now();
+
         let exposure = match self.client.login_mode() {
             LoginMode::Off if is_exposed || has_proxy => Some(
                 "other machines can reach this address, and there is no login: all of them can read and write \
@@ -266,13 +267,17 @@ impl Door {
             _ => None,
         };
         let exposure = exposure.map(str::to_owned);
+
         let certificates = self.certificates().flat_map(|it| it.warnings(now));
-        let security = exposure.into_iter().chain(certificates);
-        let security = security.chain(self.client.encryption_warning());
-        let security = security.chain(self.client.issuer_warnings());
-        let security = security.chain(self.budget_warnings());
-        let restore = self.client.restore_warning();
-        security.chain(extra.warnings).chain(restore).collect()
+        exposure
+            .into_iter()
+            .chain(certificates)
+            .chain(self.client.encryption_warning())
+            .chain(self.client.issuer_warnings())
+            .chain(self.budget_warnings())
+            .chain(extra.warnings)
+            .chain(self.client.restore_warning())
+            .collect()
     }
 
     /// Returns the earliest expiry among the node's client-facing and node-to-node certificates, including CAs.
@@ -303,7 +308,8 @@ impl Door {
         Ok(committed.await?)
     }
 
-    /// Answers for leases. Fails if none was accepted, so that a client with one lease cannot overlook it.
+    /// Applies a worker's answer (ack, nack, extend or reject) to its leases. Fails if no lease was accepted, so that a client
+    /// with a single lease cannot overlook the failure.
     pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, Refusal> {
         let results = self.client.answer(answer).await?;
         match results.first() {
@@ -340,7 +346,8 @@ impl Door {
         visitor
             .activity
             .set_sender(principal.user(), visitor.agent.as_deref());
-        // The holder of the node's token has no tenant, but must be served while a user fills the memory.
+        // A client with the node's own token has no tenant. It gets a separate budget, so that it is still served while a user
+        // fills the memory.
         let owner = principal.is_owner().then_some("");
         let client = Arc::new(self.client.for_caller(Caller {
             principal,

@@ -12,8 +12,9 @@ use sorted::SortedSet;
 
 use crate::Door;
 
-/// The memory of a name besides its text, and of a partition's positions.
+/// The estimated memory of a topic name besides its text.
 const NAME_BYTES: usize = 64;
+/// The estimated memory of one partition's positions.
 const PARTITION_BYTES: usize = 80;
 
 /// The topics of a reader.
@@ -31,7 +32,8 @@ pub struct ReaderMemory {
     _member: Option<MemberEntry>,
 }
 
-/// The group members that have a reader of many partitions, by the hash of their names.
+/// The group members that currently have a reader of many partitions. Each is stored as a hash of its group, consumer and
+/// topic.
 #[derive(Debug, Default)]
 pub(crate) struct ReadingMembers {
     hasher: RandomState,
@@ -42,8 +44,10 @@ pub(crate) struct ReadingMembers {
 struct MemberEntry(Arc<ReadingMembers>, u64);
 
 impl Door {
-    /// Reserves the memory of a reader, unless it is small. `member` names its group and consumer. A member reads only its share of
-    /// the partitions, which the budget for groups bounds, so only its overlapping readers count them.
+    /// Reserves the memory of a reader, unless the amount is small. `member` names the reader's group and consumer.
+    ///
+    /// A group member reads only its share of the partitions, which the budget for groups already bounds. So the partitions are
+    /// not counted for a member's first reader, only for further readers that it has at the same time.
     pub async fn reserve_reader(
         &self,
         topics: ReaderTopics<'_>,
@@ -92,7 +96,7 @@ impl<'a> ReaderTopics<'a> {
 }
 
 impl ReadingMembers {
-    /// Returns `None` if the member has a reader of this topic already.
+    /// Registers a member's reader of `topic`. Returns `None` if the member already has one.
     fn enter(self: &Arc<Self>, member: (&str, &str), topic: &str) -> Option<MemberEntry> {
         let hash = self.hasher.hash_one((member, topic));
         let is_first = self.hashes.lock().insert(hash);

@@ -34,8 +34,8 @@ pub enum RefusalDetails {
 }
 
 impl Refusal {
-    /// Creates a refusal. Names the nodes in `message`, redacts its secrets, truncates it, and escapes its control
-    /// characters.
+    /// Creates a refusal. Adds the names of the nodes that `message` mentions, redacts its secrets, truncates it, and escapes
+    /// its control characters.
     pub fn new(code: ErrorCode, message: impl ToString) -> Self {
         Self {
             code,
@@ -129,6 +129,7 @@ impl From<FetchError> for Refusal {
             }),
             _ => None,
         };
+
         Self {
             details,
             ..Self::new(error.code(), error)

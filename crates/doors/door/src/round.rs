@@ -1,5 +1,6 @@
-//! Publishes a *round*: the messages that a stream has received since its last one. They share few broker calls, and keep
-//! their order within each partition. Concurrent rounds would not, so a stream has one round in flight.
+//! Publishes a *round*: the messages that a stream has received since its previous round. The messages of a round are combined
+//! into few broker calls, and keep their order within each partition. Concurrent rounds could reorder messages, so a stream has
+//! only one round in flight.
 
 use broker::{
     Acks, Client, DelayedMessage, DeliveryTime, Publish, PublishOutcome, Receipt, ScheduleReceipt,
@@ -49,7 +50,8 @@ struct Lane {
     records: Vec<Record>,
 }
 
-/// Publishes a round, and returns one outcome per message, in order. A message that is an error keeps its place.
+/// Publishes a round, and returns one outcome per message, in order. An input that is already an error becomes the outcome at
+/// its position.
 pub async fn publish<E: From<Refusal>>(
     client: &Client,
     mut messages: Vec<Result<Message, E>>,
@@ -62,7 +64,7 @@ pub async fn publish<E: From<Refusal>>(
     Box::pin(publish_waves(client, messages)).await
 }
 
-/// The short path of a sender that waits for each receipt.
+/// Publishes a round of one message. This is the fast path for a sender that waits for each receipt.
 async fn publish_one(client: &Client, message: Message) -> Outcome {
     let publish = Publish {
         partition: message.partition,
@@ -199,6 +201,7 @@ impl Lane {
                         refusal: Some(refusal),
                     },
                 };
+
             let refusal = refusal.map(Refusal::from);
             let refused = || refusal.clone().unwrap_or_else(no_receipt);
             let receipt = |it| MessageReceipt::Published(topic.clone(), it);
@@ -208,6 +211,7 @@ impl Lane {
                     .map(|it| it.map(receipt).ok_or_else(refused)),
             );
         }
+
         self.positions.iter().copied().zip(outcomes).collect()
     }
 }
@@ -219,9 +223,11 @@ async fn schedule(
     acks: Acks,
 ) -> Vec<(usize, Outcome)> {
     use ErrorCode::{IdReused, InvalidBatch, InvalidRequest, MessageTooLarge, UnknownPartition};
+
     let mut outcomes = Vec::with_capacity(messages.len());
     let mut parts = vec![messages];
     let receipt = |it| MessageReceipt::Scheduled(topic.clone(), it);
+
     while let Some(part) = parts.pop() {
         let positions = part.iter().map(|(position, _)| *position);
         let delayed = part.iter().map(|(_, it)| it.clone()).collect();
@@ -245,5 +251,6 @@ async fn schedule(
             }
         }
     }
+
     outcomes
 }

@@ -40,7 +40,8 @@ pub struct Subscription {
     door: Door,
     source: Source,
     filter: Option<Box<KeyFilter>>,
-    /// Set by the first poll of a whole topic without a group. That poll checks the cursor, and sees all earlier records.
+    /// The registration with the topic's shared feed, for a read of a whole topic without a group. It is set only after the
+    /// first poll, because that poll validates the cursor and sees all earlier records.
     subscriber: Option<Subscriber>,
     /// `None` without a group.
     assignment: Option<Assignment>,
@@ -59,7 +60,8 @@ pub struct Subscription {
     polled: Instant,
     /// The earliest time for the next poll.
     next_poll: Instant,
-    /// The bytes delivered in this turn. A client that has caught up starts a new one.
+    /// The bytes delivered since the subscription last let other responses take their turn. Reset when the client has caught
+    /// up.
     sent: usize,
     memory: ReaderMemory,
     _slot: ReaderSlot,
@@ -200,7 +202,8 @@ impl Subscription {
         self.filter = filter.map(Box::new);
     }
 
-    /// Returns true if the cursor also passes records that are not delivered, and so must be sent while nothing matches.
+    /// Returns true if the subscription has a key filter. Its cursor then also moves past records that are not delivered, so a
+    /// door must send the cursor even while nothing matches.
     pub const fn is_filtered(&self) -> bool {
         self.filter.is_some()
     }
@@ -242,7 +245,8 @@ impl Subscription {
         self.assignment.as_ref()
     }
 
-    /// Returns about `bytes_max` of the next items, if they are encoded once for all subscribers. Advances the cursor past them.
+    /// Returns about `bytes_max` of the next items, if the feed has encoded them once for all subscribers. Advances the cursor
+    /// past them.
     pub fn pop_encoded(&mut self, encoding: &'static Encoding, bytes_max: usize) -> Option<Bytes> {
         let is_next = self.unavailable.is_empty() && !self.has_more();
         match (&self.subscriber, &mut self.cursor) {

@@ -28,7 +28,7 @@ impl Door {
         budgets
     }
 
-    /// Counts a connection towards this door's user. Fails if that user may not have another one.
+    /// Counts a connection towards the quota of this door's user. Fails if that user has reached the connection limit.
     pub async fn admit(&self, connection: &Activity) -> Result<(), AccessError> {
         self.admit_as(connection, self.client.tenant()).await
     }
@@ -39,7 +39,8 @@ impl Door {
         tenant: Tenant,
     ) -> Result<(), AccessError> {
         if !connection.belongs_to(&tenant) {
-            // Otherwise a client could avoid its rate with a new connection for each request.
+            // A new connection waits for the user's throttle delay. Otherwise a client could evade its rate limit by opening a
+            // new connection for each request.
             let delay = connection.delay(&tenant, Quota::BytesInPerSecond);
             let assigned = self.listener().assign(connection, tenant);
             assigned.map_err(AccessError::Connections)?;
@@ -50,14 +51,14 @@ impl Door {
         Ok(())
     }
 
-    /// Returns true if [`Self::admit`] has nothing left to do.
+    /// Admits the connection without waiting, if possible. Returns false if the caller must use [`Self::admit`].
     pub(crate) fn admit_now(&self, connection: &Activity, tenant: Tenant) -> bool {
         connection.belongs_to(&tenant)
             || connection.delay(&tenant, Quota::BytesInPerSecond).is_zero()
                 && self.listener().assign(connection, tenant).is_ok()
     }
 
-    /// Names the budgets that are full, to a client who may describe the cluster.
+    /// Returns a warning for each budget that is full. Only a client that may describe the cluster gets any.
     pub(crate) fn budget_warnings(&self) -> Vec<String> {
         let Ok(monitor) = self.client.describe_cluster() else {
             return Vec::new();

@@ -54,7 +54,7 @@ impl Door {
     }
 }
 
-/// Returns a name that a client has chosen for itself as lists may show it.
+/// Returns a client's self-chosen name for display in lists. A name that contains a credential is masked.
 pub fn listed_name(name: &str) -> &str {
     if redact::group_name_contains_credential(name) {
         redact::MASK

@@ -199,6 +199,7 @@ pub async fn gunzip(
         .map_or(0, |it| u32::from_le_bytes(*it));
     let mut max = limit.min(PIECE_BYTES.max(stated as usize));
     let packed = Arc::new(packed);
+
     loop {
         let mut memory = budget.reserve(max).await?;
         let packed = Arc::clone(&packed);
@@ -207,6 +208,7 @@ pub async fn gunzip(
             tracing::error!(%error, "a body could not be decompressed");
             LimitError::DecompressionFailed
         })?;
+
         match unpacked {
             Ok(bytes) => {
                 memory.shrink_to(bytes.len());

@@ -59,12 +59,14 @@ impl HalfClosed {
                 }))
             }
         };
+
         loop {
             ready!(probe.timer.as_mut().poll(cx));
             // The only possible socket error at this point is a reset.
             if let Some(Ok(Some(error)) | Err(error)) = stream.tcp().map(TcpStream::take_error) {
                 return Poll::Ready(error);
             }
+
             if matches!(connection.phase(), Phase::Serving | Phase::Waiting)
                 && !std::mem::replace(&mut probe.is_sent, true)
                 && let Err(error) =
@@ -72,6 +74,7 @@ impl HalfClosed {
             {
                 return Poll::Ready(error);
             }
+
             probe.timer.as_mut().reset(Instant::now() + probe.pause);
             probe.pause = (probe.pause * 2).min(CHECK_INTERVAL_MAX);
         }

@@ -47,7 +47,7 @@ pub(crate) async fn serve(
     }
 }
 
-/// Boxes [`run_hyper`], so that a parked connection does not retain its memory, and only this crate compiles it.
+/// Boxes [`run_hyper`], so that a parked connection does not retain that future's memory, and only this crate compiles it.
 fn start_hyper<'a>(
     socket: Box<Socket>,
     exchange: &'a Arc<Exchange>,
@@ -71,9 +71,12 @@ async fn run_hyper(
         poll_fn(|cx| exchange.poll_response(cx))
             .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))
     });
+
     let keeps_alive = reuse == ConnectionReuse::KeepAlive && !connection.is_closing();
-    let http = builder(keeps_alive).serve_connection(TokioIo::new(socket), service);
-    let mut http = http.with_upgrades();
+    let mut http = builder(keeps_alive)
+        .serve_connection(TokioIo::new(socket), service)
+        .with_upgrades();
+
     let ended = poll_fn(|cx| match http.poll_unpin(cx) {
         Poll::Pending if exchange.may_park(&connection) => Poll::Ready(None),
         polled => polled.map(Some),
@@ -90,6 +93,7 @@ async fn run_hyper(
             }
         },
     };
+
     match ended {
         None => {
             let parts = http.into_parts()?;

@@ -32,7 +32,7 @@ use self::requests::Requests;
 pub use self::requests::StreamingSlot;
 pub use self::response::BodyProducer;
 use self::response::Chunk;
-use self::transport::{FRAMES_PER_TURN, Meter, Transport};
+use self::transport::{FRAMES_PER_TURN, TrafficMeter, Transport};
 use self::upload::Upload;
 use crate::connection::Phase;
 use crate::socket::Socket;
@@ -66,11 +66,13 @@ async fn run(
     let connection = Arc::clone(&socket.connection);
     connection.enter(Phase::Upgraded);
     let limits = connection.listener.limits();
+
     let requests = Requests::new();
-    let meter = Arc::new(Meter::default());
+    let meter = Arc::new(TrafficMeter::default());
     let transport = Transport::new(socket, Arc::clone(&meter));
     let mut h2 = builder(limits).handshake(transport).await?;
     let mut dead = pin!(until_dead(h2.ping_pong(), &meter, limits.ping_interval));
+
     let mut sweeps = interval(LINGER);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut server = Server {
@@ -82,6 +84,7 @@ async fn run(
         requests: &requests,
         meter: &meter,
     };
+
     let is_spent = async {
         match reuse {
             ConnectionReuse::KeepAlive => requests.idle_for(limits.idle_timeout).await,
@@ -104,6 +107,7 @@ async fn run(
     if is_dead {
         return server.abort().await;
     }
+
     server.h2.graceful_shutdown();
     tokio::select! {
         biased;
@@ -135,7 +139,7 @@ fn narrow(count: usize) -> u32 {
 }
 
 /// Pings the client, and returns when it counts as dead.
-async fn until_dead(pings: Option<PingPong>, meter: &Meter, interval: Duration) {
+async fn until_dead(pings: Option<PingPong>, meter: &TrafficMeter, interval: Duration) {
     let Some(mut pings) = pings else {
         return pending().await;
     };
@@ -165,7 +169,7 @@ struct Server<'a> {
     handler: Arc<dyn Handler>,
     connection: &'a Arc<Connection>,
     requests: &'a Requests,
-    meter: &'a Meter,
+    meter: &'a TrafficMeter,
 }
 
 impl Server<'_> {

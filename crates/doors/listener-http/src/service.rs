@@ -43,15 +43,16 @@ impl HttpService {
     /// Refuses a connection beyond the limit, unless it sends a health check.
     async fn serve_health_check(&self, mut socket: Box<Socket>, why: LimitError) {
         let paths = self.handler.health_paths(Version::HTTP_11);
-        let request_lines = paths
+        let request_lines: Vec<_> = paths
             .iter()
-            .flat_map(|path| [format!("GET {path}"), format!("HEAD {path}")]);
-        let request_lines = Vec::from_iter(request_lines);
+            .flat_map(|path| [format!("GET {path}"), format!("HEAD {path}")])
+            .collect();
         let decided = socket.look_ahead(|first| match Protocol::of(first)? {
             Protocol::Http1 => starts_with_any(first, &request_lines)
                 .map(|is_check| is_check.then_some(Protocol::Http1)),
             other => Some(Some(other)),
         });
+
         if let Ok(Some(Some(protocol))) = timeout(HEALTH_CHECK_TIMEOUT, decided).await {
             let handler = match protocol {
                 _ if socket.connection.lacks_required_tls() => {
@@ -64,6 +65,7 @@ impl HttpService {
             let _ = timeout(2 * HEALTH_CHECK_TIMEOUT, served).await;
             return;
         }
+
         let mut head = Vec::with_capacity(REFUSED_BYTES);
         let _ = socket.read_buf(&mut head).now_or_never();
         let _ = socket

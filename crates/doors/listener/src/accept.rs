@@ -44,7 +44,7 @@ struct ListenerState {
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
-    /// A misconfigured proxy sends a header for every client and health check.
+    /// Limits the log lines about refused PROXY headers: a misconfigured proxy sends one for every client and health check.
     refused_headers: LogLimit,
     failed_handshakes: LogLimit,
 }
@@ -101,20 +101,20 @@ impl Listener {
         }
     }
 
-    /// Opens a connection in memory, as if a client on this machine had connected to `address` without TLS. Paused time
-    /// would advance while bytes are in a socket, but does not while they are in this pipe.
+    /// Opens a connection in memory, as if a client on this machine had connected to `address` without TLS. It suits tests with
+    /// a paused clock, which would advance while bytes are in a real socket, but does not while they are in this pipe.
     #[cfg(feature = "testing")]
     pub fn connect_in_memory(
         &self,
         address: SocketAddr,
         service: Arc<impl Service>,
     ) -> tokio::io::DuplexStream {
-        /// About the buffers of a socket.
+        /// Roughly the size of a socket's buffers.
         const PIPE_BYTES: usize = 256 * 1024;
         let (client_end, own_end) = tokio::io::duplex(PIPE_BYTES);
         let pipe = Box::new((tokio::io::BufReader::new(own_end), address));
         let client = (std::net::Ipv4Addr::LOCALHOST, u16::MAX).into();
-        // Without even an extra slot, the pipe closes.
+        // If not even a reserve slot is free, the pipe is dropped, which closes it.
         drop(self.admit(Transport::Memory(pipe), client, service));
         client_end
     }
@@ -173,7 +173,7 @@ impl Listener {
     /// Counts a connection and its bytes towards the user who has logged in. Fails if that user may not have another one.
     pub fn assign(&self, connection: &Activity, tenant: Tenant) -> Result<(), Shortage> {
         let mut budget = self.connection_budget(connection.is_mqtt.load(Ordering::Relaxed));
-        // The connection has its slot already.
+        // The budget already counts this connection, which must not be counted twice.
         budget.release(1);
         Holding::acquire(tenant, Quota::Connections, budget).map(|it| connection.set_holding(it))
     }
@@ -212,7 +212,7 @@ impl Listener {
         self.0.cut_off.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Starts the task of a connection. Returns the socket if not even an extra slot is free.
+    /// Starts the task of a connection. Returns the socket if not even a reserve slot is free.
     fn admit(
         &self,
         transport: Transport,
@@ -229,10 +229,12 @@ impl Listener {
             Clients::Mqtt => (mqtt(), limits.mqtt_connections_max),
             Clients::Mixed => (ordinary().or_else(mqtt), limits.connections_max),
         };
+
         let full = LimitError::Connections(connections_max);
         if let Some(slot) = slot {
             let lifetime = service.lifetime_max();
-            // Boxed, because a task keeps the size of its largest step for as long as the connection lives.
+            // Boxed, because the task would otherwise keep the memory for the TLS handshake's future as long as the connection
+            // lives.
             let opening = Box::pin(self.clone().open(
                 transport,
                 client,
@@ -261,6 +263,7 @@ impl Listener {
         } else {
             return Err((transport, full));
         }
+
         Ok(())
     }
 
@@ -277,6 +280,7 @@ impl Listener {
             // A failure only delays small responses.
             let _ = tcp.set_nodelay(true);
         }
+
         let transport = match transport {
             Transport::Plain(tcp) if self.0.transport.apply_to(client) => tokio::select! {
                 biased;
@@ -288,6 +292,7 @@ impl Listener {
             },
             transport => transport,
         };
+
         let activity = self
             .0
             .registry
@@ -305,14 +310,16 @@ impl Listener {
     }
 }
 
-/// Accepts a connection, and registers it anew, so that its readiness comes from the kernel. Tokio presumes that an accepted
-/// socket is readable. A wait for its first bytes would then end at once, and a first read would miss that the client has gone.
+/// Accepts a connection, and registers it with tokio again, so that its readiness comes from the kernel. Tokio assumes that a
+/// newly accepted socket is readable. A wait for the first bytes would then end at once, and the first read would not notice
+/// that the client has disconnected.
 async fn next_connection(port: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (tcp, client) = port.accept().await?;
     Ok((TcpStream::from_std(tcp.into_std()?)?, client))
 }
 
-/// Serves a connection, or refuses it if it lacks required TLS. An `async fn` would keep the arguments in the task.
+/// Serves a connection, or refuses it if it lacks required TLS. This is not an `async fn`, because its future would store the
+/// arguments for the lifetime of the connection.
 fn dispatch(
     service: Arc<impl Service>,
     stream: Stream,
@@ -356,7 +363,8 @@ async fn recover(
     }
 }
 
-/// Opens a descriptor to close when none is left, so that queued clients can be refused instead of hanging.
+/// Opens a spare file descriptor. It is closed when the process runs out of descriptors, so that queued clients can be accepted
+/// and refused instead of hanging.
 fn spare_descriptor() -> Option<File> {
     File::open("/dev/null").ok()
 }

@@ -26,8 +26,8 @@ pub const PIECE_BYTES: usize = 16 * 1024;
 const TURN_BYTES: usize = 64 * 1024;
 /// Minimum time before the memory of a response that can be read again from the log is reclaimed.
 const EVICTION_DELAY: Duration = Duration::from_millis(100);
-/// Limits on the number of a user's finished responses that wait for budget, and on their wait. They already occupy memory, so
-/// both are small.
+/// Limits on how many of a user's finished responses may wait for the budget, and for how long. Such responses already occupy
+/// memory, so both limits are small.
 const RESPONSES_WAITING_MAX: usize = 4;
 const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -37,7 +37,8 @@ pub struct Budget {
     node: Arc<NodeState>,
     memory: Memory,
     responses_waiting: Semaphore,
-    /// As many permits as the node has, so that another user waits for one round at most.
+    /// Limits this user's concurrent decompressions. It has as many permits as the node's semaphore, so another user waits for
+    /// at most one round of this user's decompressions.
     decompressions: Semaphore,
 }
 
@@ -45,7 +46,7 @@ pub struct Budget {
 struct NodeState {
     listener: Listener,
     processors: usize,
-    /// Twice as many permits as one user has.
+    /// Limits the finished responses of all users that wait for the budget. It has twice as many permits as one user has.
     responses_waiting: Semaphore,
     /// One permit per CPU.
     decompressions: Arc<Semaphore>,
@@ -80,7 +81,7 @@ impl Budget {
         &self.memory
     }
 
-    /// Waits for a response's next turn if it has `sent` enough bytes in this one, and resets the count. Cancel safe.
+    /// Lets other responses run if this one has sent a full turn of bytes, and then resets the count in `sent`. Cancel safe.
     pub async fn take_turns(&self, sent: &mut usize) {
         if *sent >= TURN_BYTES {
             Box::pin(self.node.turns.next()).await;

@@ -1,4 +1,5 @@
-//! Keeps a connection within its user's rates, by pauses between small reads and writes. TCP passes them on to the client.
+//! Keeps a connection within its user's rate limits, by pausing between small reads and writes. TCP's flow control passes the
+//! pauses on to the client.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -7,13 +8,13 @@ use quota::{Quota, Tenant};
 
 use crate::{Activity, Timer};
 
-/// Shorter than every timeout of a protocol.
+/// The longest single pause. It is shorter than every protocol timeout.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A connection can transfer this after each pause, however many others its user has.
+/// The bytes that a connection may always transfer after a pause, however many other connections its user has.
 const STEP_BYTES_MIN: usize = 1024;
 const STEPS_PER_SECOND: u64 = 16;
 
-/// One direction of a connection.
+/// The rate limiter for one direction of a connection.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     rate: Quota,
@@ -33,7 +34,8 @@ impl Pacer {
         }
     }
 
-    /// Waits for the end of a pause. Returns the bytes that may be transferred at once, or `None` for any number.
+    /// Waits for the end of a pause. Returns the number of bytes that may be transferred at once, or `None` if there is no
+    /// limit.
     #[inline]
     pub(crate) fn poll_step(
         &mut self,

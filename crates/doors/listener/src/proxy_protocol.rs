@@ -20,9 +20,10 @@ use crate::log_limit::LogLimit;
 
 /// The beginnings of both versions, as far as needed to tell them from all other protocols.
 const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
-/// Leaves room for a client certificate among the TLVs.
+/// The maximum size of a header. It leaves room for a client certificate among the TLVs.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
-/// The delays between two looks at an incomplete header. A socket with unread bytes does not signal further ones.
+/// The delays between two peeks at an incomplete header. Polling is needed because a socket with unread bytes does not signal
+/// the arrival of more.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(250));
 
 /// The meaning of a connection's first bytes.
@@ -33,7 +34,7 @@ enum Preamble {
     NoHeader,
     Header {
         length: usize,
-        /// `None` for the proxy's own connections, and for clients without an IP address.
+        /// The client's address. `None` for the proxy's own connections, and for clients without an IP address.
         client: Option<SocketAddr>,
     },
     Invalid(&'static str),
@@ -75,7 +76,7 @@ pub(crate) fn without_header(received: &[u8]) -> &[u8] {
     }
 }
 
-/// Peeks into a buffer on the stack, so that a silent connection holds none.
+/// Peeks at the first bytes. The buffer is on the stack, so that a connection that sends nothing holds no buffer.
 fn poll_preamble(tcp: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Preamble>> {
     let mut bytes = [const { MaybeUninit::uninit() }; HEADER_BYTES_MAX];
     let mut buf = ReadBuf::uninit(&mut bytes);

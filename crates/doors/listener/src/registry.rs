@@ -11,7 +11,7 @@ use sorted::SortedMap;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
-/// A client chooses its agent, so only the beginning is kept.
+/// The maximum length of a stored user agent. The client chooses that text, so only its beginning is kept.
 const AGENT_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
@@ -27,12 +27,12 @@ pub struct Activity {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     sender: Mutex<Sender>,
-    /// The start of the listener, from which all its connections count the time of their rates.
+    /// The listener's start time. All its connections use it as the origin of the clock for rate limits.
     epoch: Instant,
     pub(crate) is_mqtt: AtomicBool,
     is_paced_by_service: AtomicBool,
     is_foreign_page: AtomicBool,
-    /// The connection's place among those of its latest sender.
+    /// The connection's unit of the connection quota of its latest user.
     holding: Mutex<Option<Holding>>,
     tenant_changes: AtomicU32,
     pub(crate) dismissed: SetOnce<()>,
@@ -98,12 +98,13 @@ impl Activity {
         self.sender.lock().protocol = protocol;
     }
 
-    /// Allocates only if the agent has changed.
+    /// Sets the user agent. Allocates only if it has changed.
     pub fn set_agent(&self, agent: &str) {
         set_text(&mut self.sender.lock().agent, Some(beginning(agent)));
     }
 
-    /// Allocates only if the sender has changed. Without an agent, the earlier one stays.
+    /// Sets the user and the user agent of the latest request. Allocates only if they have changed. If `agent` is `None`, the
+    /// previous agent is kept.
     pub fn set_sender(&self, user: Option<&str>, agent: Option<&str>) {
         set_text(&mut self.sender.lock().user, user);
         if let Some(agent) = agent {
@@ -120,7 +121,7 @@ impl Activity {
         }
     }
 
-    /// Returns the pause after which the bytes of a tenant are within a rate.
+    /// Returns the time to pause until the bytes that a tenant has transferred are within its rate limit.
     pub fn delay(&self, tenant: &Tenant, rate: Quota) -> Duration {
         match tenant.limit(rate) {
             Some(_) => tenant.delay(rate, self.now()),
@@ -136,14 +137,14 @@ impl Activity {
             .unwrap_or_default()
     }
 
-    /// Takes the connection from its user, and [asks its service to close it](crate::Connection::closing).
+    /// Stops counting the connection towards its user, and [asks its service to close it](crate::Connection::closing).
     pub fn dismiss(&self) {
         self.set_holding(Holding::new(Tenant::default(), Quota::Connections));
         let _ = self.dismissed.set(());
     }
 
-    /// Records that a web page of another site has opened the connection. It must not act with the rights that its browser has
-    /// without a password: those of anonymous clients, and of a client certificate.
+    /// Records that a web page of another site has opened the connection. Such a page must not use the rights that its browser
+    /// has without a password: those of anonymous clients, and those of a client certificate.
     pub fn mark_as_foreign_page(&self) {
         self.is_foreign_page.store(true, Relaxed);
     }
@@ -152,7 +153,8 @@ impl Activity {
         self.is_foreign_page.load(Relaxed)
     }
 
-    /// Makes the stream only count its bytes. The service must wait for their [delay](Self::delay) itself.
+    /// Leaves rate limiting to the service: the stream only counts bytes, and the service must wait for the
+    /// [delay](Self::delay) itself.
     pub fn pace_in_service(&self) {
         self.is_paced_by_service.store(true, Relaxed);
     }
@@ -165,12 +167,12 @@ impl Activity {
         self.tenant_changes.load(Relaxed)
     }
 
-    /// Returns the time by which rates are counted.
+    /// Returns the current time on the clock for rate limits.
     pub fn now(&self) -> model::Instant {
         model::Instant::ZERO.after(self.epoch.elapsed())
     }
 
-    /// The first user also pays for the bytes that came before the login.
+    /// Counts the connection towards a user. The first user is also charged for the bytes received before the login.
     pub(crate) fn set_holding(&self, holding: Holding) {
         let mut held = self.holding.lock();
         if held.is_none() {

@@ -59,8 +59,8 @@ pub enum Clients {
     Ordinary,
     /// The service calls [`Connection::count_as_mqtt`] for each connection.
     Mqtt,
-    /// Both. While the ordinary slots are taken, a connection waits for its first byte in an MQTT slot, so that more
-    /// devices can connect at once than there are ordinary slots.
+    /// Both ordinary and MQTT clients. While the ordinary slots are taken, a connection waits for its first byte in an MQTT
+    /// slot, so that more devices can connect at once than there are ordinary slots.
     Mixed,
 }
 

@@ -74,7 +74,8 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         }
     }
 
-    /// Not an `async fn`, which would keep the arguments in the task.
+    /// Hands a connection to the service of its protocol. This is not an `async fn`, because its future would store the
+    /// arguments for the lifetime of the connection.
     fn dispatch(
         self: &Arc<Self>,
         branch: Branch,
@@ -94,7 +95,8 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         Either::Left(boxed)
     }
 
-    /// Refuses a client of another protocol, as the listener would have done without a free MQTT slot.
+    /// Refuses a connection that started in an MQTT slot but speaks another protocol. It gets the refusal that the listener
+    /// would have sent if no MQTT slot had been free.
     async fn refuse_in_mqtt_slot(self: Arc<Self>, mut stream: Stream, connection: Connection) {
         let why = LimitError::Connections(connection.listener.limits().connections_max);
         if connection.slot.change_to(SlotKind::Reserve) {
@@ -174,8 +176,10 @@ impl Service for ClosingService {
     }
 }
 
-/// Peeks at the first byte. Returns `None` if the client disconnects or stays silent for `time`, or the listener closes,
-/// for the header of a proxy that is not trusted, and after a [fixed reply](crate::FixedReply).
+/// Peeks at the first byte. Returns `None` if:
+/// - the client disconnects or stays silent for `time`, or the listener closes;
+/// - the input is the PROXY header of a proxy that is not trusted;
+/// - the request was answered with a [fixed reply](crate::FixedReply).
 async fn first_byte(
     mut stream: Stream,
     connection: Connection,

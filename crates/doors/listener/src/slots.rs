@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::Limits;
 
-/// The share of the MQTT limit that a connection with TLS takes, for the buffers and keys of its session.
+/// The number of MQTT slots that a connection with TLS counts as, because of the buffers and keys of its TLS session.
 const MQTT_TLS_WEIGHT: usize = 3;
 
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Slot {
         *kind == new
     }
 
-    /// Makes the slot cover a TLS session. Returns false if there is no room for one.
+    /// Enlarges the slot for the memory of a TLS session. Returns false if the limit has no room for that.
     pub(crate) fn cover_tls(&self) -> bool {
         let is_too_small = *self.kind.lock() == SlotKind::Mqtt;
         !is_too_small || self.change_to(SlotKind::MqttWithTls) || self.change_to(SlotKind::Reserve)

@@ -88,6 +88,7 @@ impl Transport {
             *client =
                 proxy_protocol::receive(&mut tcp, *client, listener.refused_headers()).await?;
         }
+
         let Some(tls) = &options.tls else {
             return Ok(Self::Plain(tcp));
         };
@@ -99,6 +100,7 @@ impl Transport {
         if !slot.cover_tls() {
             return Err(io::ErrorKind::QuotaExceeded.into());
         }
+
         let mut config = tls.server.config();
         if clients == Clients::Mqtt {
             // A browser may offer HTTP/2 for a WebSocket, but such a port upgrades only HTTP/1.1.
@@ -106,6 +108,7 @@ impl Transport {
                 .alpn_protocols
                 .retain(|it| it != b"h2");
         }
+
         let acceptor = TlsAcceptor::from(config);
         let limit = |it: &mut rustls::ServerConnection| it.set_buffer_limit(Some(UNSENT_BYTES_MAX));
         match acceptor.accept_with(tcp, limit).into_fallible().await {

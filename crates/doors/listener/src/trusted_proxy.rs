@@ -1,4 +1,4 @@
-//! The addresses of proxies that may speak for their clients.
+//! The addresses of proxies that are trusted to report the addresses of their clients.
 
 use std::fmt;
 use std::net::IpAddr;

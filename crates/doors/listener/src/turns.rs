@@ -1,7 +1,8 @@
 //! Makes large responses take turns, so that other requests do not queue behind all of them.
 //!
-//! The runtime polls ready tasks in order. If hundreds of busy responses merely yielded, a small request would wait for a
-//! turn of each, at every step. They wait here instead, and only a few are ready at a time.
+//! The runtime polls ready tasks in order. If hundreds of busy responses merely yielded, a small request would have to wait for
+//! one turn of each of them, at each of its steps. So large responses wait in this queue instead, and only a few are ready at a
+//! time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ struct Yielding<'a>(&'a Mutex<State>);
 impl Turns {
     /// Lets other tasks run, and returns when it is the caller's turn again. Cancel safe.
     ///
-    /// A task of its own serves the queue. With a semaphore, a response that is no longer polled would block all others.
+    /// A separate task serves the queue. A semaphore would not do: a response that is no longer polled would keep its permit
+    /// and block all others.
     pub(crate) async fn next(&self) {
         let queued = {
             let mut state = self.0.lock();

@@ -17,6 +17,7 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
     let ids = overview.nodes.iter().map(|node| node.id.0);
     let highest = ids.max().unwrap_or_default();
     let digits = (u16::BITS - highest.leading_zeros()).max(BINARY_DIGITS_MIN);
+
     ClusterAnswer {
         id: overview.me.0,
         cluster: overview.cluster.map(|id| id.to_string()),
@@ -35,12 +36,12 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
         confinements: monitor
             .confinements()
             .into_iter()
-            .map(confinement_answer)
+            .map(|(node, confinement)| confinement_answer(node, confinement))
             .collect(),
     }
 }
 
-fn confinement_answer((node, confinement): (NodeId, Confinement)) -> ConfinementAnswer {
+fn confinement_answer(node: NodeId, confinement: Confinement) -> ConfinementAnswer {
     ConfinementAnswer {
         node: node.0,
         topics: confinement.topics,
@@ -69,6 +70,7 @@ fn node_answer(
         .registered
         .is_edge()
         .then(|| monitor.edge_report(node.id));
+
     NodeAnswer {
         id: node.id.0,
         name: names.of(node.id).map(str::to_owned),

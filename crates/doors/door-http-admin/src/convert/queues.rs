@@ -29,7 +29,8 @@ pub(crate) fn settings_change(
     })
 }
 
-/// Returns a listed message without its record, and a copy of that record, which releases the buffer of its read.
+/// Returns a listed message without its record, and separately a copy of that record. The copy lets the buffer of the whole
+/// read be freed.
 pub(crate) fn queue_message(
     message: QueueMessage,
     truncate: Option<usize>,

@@ -48,8 +48,10 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
         let nodes = overview.nodes.iter().filter(|it| it.liveness == liveness);
         page.labelled(&[("liveness", &liveness.as_str())], nodes.count());
     }
+
     disks(page, monitor, &overview);
     edges(page, monitor, &overview);
+
     let is_controller = overview.controller == Some(overview.me);
     page.gauge("cluster_controller", "Whether this node is the controller")
         .value(u64::from(is_controller));
@@ -60,6 +62,7 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
         .value(overview.term);
     page.gauge("cluster_revision", "How far this node follows the catalog")
         .value(overview.revision);
+
     let millis = monitor.clock_ahead();
     let ahead = Duration::from_millis(millis.unsigned_abs()).as_secs_f64();
     let help = "Seconds that the clock of this node is ahead of those of the others";

@@ -99,20 +99,26 @@ impl LagSnapshot {
             }
         }
         let left_out = lags.len().saturating_sub(SERIES_MAX);
+
         // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
         let (behind, idle): (Vec<_>, Vec<_>) = lags.into_iter().partition(|(_, lag)| *lag > 0);
-        let rows = behind.into_iter().chain(idle).take(SERIES_MAX);
-        let rows = rows.map(|((group, topic, partition), lag)| Row {
-            group: group.to_owned(),
-            topic: topic.to_string(),
-            partition: partition.to_string(),
-            lag,
-        });
-        let sizes = groups.iter().enumerate();
-        let mut sizes =
-            BinaryHeap::from_iter(sizes.map(|(at, it)| (it.members.len(), Reverse(at))));
+        let rows = behind.into_iter().chain(idle).take(SERIES_MAX).map(
+            |((group, topic, partition), lag)| Row {
+                group: group.to_owned(),
+                topic: topic.to_string(),
+                partition: partition.to_string(),
+                lag,
+            },
+        );
+
+        let mut sizes: BinaryHeap<_> = groups
+            .iter()
+            .enumerate()
+            .map(|(at, it)| (it.members.len(), Reverse(at)))
+            .collect();
         let largest = std::iter::from_fn(|| sizes.pop()).take(SERIES_MAX);
         let members = largest.filter_map(|(size, at)| Some((groups.get(at.0)?.name.clone(), size)));
+
         Self {
             rows: rows.collect(),
             left_out,

@@ -20,6 +20,7 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
         "MQTT sessions in this node's local log",
     )
     .value(stats.local_sessions);
+
     let help = "MQTT subscribers that are behind the live read, counted once for each topic";
     page.gauge("mqtt_lagging_subscribers", help)
         .value(stats.lagging_subscribers);
@@ -33,6 +34,7 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
         "Bytes of messages on their way to MQTT subscribers",
     )
     .value(stats.delivery_bytes);
+
     page.counter(
         "mqtt_messages_received",
         "Messages of MQTT clients that were stored",
@@ -46,6 +48,7 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
     let help = "Offsets that were deleted before an MQTT session had read them";
     page.counter("mqtt_records_missed", help)
         .value(stats.missed);
+
     let help = "Subscriptions of the MQTT clients that are connected to this node";
     page.gauge("mqtt_subscriptions", help)
         .value(stats.subscriptions);
@@ -53,6 +56,7 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
         .value(stats.bytes_received);
     page.counter("mqtt_bytes_sent", "Bytes of packets to MQTT clients")
         .value(stats.bytes_sent);
+
     write_activity(page, stats);
 }
 

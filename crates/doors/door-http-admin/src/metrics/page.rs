@@ -11,7 +11,7 @@ pub(super) struct Page {
     text: String,
     is_open_metrics: bool,
     name: String,
-    /// The client that gets no samples of the resources that are hidden from it.
+    /// The client that requested the page. Samples of resources that are hidden from it are left out.
     reader: Option<Client>,
 }
 

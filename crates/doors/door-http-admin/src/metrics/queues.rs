@@ -141,7 +141,8 @@ impl Row {
         self.backlog == Some(0) && self.queue.open.leased == 0
     }
 
-    /// Returns `None` if the queue may have messages but has opened none.
+    /// Returns the age of the queue's oldest open message, or 0 if the queue is drained. Returns `None` if the queue may have
+    /// messages, but none is open yet.
     fn age_seconds(&self, now: Timestamp) -> Option<u64> {
         let Some(oldest) = self.queue.oldest else {
             return self.is_drained().then_some(0);

@@ -22,6 +22,7 @@ pub(super) fn write(page: &mut Page, stats: &TransactionStats, reader: &Client) 
             .map(|it| (it.age(now), &it.id)),
     );
     unfinished.order_by_key(|(age, _)| Reverse(*age));
+
     page.gauge(
         "transactions_open",
         "Transactions that readers may be waiting for",
@@ -33,6 +34,7 @@ pub(super) fn write(page: &mut Page, stats: &TransactionStats, reader: &Client) 
         "Age of the oldest open transaction; 0 if there is none",
     )
     .value(oldest);
+
     page.gauge(
         "transaction_age_seconds",
         "Age of each of the oldest open transactions",
@@ -50,6 +52,7 @@ pub(super) fn write(page: &mut Page, stats: &TransactionStats, reader: &Client) 
     {
         page.labelled(&[("id", &id.to_string())], age.as_secs());
     }
+
     page.counter("transactions_committed", "Transactions committed")
         .value(stats.committed);
     page.counter("transactions_aborted", "Transactions aborted")

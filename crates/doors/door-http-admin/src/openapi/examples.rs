@@ -37,6 +37,7 @@ fn publishing(schemas: &mut Components) {
         "error": {"code": "unknown_topic",
         "message": "topic 'orders' does not exist; create it first, or list the topics"},
     }));
+
     schemas.add::<Headers>(&json!({"trace": "9f", "via": ["a", "b"], "raw": {"base64": "/w=="}, "none": null}));
     schemas.add::<PublishRequest>(&json!({
         "topic": "orders", "message": "hello", "key": "customer-7", "headers": {"trace": "9f"},
@@ -44,6 +45,7 @@ fn publishing(schemas: &mut Components) {
     schemas.add::<PublishLine<'_>>(&json!({
         "message": "aGVsbG8=", "key": "customer-7", "partition": 1, "message_encoding": "base64",
     }));
+
     schemas.add::<Receipt>(&json!({
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "nodes": [0],
@@ -62,6 +64,7 @@ fn publishing(schemas: &mut Components) {
         "topic": "orders", "count": 2, "partitions": [{"partition": 0, "count": 2, "first_offset": 10,
         "last_offset": 11}],
     }));
+
     let topic = schemas.add::<ProducerTopic>(&json!({
         "name": "orders", "id": "00112233445566778899aabbccddeeff", "partitions": 8, "max_message_bytes": 1_114_112,
         "mode": "leader", "is_new": false,
@@ -126,6 +129,7 @@ fn queues(schemas: &mut Components) {
     }));
     schemas.add::<TakeRequest>(&json!({"topic": "jobs", "group": "mail", "consumer": "worker-1", "ack": [LEASE]}));
     schemas.add::<TakeAnswer<'_>>(&json!({"records": [leased], "results": [{"ok": true}]}));
+
     schemas.add::<AckRequest>(&json!({"group": "mail", "leases": [LEASE]}));
     schemas.add::<NackRequest>(&json!({"group": "mail", "leases": [LEASE], "delay_ms": 5000, "reason": "timeout"}));
     schemas.add::<ExtendRequest>(&json!({"group": "mail", "leases": [LEASE], "lease_ms": 60_000}));
@@ -133,6 +137,7 @@ fn queues(schemas: &mut Components) {
     schemas.add::<LeasesAnswer>(&json!({
         "results": [{"ok": true}, {"ok": false, "error": {"code": "lease_lost", "message": "the lease has ended"}}],
     }));
+
     let config = schemas.add::<QueueConfigRequest>(&json!({"max_attempts": 5, "failed_topic": "jobs-failed"}));
     schemas.add::<CreateGroupRequest>(&json!({"name": "mail", "kind": "queue", "topic": "jobs", "config": config}));
     schemas.add::<QueueAnswer>(&json!({
@@ -142,6 +147,7 @@ fn queues(schemas: &mut Components) {
         "config": {"lease_ms": 30_000, "max_attempts": 5, "retry_ms": 1000, "retry_max_ms": 300_000, "key_order": true,
         "failed_topic": "jobs-failed", "paused": false, "max_open": 100_000},
     }));
+
     schemas.add::<QueueMessagesAnswer<'_>>(&json!({"messages": [{
         "partition": 0, "offset": 41, "state": "failed", "attempts": 5, "consumer": "worker-1", "reason": "timeout",
         "record": record,
@@ -159,10 +165,12 @@ fn topics(schemas: &mut Components) {
     }));
     schemas.add::<ConfigRequest>(&json!({"retention_ms": null, "segment_bytes": 1_048_576}));
     schemas.add::<ModeRequest>(&json!({"mode": "gossip"}));
+
     schemas.add::<DeleteRecordsRequest>(&json!({"partition": 0, "before": 100}));
     schemas.add::<EmptiedAnswer>(&json!({"topic": "orders", "records": 42}));
     schemas.add::<PreviewAnswer>(&json!({"warnings": ["Messages that all groups and queues have finished will be deleted."]}));
     schemas.add::<DeletedAnswer>(&json!({"deleted": "orders"}));
+
     schemas.add::<FollowerAnswer>(&json!({"node": 1, "lag": 12, "lag_ms": 4}));
     let partition = schemas.add::<PartitionAnswer>(&json!({
         "partition": 0, "leader": 3, "leader_http": "10.0.0.3:7070", "replicas": [3], "isr": [3], "start": 0, "end": 42,
@@ -173,6 +181,7 @@ fn topics(schemas: &mut Components) {
         "effective": {"retention_ms": 86_400_000, "segment_bytes": 268_435_456, "max_message_bytes": 1_114_112},
         "partitions": [partition],
     }));
+
     let summary = schemas.add::<TopicSummary>(&json!({
         "name": "orders", "id": ID, "mode": "leader", "partitions": 1, "replication_factor": 1, "records": 42,
         "bytes": 4096, "created": TIME, "leaders": [3], "placement": [{"partition": 0, "leader": 3, "replicas": [3],
@@ -180,10 +189,12 @@ fn topics(schemas: &mut Components) {
     }));
     schemas.add::<TopicsAnswer>(&json!({"topics": [summary], "total": 2, "next": "orders"}));
     schemas.add::<TopicNamesAnswer>(&json!({"topics": ["audit", "orders"]}));
+
     schemas.add::<ReplicasAnswer>(&json!({
         "topic": "orders", "mode": "leader", "partitions": [{"partition": 0, "leader": 3,
         "leader_http": "10.0.0.3:7070", "epoch": 0, "replicas": [3], "isr": [3], "start": 0, "high_watermark": 42}],
     }));
+
     let subscribers = schemas.add::<TopicSubscribersAnswer>(&json!({
         "topic": "news", "nodes": [0, 2], "subscribed": [0], "readers": [2],
         "homes": [1, 2, 4], "names": ["A", "C"], "mode": "gossip",
@@ -202,13 +213,16 @@ fn monitoring(schemas: &mut Components) {
     }));
     let down = schemas.add::<UnavailableNodeAnswer>(&json!({"node": 2, "reason": "node 2 is down"}));
     schemas.add::<StatsAnswer>(&json!({"time": TIME, "nodes": [node], "unavailable": [down]}));
+
     let rates = json!({"records_published": 120.4, "bytes_published": 9632.5, "records_delivered": 240.8, "bytes_delivered": 19_264.5});
     schemas.add::<HistoryAnswer>(&json!({"samples": [{"time": TIME, "rates": rates, "disks": [{"node": 0, "used_percent": 20.5}]}]}));
     schemas.add::<TopicRatesAnswer>(&json!({"topics": [{"name": "orders", "rates": rates}]}));
+
     schemas.add::<ConnectionsAnswer>(&json!({"connections": [{
         "node": 0, "client": "10.0.0.9:50312", "protocol": "kafka", "user": "alice", "agent": "billing", "tls": true,
         "opened": TIME, "bytes_received": 4096, "bytes_sent": 812,
     }]}));
+
     let log = schemas.add::<LogProgressAnswer>(&json!({"partition": 0, "writer": 0, "records": 120}));
     let replica = schemas.add::<ReplicaProgressAnswer>(&json!({"partition": 0, "behind": 20}));
     let node = schemas.add::<NodeProgressAnswer>(&json!({
@@ -236,6 +250,7 @@ fn mqtt(schemas: &mut Components) {
     let subscription = json!({"filter": "plant/7/#", "qos": 1});
     let lag = json!({"topic": "mqtt", "lag": 12});
     let message = json!({"name": "plant/7/temp", "topic": "mqtt", "bytes": 48, "timestamp": TIME});
+
     schemas.add::<MqttSessionQuery>(&json!({"prefix": "pump", "online": true, "after": "pump-6", "max": 1}));
     schemas.add::<MqttSessionSummary>(&session);
     schemas.add::<MqttCoordinatorOutage>(&outage);
@@ -249,6 +264,7 @@ fn mqtt(schemas: &mut Components) {
         "last_disconnect_at": TIME, "last_disconnect_reason": "keep_alive_timeout",
     }));
     schemas.add::<MqttDeletedAnswer>(&json!({"deleted": "pump-7", "confirmed": true}));
+
     schemas.add::<MqttRetainedRequest>(&json!({"filter": "plant/+/temp", "after": "plant/6/temp", "max": 1}));
     schemas.add::<MqttRetainedMessage>(&message);
     schemas.add::<MqttRetainedAnswer>(&json!({"messages": [message], "next": "plant/7/temp", "unavailable": []}));
@@ -257,6 +273,7 @@ fn mqtt(schemas: &mut Components) {
     schemas.add::<MqttTreeAnswer>(&json!({"branches": ["plant/7/valves/"], "messages": [message], "unavailable": []}));
     schemas.add::<MqttNameRequest>(&json!({"name": "plant/7/temp"}));
     schemas.add::<MqttRetainedDeletedAnswer>(&json!({"deleted": 1, "unavailable": []}));
+
     schemas.add::<MqttPublishRequest>(&json!({"name": "plant/7/temp", "messages": ["21"], "headers": {}, "retain": true}));
     schemas.add::<MqttPublishedAnswer>(&json!({"name": "plant/7/temp", "published": 1}));
     schemas.add::<MqttStreamRequest>(&json!({"filters": ["plant/#"], "skip_retained": false}));
@@ -267,10 +284,12 @@ fn cluster(schemas: &mut Components) {
     let broker = schemas.add::<BrokerEntry>(&json!({"id": 3, "peer": "10.0.0.3:7946", "http": "http://10.0.0.3:7070"}));
     schemas.add::<BrokerMap>(&json!({"version": 1, "brokers": [broker]}));
     schemas.add::<HealthAnswer>(&json!({"status": "ok"}));
+
     schemas.add::<ConfinementAnswer>(&json!({"node": 7, "topics": ["prices", "shop7.*"], "users": ["till7-*"]}));
     schemas.add::<ConfineNodeRequest>(&json!({"topics": ["prices", "shop7.*"], "users": ["till7-*"]}));
     schemas.add::<EdgeAnswer>(&json!({"last_seen": TIME, "unsent_messages": 12}));
     let disk = schemas.add::<DiskAnswer>(&json!({"used_bytes": 21_474_836_480_u64, "free_bytes": 85_899_345_920_u64}));
+
     let node = schemas.add::<NodeAnswer>(&json!({
         "id": 3, "corner": "011", "liveness": "alive", "since": TIME, "round_trip_us": 180, "version": "0.2.0",
         "health": "ok", "disk": disk, "controller": true, "role": "voter", "state": "active", "fenced": false,
@@ -281,6 +300,7 @@ fn cluster(schemas: &mut Components) {
         "id": 3, "cluster": "00112233445566778899aabbccddeeff", "controller": 3, "term": 7, "revision": 42,
         "free_id": 0, "voters_changing": false, "has_majority": true, "silent_voters": [], "nodes": [node],
     }));
+
     schemas.add::<StatusAnswer>(&json!({
         "node": "hark", "version": "0.2.0", "storage_id": ID, "store": "log", "health": "ok", "started": TIME,
         "unsent_messages": 0, "discarded_messages": 0,
@@ -301,6 +321,7 @@ fn users(schemas: &mut Components) {
         "time": TIME, "servers": ["10.0.0.1:7070"], "allowed": ["describe", "describe-configs"],
         "can_create_topics": false,
     }));
+
     schemas.add::<CreateUserRequest>(&json!({"name": "alice", "password": "correct horse", "admin": false}));
     schemas.add::<ChangeUserRequest>(&json!({"password": "battery staple"}));
     schemas.add::<CreateTokenRequest>(&json!({"name": "ci", "expires_in_ms": 7_776_000_000_u64}));
@@ -309,6 +330,7 @@ fn users(schemas: &mut Components) {
         "name": "alice", "admin": false, "has_password": true, "tokens": [token],
     }));
     schemas.add::<UsersAnswer>(&json!({"users": [user]}));
+
     schemas.add::<SetIssuerRequest>(&json!({"name": "corp", "iss": "https://login.example.com", "audiences": ["hark"]}));
     let key = schemas.add::<IssuerKeyAnswer>(&json!({"id": "2026-01", "kind": "RSA"}));
     let issuer = schemas.add::<IssuerAnswer>(&json!({
@@ -316,6 +338,7 @@ fn users(schemas: &mut Components) {
         "keys_from": "https://login.example.com/.well-known/openid-configuration", "keys": [key], "fetch_error": null,
     }));
     schemas.add::<IssuersAnswer>(&json!({"issuers": [issuer]}));
+
     let limits = schemas.add::<QuotaValues>(&json!({"connections": 100, "bytes_in_per_second": 1_000_000}));
     let quotas = schemas.add::<UserQuotas>(&json!({"user": "alice", "limits": limits}));
     schemas.add::<QuotasAnswer>(&json!({"quotas": [quotas]}));
@@ -327,6 +350,7 @@ fn users(schemas: &mut Components) {
         "user": "alice", "held": {"connections": 9}, "memory_bytes": 0, "limits": limits,
     }));
     schemas.add::<QuotaUsageAnswer>(&json!({"budgets": [budget], "users": [usage]}));
+
     let acl = schemas.add::<Acl>(&json!({
         "principal": "alice", "effect": "allow", "operation": "read", "resource": "topic", "name": "orders.*",
     }));

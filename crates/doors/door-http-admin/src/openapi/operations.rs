@@ -46,6 +46,7 @@ fn binary(description: &str) -> Value {
 fn publish() -> Vec<Operation> {
     let accepted = "Accepted, but not yet on disk. Only with `acks=0`.";
     let id = "The message's id, quoted or not. A repeat within five minutes gets the first receipt. An NDJSON line without `id` gets `KEY:LINE`.";
+
     vec![
         op("POST /publish", "publish", "Publish one message")
             .query::<PublishQuery>().request_header("Idempotency-Key", "acks", id).body::<PublishRequest>()
@@ -109,6 +110,7 @@ fn read() -> Vec<Operation> {
     let stream = |op: Operation| op.query::<FollowQuery>()
         .request_header("Last-Event-ID", "prefer", "A cursor. It takes precedence over the `cursor` parameter.")
         .response(200, events, &[("text/event-stream", reference::<String>())]);
+
     vec![
         poll(op("GET /poll", "poll", "Read records, with long polling")).describe(&[
             start,
@@ -243,6 +245,7 @@ fn mqtt() -> Vec<Operation> {
     let events = "An unnamed event holds a `Record` whose key is the name. A retained message has the header `mqtt-retain`, and \
                   the event `live` follows the last of them. An `error` event holds an `ErrorBody` and ends the stream.";
     let repeat = "Repeat it with `next` as `after`, until there is none.";
+
     vec![
         op("POST /mqtt/publish", "publishMqtt", "Publish to an MQTT name")
             .describe(&["Needs the right that an MQTT client needs. After an error, some of the messages may be stored."])

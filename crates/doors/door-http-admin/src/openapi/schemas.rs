@@ -94,6 +94,7 @@ fn normalize(schema: &mut Schema) {
         let unlinked = text.replace("[`", "`").replace("`]", "`");
         *text = unlinked.replace('\n', " ");
     }
+
     let mut required = required(schema.as_value()).to_vec();
     let Some(Value::Object(properties)) = schema.get_mut("properties") else {
         return;
@@ -108,6 +109,7 @@ fn normalize(schema: &mut Schema) {
             remove_null(property);
         }
     }
+
     if required.is_empty() {
         schema.remove("required")
     } else {
@@ -115,7 +117,8 @@ fn normalize(schema: &mut Schema) {
     };
 }
 
-/// Moves a field's default into its description. Generators take a field with a default for one that is always present.
+/// Moves a field's default into its description, because client generators assume that a field with a default is always
+/// present.
 pub(super) fn describe_default(schema: &mut Schema) {
     let Some(default) = schema.remove("default") else {
         return;

@@ -51,7 +51,8 @@ impl Reader {
         )
     }
 
-    /// Applies [`Self::check_stored_locally`] to each named topic. A pattern just finds no records in such a topic.
+    /// Applies [`Self::check_stored_locally`] to each named topic. A topic that only matches a pattern causes no error, and
+    /// yields no records if it is not stored here.
     pub(crate) fn check_named_stored_locally(
         &self,
         door: &Door,

@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    fn location((partition, offset, bytes): (u32, u64, usize)) -> Location {
+    fn location(partition: u32, offset: u64, bytes: usize) -> Location {
         Location {
             partition: PartitionIndex(partition),
             offset: Offset::new(offset).unwrap(),
@@ -90,7 +90,10 @@ mod tests {
         fn unordered_locations_survive_packing(
             rows in prop::collection::vec((any::<u32>(), 0..1_u64 << 63, any::<usize>()), 0..20),
         ) {
-            let given: Vec<_> = rows.into_iter().map(location).collect();
+            let given: Vec<_> = rows
+                .into_iter()
+                .map(|(partition, offset, bytes)| location(partition, offset, bytes))
+                .collect();
             let mut locations: Locations = given.iter().copied().collect();
             prop_assert_eq!(locations.by_ref().collect::<Vec<_>>(), given);
             prop_assert!(locations.is_empty());
@@ -100,7 +103,7 @@ mod tests {
     #[test]
     fn consecutive_records_take_four_bytes_each() {
         let offsets = (1 << 60..).take(10_000);
-        let locations: Locations = offsets.map(|offset| location((5, offset, 1000))).collect();
+        let locations: Locations = offsets.map(|offset| location(5, offset, 1000)).collect();
         assert!(
             locations.packed.len() < 40_010,
             "{}",

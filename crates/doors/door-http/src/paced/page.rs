@@ -8,7 +8,7 @@ use futures_util::stream;
 use http_api::BrowseAnswer;
 use model::{TopicId, TopicName};
 
-use super::{Form, Item, PacedResponse, RECORDS_BEGIN, after_records};
+use super::{Item, ItemKind, PacedResponse, RECORDS_BEGIN, after_records};
 use crate::door::Door;
 use crate::reply::{self, Reply};
 
@@ -28,11 +28,12 @@ pub(crate) fn page(
             _ => runs.push((record.topic, [Item::Browsed(record)].into())),
         }
     }
+
     let part = |(at, (id, items))| {
         let begin = if at == 0 { RECORDS_BEGIN } else { b"," };
         PacedResponse {
             separator: b",",
-            form: Form::Browsed { truncate },
+            form: ItemKind::Browsed { truncate },
             ..PacedResponse::new(door, topic.clone(), id, begin.to_vec(), items)
         }
     };
@@ -40,6 +41,7 @@ pub(crate) fn page(
     if let Some(last) = parts.back_mut() {
         last.end = after_records(rest)?;
     }
+
     let step = async |mut parts: VecDeque<PacedResponse>| loop {
         if let Some(piece) = parts.front_mut()?.next().await {
             return Some((piece, parts));

@@ -12,9 +12,9 @@ use crate::reply::{self, Reply};
 
 /// The topics of a response's unsent items, in order, each with the number of its items.
 #[derive(Debug)]
-pub(super) struct Runs(VecDeque<(TopicName, TopicId, usize)>);
+pub(super) struct TopicRuns(VecDeque<(TopicName, TopicId, usize)>);
 
-impl Runs {
+impl TopicRuns {
     pub(super) fn of_one_record(name: &TopicName, id: TopicId) -> Box<Self> {
         Box::new(Self([(name.clone(), id, 1)].into()))
     }
@@ -42,7 +42,7 @@ pub(crate) fn poll_topics(
     let runs = topics
         .iter()
         .map(|it| (it.name.clone(), it.id, it.records.len()));
-    let runs = Runs(runs.collect());
+    let runs = TopicRuns(runs.collect());
     let Some((name, id, _)) = runs.current().cloned() else {
         return reply::ok(rest);
     };

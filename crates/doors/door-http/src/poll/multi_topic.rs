@@ -33,6 +33,7 @@ pub(super) async fn poll(
     let member = query.group.as_deref().zip(query.consumer.as_deref());
     let read = ReaderTopics::Several(&topics);
     let _memory = door.reserve_reader(read, member).await?;
+
     let has_ids = query.topic_ids == Some(true);
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;
@@ -47,6 +48,7 @@ pub(super) async fn poll(
         if reader.is_head() {
             return head(door, &poll.topics, "application/json").await;
         }
+
         reader.check_named_stored_locally(door, &poll.topics)?;
         if let Some(keyed) = keyed {
             return respond(
@@ -57,6 +59,7 @@ pub(super) async fn poll(
         }
         client.poll_topics(poll)
     };
+
     reader.connection.allow_parking();
     respond(door, door.wait_for_records(polled).await??, has_ids)
 }
@@ -175,6 +178,7 @@ fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
             ids.insert(name.to_string(), id.to_string());
         }
     }
+
     // Each record repeats its topic's name.
     let sizes = polled.topics.iter().flat_map(|topic| {
         let records = topic.records.iter();
@@ -183,6 +187,7 @@ fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
     if sizes.sum::<usize>() > UNCOUNTED_BYTES {
         return paced::poll_topics(door, polled.topics, &answer);
     }
+
     answer.records = polled.topics.iter().flat_map(records).collect();
     reply::ok(&answer)
 }

@@ -47,8 +47,10 @@ pub(super) async fn publish_lines(
         in_flight: None,
         written: Acknowledged::default(),
     };
+
     let read = bulk.read().await;
     bulk.reader.end();
+
     // Even if reading stopped at a bad line, publish the lines before it.
     match bulk.finish().await.and(read) {
         Ok(()) if acks == Acks::None => Ok(accepted(&bulk.topic, bulk.written.records)),
@@ -175,6 +177,7 @@ async fn send(
         scheduled: chunk.delayed.len() as u64,
         ..Acknowledged::default()
     };
+
     let largest_line = chunk.largest_line();
     let publishes = chunk.records.into_iter().map(|(partition, records)| {
         let publish = Publish {
@@ -193,6 +196,7 @@ async fn send(
         }
     });
     let outcomes = join_all(publishes).await;
+
     let is_any_stored = outcomes.iter().flatten().any(|it| !it.is_empty());
     let partial = |refusal| {
         if is_any_stored {
@@ -207,16 +211,19 @@ async fn send(
             extend(&mut done.ranges, &range(receipt));
         }
     }
+
     if done.scheduled > 0 {
         let scheduled = door.client().schedule(topic, chunk.delayed, acks).await;
         let receipts = scheduled.map_err(|error| partial(refusal(error, largest_line)))?;
         done.records += done.scheduled;
         done.duplicates += receipts.iter().filter(|it| it.duplicate).count() as u64;
     }
+
     Ok(done)
 }
 
-/// Reports a reused id with its line. As a partial failure, it would invite a retry that can never succeed.
+/// Returns the receipts of a publish whose records have ids. A reused id is reported with its line number, not as a partial
+/// failure, which would invite a retry that can never succeed.
 fn receipts_with_ids(
     PublishOutcome { receipts, refusal }: PublishOutcome,
     id_lines: &[(usize, u64)],
@@ -235,7 +242,7 @@ fn receipts_with_ids(
     })
 }
 
-/// Adds that the request was not refused as a whole, so that sending it again would repeat messages.
+/// Adds a remark that other lines of the request were stored, so the client knows that a retry would duplicate messages.
 fn after_stored_lines(refusal: HttpError) -> HttpError {
     const REMARK: &str = "; other lines of this request were stored";
     refusal.with_message(|text| format!("{}{REMARK}", text.trim_end_matches(REMARK)))

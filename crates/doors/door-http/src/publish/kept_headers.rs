@@ -10,7 +10,7 @@ use crate::input::CURL_DEFAULT;
 
 /// The headers of W3C Trace Context, which are always kept.
 const TRACE: [&str; 2] = ["traceparent", "tracestate"];
-/// The content types that curl and `fetch` send unasked. They say nothing about the body.
+/// The content types that curl and `fetch` send by default. They say nothing about the body.
 const DEFAULT_TYPES: [&str; 2] = [CURL_DEFAULT, "text/plain;charset=UTF-8"];
 /// Parts of the names of credentials, besides those that [`redact::is_secret_name`] knows.
 const CREDENTIALS: [&str; 6] = [
@@ -23,7 +23,8 @@ const CREDENTIALS: [&str; 6] = [
 ];
 /// The prefixes of the record headers that a node interprets.
 const RESERVED: [&str; 2] = ["hark-", "mqtt-"];
-/// The headers are outside the request budget while the body arrives.
+/// The limit on the total size of kept headers. It is needed because the request budget does not count them while the body
+/// arrives.
 const BYTES_MAX: usize = 8 * 1024;
 
 /// Returns the content type, the trace context, and the headers in the comma-separated list `chosen`.
@@ -54,7 +55,7 @@ pub(super) fn kept_headers(
     Ok(kept)
 }
 
-/// Returns the message id in the request header `name`, and the record header that marks it as the sender's.
+/// Returns the message id in the request header `name`, and a record header which says that the id came from that header.
 pub(super) fn id_in(request: &HeaderMap, name: &str) -> Result<(Bytes, Header), HttpError> {
     let name = keepable(name)?;
     let mut values = request.get_all(&name).iter();

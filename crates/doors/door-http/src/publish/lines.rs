@@ -164,6 +164,7 @@ impl Chunk {
         if line.is_empty() {
             return Ok(());
         }
+
         // The parser sees only this line, so its line number is always 1.
         let in_line = |text: &str| text.replace(" at line 1 column ", " at column ");
         let parsed = parse_line(line, block, topic);
@@ -172,9 +173,11 @@ impl Chunk {
             let id = [key, format!(":{}", self.next_line()).as_bytes()].concat();
             set_id(&mut record, Some(id.into()))?;
         }
+
         let size = record.size();
         self.record_bytes += size;
         self.largest = self.largest.max((size, self.next_line()));
+
         let partition = named.partition.or(default.partition);
         let number = self.next_line();
         if let Some(due) = named.due.or(default.due) {
@@ -186,6 +189,7 @@ impl Chunk {
             });
             return Ok(());
         }
+
         let records = self.records.entry(partition).or_default();
         if has_id(&record) {
             let id_lines = self.id_lines.entry(partition).or_default();

@@ -67,6 +67,7 @@ impl Decoder {
             let here =
                 usize::try_from(frame.left).map_or(input.len(), |left| left.min(input.len()));
             let is_whole = here as u64 == frame.left;
+
             if frame.opcode >= CLOSE {
                 if !is_whole {
                     return Ok(None);
@@ -76,13 +77,16 @@ impl Decoder {
                 unmask(&mut payload, frame.mask);
                 return control(frame.opcode, payload.freeze()).map(Some);
             }
-            if is_whole && frame.is_final && self.message.is_none() {
+
+            let is_single_frame = is_whole && frame.is_final && self.message.is_none();
+            if is_single_frame {
                 // Fast path: a message in a single frame is not copied.
                 self.frame = None;
                 let mut payload = input.split_to(here);
                 unmask(&mut payload, frame.mask);
                 return data(content(frame.opcode), payload.freeze()).map(Some);
             }
+
             self.gather(frame, here, input);
             if !is_whole {
                 return Ok(None);

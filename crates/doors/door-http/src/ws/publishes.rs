@@ -23,7 +23,7 @@ type ParsedMessage = Result<(Message, Reservation), HttpError>;
 type Outcomes = VecDeque<Result<MessageReceipt, HttpError>>;
 
 /// The unacknowledged messages of one client. Each moves from `waiting` through `next_round` and `round` to `outcomes`.
-pub(super) struct Publishes {
+pub(super) struct PendingPublishes {
     door: Door,
     /// `None` if the socket follows several topics, and so cannot publish.
     topic: Option<TopicName>,
@@ -36,14 +36,14 @@ pub(super) struct Publishes {
     sizes: VecDeque<usize>,
 }
 
-pub(super) enum Progress {
+pub(super) enum PublishProgress {
     /// A message has its memory, so the socket can be read again.
     Begun,
     /// The outcome of the oldest message.
     Done(Result<AnyReceipt, HttpError>),
 }
 
-impl Publishes {
+impl PendingPublishes {
     pub(super) fn new(door: Door, topic: Option<TopicName>) -> Self {
         Self {
             door,
@@ -75,11 +75,11 @@ impl Publishes {
     }
 
     /// Waits for the next change. Returns `None` if there are no messages. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Progress> {
+    pub(super) async fn next(&mut self) -> Option<PublishProgress> {
         loop {
             if let Some(outcome) = self.outcomes.pop_front() {
                 self.sizes.pop_front();
-                return Some(Progress::Done(outcome.map(AnyReceipt::from)));
+                return Some(PublishProgress::Done(outcome.map(AnyReceipt::from)));
             }
             if self.round.is_none() && !self.next_round.is_empty() {
                 let messages = std::mem::take(&mut self.next_round);
@@ -89,7 +89,7 @@ impl Publishes {
                 Some(parsed) = OptionFuture::from(self.waiting.as_mut()) => {
                     self.waiting = None;
                     self.next_round.push(parsed);
-                    return Some(Progress::Begun);
+                    return Some(PublishProgress::Begun);
                 }
                 Some(outcomes) = OptionFuture::from(self.round.as_mut()) => (self.round, self.outcomes) = (None, outcomes),
                 else => return None,

@@ -66,6 +66,7 @@ impl Socket {
                 drop(self.memory.serve(usize::MAX));
                 return Ok(message);
             }
+
             let held = self.decoder.held();
             if held > self.memory.bytes() {
                 let more = held - self.memory.bytes();
@@ -74,6 +75,7 @@ impl Socket {
                     self.discard_message();
                 }
             }
+
             self.input.reserve(match held {
                 0 => READ_BYTES,
                 _ => LARGE_READ_BYTES,

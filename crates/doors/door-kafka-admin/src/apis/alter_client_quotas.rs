@@ -12,7 +12,7 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespon
 use login::EVERYBODY;
 use quota::{Quota, UNLIMITED};
 
-use crate::acl::{self, Changes};
+use crate::acl::{self, AccessChangeSequence};
 use crate::quotas::{USER, key_of};
 
 pub(super) async fn handle(
@@ -21,7 +21,7 @@ pub(super) async fn handle(
 ) -> AlterClientQuotasResponse {
     let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
     let allowed = allowed.map_err(acl::access_error);
-    let mut changes = Changes::default();
+    let mut changes = AccessChangeSequence::default();
     let mut entries = Vec::new();
     for entry in request.entries {
         let outcome = match allowed.clone().and_then(|()| parse(&entry)) {

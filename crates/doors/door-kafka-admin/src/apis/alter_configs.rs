@@ -9,7 +9,7 @@ use kafka_protocol::messages::alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::configs::alter::{Alteration, SET, Unnamed, alter_all};
+use crate::configs::alter::{Alteration, OmittedSettings, SET, alter_all};
 use crate::items::intent;
 
 pub(super) async fn handle(cx: &Context, request: AlterConfigsRequest) -> AlterConfigsResponse {
@@ -21,7 +21,7 @@ pub(super) async fn handle(cx: &Context, request: AlterConfigsRequest) -> AlterC
     });
     let alterations = alterations.collect();
     let intent = intent(request.validate_only);
-    let outcomes = alter_all(cx, alterations, Unnamed::Reset, intent).await;
+    let outcomes = alter_all(cx, alterations, OmittedSettings::Reset, intent).await;
     let rows = outcomes.into_iter().map(|(alteration, outcome)| {
         let (code, message) = status(&outcome);
         AlterConfigsResourceResponse::default()

@@ -47,23 +47,25 @@ async fn alter_all(
     topics: Vec<AskedTopic>,
 ) -> Result<Vec<TopicRow>, KafkaError> {
     let client = cx.client();
-    let mut rows = Vec::new();
     let allowed = client.check(Operation::Read, Resource::Group(group));
     allowed.map_err(|it| group_error(it.into()))?;
     let refreshed = client.refresh_topics().await;
     refreshed.map_err(|it| KafkaError::new(ResponseError::CoordinatorNotAvailable, it))?;
+
+    let mut rows = Vec::new();
     for (topic, unique) in distinct(topics, |it| it.topic_name.clone()) {
         let route = unique.and_then(|()| route(cx, &topic.topic_name));
-        let targets = topic
+        let targets: Vec<_> = topic
             .partitions
             .iter()
-            .map(|it| target(route.as_ref().map_err(Clone::clone)?, it));
-        let targets = Vec::from_iter(targets);
+            .map(|it| target(route.as_ref().map_err(Clone::clone)?, it))
+            .collect();
         let offsets = SortedMap::from_iter(targets.iter().flatten().copied());
         if let (Ok(route), false) = (&route, offsets.is_empty()) {
             let moved = client.share_seek(group, route.name.clone(), offsets.into_iter().collect());
             moved.await.map_err(group_error)?;
         }
+
         let partitions = topic
             .partitions
             .iter()
@@ -80,6 +82,7 @@ async fn alter_all(
             .with_topic_id(route.map(|it| uuid(it.id)).unwrap_or_default());
         rows.push(row.with_partitions(partitions.collect()));
     }
+
     Ok(rows)
 }
 

@@ -17,25 +17,35 @@ use kafka_protocol::messages::{
 };
 use login::{ScramCredential, ScramMechanism};
 
-use crate::acl::{self, Changes};
+use crate::acl::{self, AccessChangeSequence};
 
 pub(super) async fn handle(
     cx: &Context,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
-    let allowed = allowed.map_err(acl::access_error);
-    let deletions = request.deletions.iter();
-    let upsertions = request.upsertions.iter();
-    let deletions = deletions.map(|it| (&it.name, it.mechanism, None));
-    let all = deletions.chain(upsertions.map(|it| (&it.name, it.mechanism, Some(it))));
+    let allowed = cx
+        .client()
+        .check(Operation::Alter, Resource::Cluster)
+        .map_err(acl::access_error);
+
+    let deletions = request
+        .deletions
+        .iter()
+        .map(|it| (&it.name, it.mechanism, None));
+    let upsertions = request
+        .upsertions
+        .iter()
+        .map(|it| (&it.name, it.mechanism, Some(it)));
+    let all = deletions.chain(upsertions);
     let mut counts = HashMap::new();
     for (name, ..) in all.clone() {
         *counts.entry(name.as_str()).or_insert(0) += 1;
     }
-    let mut changes = Changes::default();
+
+    let mut changes = AccessChangeSequence::default();
     let mut results = Vec::new();
     for (name, mechanism, upsertion) in all {
+        // A user who is named several times gets one result, at the first mention.
         let Some(count) = counts.remove(name.as_str()) else {
             continue;
         };
@@ -46,6 +56,7 @@ pub(super) async fn handle(
             Ok(change) => changes.make(cx.client().change_scram(name, &change)).await,
             Err(error) => Err(error),
         };
+
         let (code, message) = status(&outcome.map_err(|error| match error.code {
             ResponseError::InvalidRequest => unacceptable(error.message),
             _ => error,
@@ -53,6 +64,7 @@ pub(super) async fn handle(
         let result = AlterUserScramCredentialsResult::default().with_user(name.clone());
         results.push(result.with_error_code(code).with_error_message(message));
     }
+
     AlterUserScramCredentialsResponse::default().with_results(results)
 }
 

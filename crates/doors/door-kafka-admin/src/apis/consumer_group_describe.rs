@@ -84,6 +84,7 @@ fn member(member: &MemberTargets, name_of: &mut dyn FnMut(TopicId) -> Option<Top
             });
         Assignment::default().with_topic_partitions(topics.collect())
     };
+
     Member::default()
         .with_member_id(text(member.member.as_str()))
         .with_instance_id(member.instance.as_ref().map(|it| text(it.as_str())))

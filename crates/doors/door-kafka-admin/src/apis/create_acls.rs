@@ -9,12 +9,12 @@ use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use sorted::{Order as _, SortedMap};
 
-use crate::acl::{self, Changes};
+use crate::acl::{self, AccessChangeSequence};
 
 pub(super) async fn handle(cx: &Context, request: CreateAclsRequest) -> CreateAclsResponse {
     let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
     let allowed = allowed.map_err(acl::access_error);
-    let mut changes = Changes::default();
+    let mut changes = AccessChangeSequence::default();
     let parse = |creation| allowed.clone().and_then(|()| acl::rule(creation));
     let mut rules = Vec::from_iter(request.creations.iter().map(parse).enumerate());
     rules.order_by_key(|(_, it)| it.as_ref().ok().map(|it| login::change_order(it, true)));

@@ -11,14 +11,14 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::assignment;
-use crate::items::{Sequence, distinct, existing_name, intent};
+use crate::items::{ItemSequence, distinct, existing_name, intent};
 
 pub(super) async fn handle(
     cx: &Context,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let intent = intent(request.validate_only);
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     let mut rows = Vec::new();
     for (topic, unique) in distinct(request.topics, |topic| topic.name.clone()) {
         let outcome = match unique {
@@ -42,7 +42,7 @@ async fn grow(
     let client = cx.client();
     let mut replicas = Vec::new();
     if let Some(rows) = topic.assignments.as_ref().filter(|it| !it.is_empty()) {
-        // As in Kafka, the other errors take precedence.
+        // Validate without the assignment first: as in Kafka, other errors take precedence over an invalid assignment.
         client
             .add_partitions(&name, count, &[], ChangeMode::Validate)
             .await?;

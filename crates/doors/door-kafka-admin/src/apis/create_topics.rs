@@ -23,7 +23,7 @@ use model::{Mode, NodeId, TopicName};
 use crate::assignment;
 use crate::configs::RESOURCE_BYTES;
 use crate::configs::topic::{Edit, Overrides, entries};
-use crate::items::{Sequence, distinct, intent};
+use crate::items::{ItemSequence, distinct, intent};
 
 const FIRST_VERSION_WITH_CONFIGS: i16 = 5;
 /// Kafka's limit for the partitions of one request, which also bounds the settings in its response.
@@ -31,7 +31,7 @@ const TOPICS_MAX: usize = 10_000;
 
 pub(super) async fn handle(cx: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let intent = intent(request.validate_only);
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     let excess = (request.topics.len() > TOPICS_MAX).then(|| {
         let why = format!("a request creates at most {TOPICS_MAX} topics");
         KafkaError::new(ResponseError::PolicyViolation, why)
@@ -64,10 +64,11 @@ async fn create(
     let name = topic_name(&topic.name)?;
     cx.client()
         .check(Operation::Create, Resource::Topic(&name))?;
-    let configuration = configuration(cx, topic);
-    let configuration =
-        configuration.map_err(|why| KafkaError::new(ResponseError::InvalidConfig, why))?;
+
+    let configuration = configuration(cx, topic)
+        .map_err(|why| KafkaError::new(ResponseError::InvalidConfig, why))?;
     let assignment = parse_assignment(cx, topic, configuration.mode)?;
+
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let (partitions, replicas) = match assignment.first() {
         Some(first) => (count(assignment.len()), count(first.len())),
@@ -78,6 +79,7 @@ async fn create(
         ResponseError::InvalidReplicationFactor,
         "the replication factor",
     )?;
+
     let definition = TopicDefinition {
         name: name.clone(),
         partitions: positive(
@@ -111,6 +113,7 @@ fn parse_assignment(
             "a gossip topic takes no replica assignment",
         ));
     }
+
     let mut rows = vec![None; topic.assignments.len()];
     for row in &topic.assignments {
         if let Some(place) = rows.get_mut(row.partition_index.cast_unsigned() as usize) {
@@ -122,6 +125,7 @@ fn parse_assignment(
             "the partitions must be numbered from 0, without a gap",
         ));
     }
+
     assignment::parse(cx, rows.into_iter().flatten(), first.broker_ids.len())
 }
 

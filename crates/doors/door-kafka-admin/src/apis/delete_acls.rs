@@ -16,7 +16,7 @@ use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use login::AclEntry;
 use sorted::{Order as _, SortedSet};
 
-use crate::acl::{self, ANY_HOST, Binding, Changes, Filter};
+use crate::acl::{self, ANY_HOST, AccessChangeSequence, Binding, Filter};
 
 type Matches<'a> = Result<Vec<&'a Binding>, KafkaError>;
 
@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteAclsRequest) -> DeleteAc
     let matches = find_matches(request.filters, &distinct).await;
     deleted.extend(matches.iter().flatten().flatten().copied());
 
-    let mut changes = Changes::default();
+    let mut changes = AccessChangeSequence::default();
     let mut failures = HashMap::new();
     for (rule, bindings) in rules.iter().zip(&bindings) {
         let (gone, kept): (Vec<_>, Vec<_>) =
@@ -69,9 +69,14 @@ async fn find_matches<'a>(
             operation: filter.operation,
             permission: filter.permission_type,
         };
+
         all.push(filter.check().and_then(|()| {
-            let found = bindings.iter().copied().filter(|it| filter.matches(it));
-            let found: Vec<_> = found.take(left + 1).collect();
+            let found: Vec<_> = bindings
+                .iter()
+                .copied()
+                .filter(|it| filter.matches(it))
+                .take(left + 1)
+                .collect();
             left = left.checked_sub(found.len()).ok_or_else(|| {
                 let why =
                     format!("the filters of a request may match {ACLS_DELETED_MAX} ACLs in all");
@@ -79,7 +84,8 @@ async fn find_matches<'a>(
             })?;
             Ok(found)
         }));
-        // Every filter scans all rules.
+
+        // Every filter scans all rules, so let other tasks run between filters.
         tokio::task::yield_now().await;
     }
     all

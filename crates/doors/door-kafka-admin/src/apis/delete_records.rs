@@ -14,7 +14,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
 
-use crate::items::{Sequence, existing_name};
+use crate::items::{ItemSequence, existing_name};
 
 const HIGH_WATERMARK: i64 = -1;
 
@@ -30,7 +30,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteRecordsRequest) -> Delet
             .map(|it| (it.partition_index, it.offset));
         asked.entry(topic.name).or_default().extend(offsets);
     }
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     let mut topics = Vec::new();
     for (name, offsets) in asked {
         let outcomes = sequence.run(trim(cx, &name, &offsets)).await;

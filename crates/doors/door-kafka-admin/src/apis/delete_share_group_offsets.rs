@@ -35,23 +35,25 @@ async fn delete_all(
 ) -> Result<Vec<TopicRow>, KafkaError> {
     let client = cx.client();
     let group = request.group_id.as_str();
-    let mut rows = Vec::new();
     let allowed = client.check(Operation::Delete, Resource::Group(group));
     allowed.map_err(|it| group_error(it.into()))?;
+
+    let mut rows = Vec::new();
     for (topic, _) in distinct(request.topics, |it| it.topic_name.clone()) {
         let mut name = existing_name(&topic.topic_name).and_then(|name| {
             client.check(Operation::Read, Resource::Topic(&name))?;
             Ok(name)
         });
-        if let Ok(known) = &name
+        if let Ok(readable) = &name
             && !client
-                .share_forget(group, known.clone())
+                .share_forget(group, readable.clone())
                 .await
                 .map_err(group_error)?
         {
             let why = "the share group has no offsets in this topic";
             name = Err(KafkaError::new(ResponseError::UnknownTopicOrPartition, why));
         }
+
         let (code, message) = status(&name);
         let route = name.ok().and_then(|it| client.route(&it).ok());
         let row = TopicRow::default()
@@ -59,5 +61,6 @@ async fn delete_all(
             .with_topic_id(route.map(|it| uuid(it.id)).unwrap_or_default());
         rows.push(row.with_error_code(code).with_error_message(message));
     }
+
     Ok(rows)
 }

@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::items::{Sequence, distinct, existing_name};
+use crate::items::{ItemSequence, distinct, existing_name};
 
 pub(super) async fn handle(cx: &Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let row = DeletableTopicResult::default;
@@ -23,7 +23,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteTopicsRequest) -> Delete
     let asked = distinct(asked.collect(), |it| (it.name.clone(), it.topic_id));
     // Without this, a topic that was just created through another node would be unknown.
     let refreshed = cx.client().refresh_topics().await.map_err(KafkaError::from);
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     let mut rows = Vec::new();
     for (mut row, unique) in asked {
         let outcome = match unique.and_then(|()| refreshed.clone()) {

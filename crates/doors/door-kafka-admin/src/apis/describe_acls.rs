@@ -20,6 +20,7 @@ pub(super) async fn handle(cx: &Context, request: DescribeAclsRequest) -> Descri
         operation: request.operation,
         permission: request.permission_type,
     };
+
     let response = DescribeAclsResponse::default();
     let allowed = cx.client().check(Operation::Describe, Resource::Cluster);
     if let Err(error) = allowed
@@ -29,12 +30,14 @@ pub(super) async fn handle(cx: &Context, request: DescribeAclsRequest) -> Descri
         let response = response.with_error_code(error.code.code());
         return response.with_error_message(Some(error.message));
     }
+
     cx.client().refresh_access().await;
     let rules = cx.client().rules();
     let all = Vec::from_iter(rules.iter().flat_map(acl::bindings).map(|(_, it)| it));
     let mut found = SortedSet::new();
     found.extend(all.iter().filter(|it| filter.matches(it)));
     let found: Vec<&Binding> = found.into_iter().collect();
+
     let by_resource = found.chunk_by(|a, b| {
         (a.resource_type, &a.name, a.pattern_type) == (b.resource_type, &b.name, b.pattern_type)
     });

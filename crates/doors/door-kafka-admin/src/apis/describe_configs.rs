@@ -22,7 +22,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::configs::{
     Entry, RESOURCE_BYTES, ResourceKind, Source, check_broker_name, group, node, topic,
 };
-use crate::items::Sequence;
+use crate::items::ItemSequence;
 
 pub(super) async fn handle(
     cx: &Context,
@@ -37,6 +37,7 @@ pub(super) async fn handle(
             it.configuration_keys.clone(),
         ))
     });
+
     // Asks the cluster once before it reports a topic as unknown.
     let is_unknown = |it: &DescribeConfigsResource| {
         ResourceKind::parse(it.resource_type) == Ok(ResourceKind::Topic)
@@ -48,10 +49,11 @@ pub(super) async fn handle(
     } else {
         Ok(())
     };
+
     let bytes = resources.len() * RESOURCE_BYTES;
     let _memory = cx.door.budget().response_memory(bytes).await;
     let mut results = Vec::new();
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     for resource in resources {
         let found = match ResourceKind::parse(resource.resource_type) {
             Ok(ResourceKind::Group) => {
@@ -62,6 +64,7 @@ pub(super) async fn handle(
             _ => entries(cx, &resource, &refreshed),
         };
         let (code, message) = status(&found);
+
         let keys = resource.configuration_keys.unwrap_or_default();
         let is_asked = |entry: &Entry| {
             keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.value.name)
@@ -69,6 +72,7 @@ pub(super) async fn handle(
         let asked = found.unwrap_or_default().into_iter().filter(is_asked);
         let mut configs: Vec<_> = asked.map(|entry| row(entry, &request)).collect();
         configs.shrink_to_fit();
+
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name)
@@ -76,6 +80,7 @@ pub(super) async fn handle(
             .with_error_message(message);
         results.push(result.with_configs(configs));
     }
+
     DescribeConfigsResponse::default().with_results(results)
 }
 

@@ -25,11 +25,13 @@ pub(super) async fn handle(
     let Ok(sizes) = cx.client().replica_sizes() else {
         return response.with_error_code(ResponseError::ClusterAuthorizationFailed.code());
     };
+
     let mut asked: HashMap<&str, HashSet<i32>> = HashMap::new();
     for topic in request.topics.iter().flatten() {
         let indexes = asked.entry(topic.topic.as_str()).or_default();
         indexes.extend(topic.partitions.iter().copied());
     }
+
     let topics = sizes.topics.iter().filter_map(|(name, replicas)| {
         let asked = asked.get(name.as_str());
         let is_asked =
@@ -43,6 +45,7 @@ pub(super) async fn handle(
         let topic = DescribeLogDirsTopic::default().with_name(kafka_name(name));
         (!rows.is_empty()).then(|| topic.with_partitions(rows))
     });
+
     let mut directory = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_static_str(DIRECTORY))
         .with_topics(topics.collect());

@@ -51,6 +51,7 @@ async fn rows(cx: &Context, name: &str, indexes: SortedSet<i32>) -> Vec<Partitio
             .map_err(|it| read_error(&it)),
         Err(KafkaError { code, .. }) => Err(code),
     };
+
     let row = |index| {
         let producers = found.as_mut().map_err(|code| *code).and_then(|found| {
             let producers = partition_index(index).and_then(|it| found.remove(&it));

@@ -41,7 +41,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Also returns the lag of each partition.
+/// Returns the row of one group, and the lag of each of its partitions.
 async fn describe(cx: &Context, asked: AskedGroup) -> (GroupRow, Vec<i64>) {
     let mut row = GroupRow::default().with_group_id(GroupId(text(&asked.group_id)));
     let progress = match cx
@@ -58,6 +58,7 @@ async fn describe(cx: &Context, asked: AskedGroup) -> (GroupRow, Vec<i64>) {
             return (row, Vec::new());
         }
     };
+
     let whole = |it: &ShareProgress| {
         AskedTopic::default()
             .with_topic_name(kafka_name(&it.name))
@@ -66,11 +67,12 @@ async fn describe(cx: &Context, asked: AskedGroup) -> (GroupRow, Vec<i64>) {
     let topics = asked
         .topics
         .unwrap_or_else(|| progress.iter().map(whole).collect());
+
     let by_name = HashMap::<_, _>::from_iter(progress.iter().map(|it| (it.name.as_str(), it)));
     let mut lags = Vec::new();
     for topic in topics {
-        let known = by_name.get(topic.topic_name.as_str()).copied();
-        row.topics.push(topic_row(cx, &topic, known, &mut lags));
+        let of_topic = by_name.get(topic.topic_name.as_str()).copied();
+        row.topics.push(topic_row(cx, &topic, of_topic, &mut lags));
     }
     (row, lags)
 }
@@ -78,7 +80,7 @@ async fn describe(cx: &Context, asked: AskedGroup) -> (GroupRow, Vec<i64>) {
 fn topic_row(
     cx: &Context,
     asked: &AskedTopic,
-    known: Option<&ShareProgress>,
+    progress: Option<&ShareProgress>,
     lags: &mut Vec<i64>,
 ) -> TopicRow {
     let is_denied = topic_name(&asked.topic_name).is_ok_and(|it| {
@@ -91,8 +93,9 @@ fn topic_row(
     } else {
         0
     };
+
     let partition = |index: &i32| {
-        let position: Option<&SharePosition> = known
+        let position: Option<&SharePosition> = progress
             .zip(usize::try_from(*index).ok())
             .and_then(|(it, at)| it.partitions.get(at));
         lags.push(
@@ -106,8 +109,9 @@ fn topic_row(
             .with_leader_epoch(-1)
             .with_error_code(code)
     };
+
     TopicRow::default()
         .with_topic_name(TopicName(text(&asked.topic_name)))
-        .with_topic_id(known.map(|it| uuid(it.id)).unwrap_or_default())
+        .with_topic_id(progress.map(|it| uuid(it.id)).unwrap_or_default())
         .with_partitions(asked.partitions.iter().map(partition).collect())
 }

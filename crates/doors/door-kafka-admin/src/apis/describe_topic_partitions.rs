@@ -24,6 +24,7 @@ pub(super) async fn handle(
 ) -> Result<Option<DescribeTopicPartitionsResponse>, Close> {
     let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
+
     let (from, first) = request
         .cursor
         .map(|it| (it.topic_name, it.partition_index))
@@ -39,6 +40,7 @@ pub(super) async fn handle(
         let topics = names.map(|it| MetadataRequestTopic::default().with_name(Some(it)));
         find(cx, topics.collect(), false).await
     };
+
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut routes = Vec::new();
     for topic in found {
@@ -52,6 +54,7 @@ pub(super) async fn handle(
         }
     }
     routes.order_by(|a, b| a.name.cmp(&b.name));
+
     let mut left = request
         .response_partition_limit
         .clamp(1, PAGE_PARTITIONS_MAX);
@@ -68,6 +71,7 @@ pub(super) async fn handle(
                 .topics
                 .push(topic_row(cx, &route, start..end, &brokers));
         }
+
         left -= end - start;
         if end < count {
             response.next_cursor = Some(
@@ -78,6 +82,7 @@ pub(super) async fn handle(
             break;
         }
     }
+
     Ok(Some(response))
 }
 

@@ -26,6 +26,7 @@ pub(super) async fn handle(
 ) -> DescribeUserScramCredentialsResponse {
     let client = cx.client();
     let response = DescribeUserScramCredentialsResponse::default();
+
     let mut is_repeated = HashMap::new();
     let mut names = Vec::new();
     for user in request.users.into_iter().flatten() {
@@ -34,6 +35,7 @@ pub(super) async fn handle(
             names.push(user.name);
         }
     }
+
     if let Err(denied) = client.check(Operation::Describe, Resource::Cluster) {
         let error = acl::access_error(denied);
         let results = names.into_iter().map(|name| result(name, Err(&error)));
@@ -42,6 +44,7 @@ pub(super) async fn handle(
             .with_error_code(error.code.code())
             .with_error_message(Some(error.message));
     }
+
     client.refresh_access().await;
     let _memory = client.reserve_list(broker::ListKind::Users).await;
     let mut users = client.users();
@@ -49,13 +52,21 @@ pub(super) async fn handle(
     if names.is_empty() {
         names.extend(users.iter().map(|it| StrBytes::from(it.name.clone())));
     }
-    let repeated = "the request names this user twice";
-    let repeated = KafkaError::new(ResponseError::DuplicateResource, repeated);
-    let missing = "the user has no SCRAM credential";
-    let missing = KafkaError::new(ResponseError::ResourceNotFound, missing);
-    let hidden = client.check(Operation::Alter, Resource::Cluster).err();
-    let hidden = hidden.map(acl::access_error);
+
+    let repeated = KafkaError::new(
+        ResponseError::DuplicateResource,
+        "the request names this user twice",
+    );
+    let missing = KafkaError::new(
+        ResponseError::ResourceNotFound,
+        "the user has no SCRAM credential",
+    );
+    let hidden = client
+        .check(Operation::Alter, Resource::Cluster)
+        .err()
+        .map(acl::access_error);
     let own = client.caller().principal.user();
+
     let results = names.into_iter().map(|name| {
         let at = users.binary_search_by(|it| it.name.as_str().cmp(&name));
         let found = match (at.ok().and_then(|at| users.get(at)), &hidden) {
@@ -66,6 +77,7 @@ pub(super) async fn handle(
         };
         result(name, found)
     });
+
     response
         .with_error_message(None)
         .with_results(results.collect())

@@ -12,7 +12,7 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use model::PartitionIndex;
 
-use crate::items::{Sequence, existing_name};
+use crate::items::{ItemSequence, existing_name};
 
 const PREFERRED: i8 = 0;
 
@@ -21,9 +21,10 @@ type Outcome = Result<(), KafkaError>;
 pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let client = cx.client();
     let is_preferred = request.election_type == PREFERRED;
-    let allowed = client.check(Operation::Alter, Resource::Cluster);
-    let allowed = allowed
+    let allowed = client
+        .check(Operation::Alter, Resource::Cluster)
         .map_err(|it| KafkaError::from(it).denied_as(ResponseError::ClusterAuthorizationFailed));
+
     // Without a list, the response leaves out the partitions that need no election.
     let topics: Vec<_> = match request.topic_partitions {
         Some(topics) => topics
@@ -37,8 +38,9 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
             .filter(|(_, indexes)| !indexes.is_empty())
             .collect(),
     };
+
     let mut response = ElectLeadersResponse::default();
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     for (name, indexes) in topics {
         let elected = async {
             allowed.clone()?;
@@ -48,6 +50,7 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
             .run(elected)
             .await
             .unwrap_or_else(|error| vec![Err(error); indexes.len()]);
+
         let rows = indexes.iter().zip(&outcomes).map(|(index, outcome)| {
             let (code, message) = status(outcome);
             PartitionResult::default()
@@ -61,6 +64,7 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
                 .with_partition_result(rows.collect()),
         );
     }
+
     // Version 0 has no code for the whole request.
     response.with_error_code(if cx.version > 0 {
         status(&allowed).0
@@ -76,8 +80,10 @@ async fn elect(
     is_preferred: bool,
 ) -> Result<Vec<Outcome>, KafkaError> {
     let name = existing_name(name)?;
+    // With an empty list of partitions, this call elects nothing and returns the topic's routes.
     let before = cx.client().elect_preferred_leaders(&name, &[]).await?;
     let needed = in_need(&before, is_preferred);
+
     let due = indexes
         .iter()
         .filter(|it| is_preferred && needed.binary_search(it).is_ok());
@@ -90,6 +96,7 @@ async fn elect(
             is_preferred,
         )
     };
+
     let outcome = |index: &i32| {
         let (code, why) = if index.cast_unsigned() as usize >= before.partitions.len() {
             (

@@ -8,7 +8,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use crate::configs::alter::{Alteration, Unnamed, alter_all};
+use crate::configs::alter::{Alteration, OmittedSettings, alter_all};
 use crate::items::intent;
 
 pub(super) async fn handle(
@@ -23,7 +23,7 @@ pub(super) async fn handle(
     });
     let alterations = alterations.collect();
     let intent = intent(request.validate_only);
-    let outcomes = alter_all(cx, alterations, Unnamed::Keep, intent).await;
+    let outcomes = alter_all(cx, alterations, OmittedSettings::Keep, intent).await;
     let rows = outcomes.into_iter().map(|(alteration, outcome)| {
         let (code, message) = status(&outcome);
         AlterConfigsResourceResponse::default()

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
-/// Also has those of loggers and client metrics.
+/// The valid resource types, including broker loggers (8) and client metrics (16).
 const TYPES: [i8; 5] = [TOPIC, BROKER, 8, 16, GROUP];
 
 pub(super) async fn handle(
@@ -32,6 +32,7 @@ async fn list(cx: &Context, types: &[i8]) -> Result<Vec<ConfigResource>, Respons
     if !types.iter().all(|it| TYPES.contains(it)) {
         return Err(ResponseError::UnsupportedVersion);
     }
+
     let is_wanted = |kind: i8| types.is_empty() || types.contains(&kind);
     let mut all = Vec::new();
     if is_wanted(BROKER) {
@@ -60,6 +61,7 @@ async fn list(cx: &Context, types: &[i8]) -> Result<Vec<ConfigResource>, Respons
                 .map(|it| (GROUP, it.name)),
         );
     }
+
     let resources = all.into_iter().map(|(kind, name)| {
         ConfigResource::default()
             .with_resource_type(kind)

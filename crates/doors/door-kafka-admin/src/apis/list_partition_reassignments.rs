@@ -30,6 +30,7 @@ pub(super) async fn handle(
                 .with_error_message(Some(KafkaError::from(denied).message));
         }
     };
+
     let asked = request.topics.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|it| {
             it.partition_indexes
@@ -38,6 +39,7 @@ pub(super) async fn handle(
         });
         HashSet::<_>::from_iter(partitions)
     });
+
     let topics = all.iter().filter_map(|(name, moves)| {
         let mut rows = Vec::from_iter(moves.iter().map(row));
         rows.retain(|row| {
@@ -51,6 +53,7 @@ pub(super) async fn handle(
                 .with_partitions(rows)
         })
     });
+
     response
         .with_error_message(None)
         .with_topics(topics.collect())

@@ -41,8 +41,7 @@ async fn list(
     let pattern = request
         .transactional_id_pattern
         .as_deref()
-        .filter(|it| !it.is_empty());
-    let pattern = pattern
+        .filter(|it| !it.is_empty())
         .map(whole_name_pattern)
         .transpose()
         .map_err(|it| it.code)?;
@@ -52,6 +51,7 @@ async fn list(
         .iter()
         .map(|it| it.0.cast_unsigned())
         .collect();
+
     let now = cx.client().now().as_millis();
     let is_wanted = |id: &TransactionalId, state: &TransactionalIdState| {
         let runs_longer = state.phase.is_unfinished()
@@ -61,6 +61,7 @@ async fn list(
             && (request.duration_filter < 0 || runs_longer)
             && pattern.as_ref().is_none_or(|it| it.is_match(id.as_str()))
     };
+
     let found = cx.client().local_transactional_ids(is_wanted).await;
     let rows = found
         .map_err(|it| transaction_code(&it, true))?

@@ -46,6 +46,7 @@ async fn describe(
                 .with_error_message(Some(error.message));
         }
     };
+
     let mut room = room.lock();
     for topic in group.members.iter_mut().flat_map(|it| &mut it.assignment) {
         match room.checked_sub(topic.partitions) {
@@ -54,6 +55,7 @@ async fn describe(
         }
     }
     drop(room);
+
     if with_operations {
         row.authorized_operations = authorized_operations(cx.client(), Resource::Group(&id));
     }

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::topic::{Edit, Overrides};
 use super::{ResourceKind, check_broker_name, group};
-use crate::items::{Sequence, distinct, existing_name};
+use crate::items::{ItemSequence, distinct, existing_name};
 
 pub(crate) const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -28,7 +28,7 @@ pub(crate) struct Alteration {
 
 /// The treatment of the settings that a request does not name.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Unnamed {
+pub(crate) enum OmittedSettings {
     Keep,
     Reset,
 }
@@ -37,10 +37,10 @@ pub(crate) enum Unnamed {
 pub(crate) async fn alter_all(
     cx: &Context,
     alterations: Vec<Alteration>,
-    unnamed: Unnamed,
+    unnamed: OmittedSettings,
     intent: ChangeMode,
 ) -> Vec<(Alteration, Result<(), KafkaError>)> {
-    let mut sequence = Sequence::default();
+    let mut sequence = ItemSequence::default();
     let mut outcomes = Vec::new();
     for (alteration, unique) in distinct(alterations, |it| (it.kind, it.name.clone())) {
         let outcome = match unique {
@@ -55,15 +55,17 @@ pub(crate) async fn alter_all(
 async fn alter(
     cx: &Context,
     alteration: &Alteration,
-    unnamed: Unnamed,
+    unnamed: OmittedSettings,
     intent: ChangeMode,
 ) -> Result<(), KafkaError> {
     let edits = edits(alteration)?;
     let kind = ResourceKind::parse(alteration.kind)?;
+
     if kind == ResourceKind::Group {
-        let resets = matches!(unnamed, Unnamed::Reset);
+        let resets = matches!(unnamed, OmittedSettings::Reset);
         return group::alter(cx, &alteration.name, &edits, resets, intent).await;
     }
+
     if kind != ResourceKind::Topic {
         let allowed = cx
             .client()
@@ -72,25 +74,27 @@ async fn alter(
             KafkaError::from(it).denied_as(ResponseError::ClusterAuthorizationFailed)
         })?;
         check_broker_name(cx, &alteration.name)?;
-        let why = "a node's settings cannot be updated dynamically; restart it with other options";
-        return if edits.is_empty() {
-            Ok(())
-        } else {
-            Err(invalid_request(why))
-        };
+        if !edits.is_empty() {
+            let why =
+                "a node's settings cannot be updated dynamically; restart it with other options";
+            return Err(invalid_request(why));
+        }
+        return Ok(());
     }
+
     let name = existing_name(&alteration.name)?;
     let edit = Box::new(move |topic: &ConfiguredTopic| {
         let before = Overrides::of(topic);
         let mut after = match unnamed {
-            Unnamed::Keep => before.clone(),
-            Unnamed::Reset => before.only_own(),
+            OmittedSettings::Keep => before.clone(),
+            OmittedSettings::Reset => before.only_own(),
         };
         edits
             .iter()
             .try_for_each(|(name, edit)| after.apply(name, edit))?;
         after.store(&before, topic.configuration.clone())
     });
+
     Ok(cx
         .client()
         .update_configuration(&name, edit, intent)
@@ -106,6 +110,7 @@ fn edits(alteration: &Alteration) -> Result<Vec<(StrBytes, Edit)>, KafkaError> {
                 "the request names {name} more than once"
             )));
         }
+
         let edit = match (*operation, value.clone()) {
             (DELETE, _) => Edit::Delete,
             (SET, Some(value)) => Edit::Set(value),

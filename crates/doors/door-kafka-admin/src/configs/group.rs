@@ -17,7 +17,7 @@ use model::limits::{LEASE_MAX, LEASE_MIN, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_M
 
 use super::Kind::{self, Boolean, Int, OneOf, Text};
 use super::topic::Edit;
-use super::{Entry, Source, Sourced};
+use super::{Entry, Source, SourcedValue};
 
 const CONSUMER_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const CONSUMER_SESSION: &str = "consumer.session.timeout.ms";
@@ -35,7 +35,7 @@ const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 const RENEWAL: &str = "share.renew.acknowledge.enable";
 const SESSION_TIMEOUT: &str = "share.session.timeout.ms";
 const BY_DURATION: &str = "by_duration:";
-/// Longer than any valid value.
+/// The maximum length of a value. It is longer than any valid value.
 const VALUE_BYTES_MAX: usize = 256;
 
 struct Setting {
@@ -81,7 +81,7 @@ struct GroupChange {
 pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, KafkaError> {
     let settings = cx.client().share_settings(group).await.map_err(refusal)?;
     let mut timings = Vec::new();
-    // Otherwise the group is a queue, which has no timings.
+    // A group with other share settings is a queue, which has no timings.
     if settings == ShareSettings::default() {
         let found = cx.client().group_timings(name_of(group)?).await;
         timings = found.map_err(timing_refusal)?;
@@ -92,7 +92,7 @@ pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, Kaf
         .collect())
 }
 
-/// Changes a group's settings. If it `resets`, Kafka's settings that the edits do not name get their defaults.
+/// Changes a group's settings. If `resets` is true, Kafka's settings that the edits do not name get their defaults.
 pub(super) async fn alter(
     cx: &Context,
     group: &str,
@@ -104,6 +104,7 @@ pub(super) async fn alter(
         .client()
         .check(Operation::AlterConfigs, Resource::Group(group));
     allowed.map_err(|it| refusal(it.into()))?;
+
     let mut change = GroupChange::default();
     for setting in SETTINGS.iter().filter(|it| resets && it.name != KEY_ORDER) {
         apply(&mut change, setting, None)?;
@@ -120,6 +121,7 @@ pub(super) async fn alter(
         };
         apply(&mut change, setting, text)?;
     }
+
     let GroupChange { sharing, timings } = change;
     let sets_sharing = sharing.texts.iter().any(|(_, it)| it.is_some());
     let sets_timings = timings.iter().any(|(_, it)| it.is_some());
@@ -129,13 +131,17 @@ pub(super) async fn alter(
                 .into(),
         ));
     }
-    // A group that accepts a setting of one kind has none of the other to delete.
+
+    // A group has settings of only one kind. If it accepts a setting of one kind, it has none of the other kind to delete.
     let is_dry_run = intent == ChangeMode::Validate;
-    if is_dry_run || !sets_timings && !sharing.texts.is_empty() {
+    let changes_sharing = is_dry_run || !sets_timings && !sharing.texts.is_empty();
+    if changes_sharing {
         let changed = cx.client().configure_share_group(group, sharing, intent);
         changed.await.map_err(refusal)?;
     }
-    if is_dry_run || sets_sharing || timings.is_empty() {
+
+    let keeps_timings = is_dry_run || sets_sharing || timings.is_empty();
+    if keeps_timings {
         return Ok(());
     }
     let changed = cx.client().set_group_timings(name_of(group)?, timings);
@@ -164,7 +170,7 @@ fn timing_refusal(error: ClassicError) -> KafkaError {
     }
 }
 
-/// Shows the queue's own value for a setting that other doors can change too.
+/// Returns the entry of one setting. For a setting that other doors can change too, it shows the queue's current value.
 fn entry(
     setting: &Setting,
     ShareSettings { queue, sharing }: &ShareSettings,
@@ -188,7 +194,7 @@ fn entry(
         _ => explicit.as_deref().unwrap_or(setting.default).to_owned(),
     };
     let is_own = explicit.is_some() || text != setting.default;
-    let sourced = |text: StrBytes, source| Sourced {
+    let sourced = |text: StrBytes, source| SourcedValue {
         name: setting.name,
         text,
         source,
@@ -223,16 +229,18 @@ fn apply(
 ) -> Result<(), KafkaError> {
     let name = setting.name;
     let kind = setting.kind;
-    let value = Some(text.unwrap_or(setting.default)).filter(|it| it.len() <= VALUE_BYTES_MAX);
-    let value = value.and_then(|it| kind.normalize(it));
-    let mut value =
-        value.ok_or_else(|| invalid(format!("{name} must be {}", kind.expectation())))?;
+    let mut value = Some(text.unwrap_or(setting.default))
+        .filter(|it| it.len() <= VALUE_BYTES_MAX)
+        .and_then(|it| kind.normalize(it))
+        .ok_or_else(|| invalid(format!("{name} must be {}", kind.expectation())))?;
     let duration = || value.parse().ok().map(Duration::from_millis);
+
     if let Some(timing) = timing_of(setting) {
         timings.retain(|(it, _)| *it != timing);
         timings.push((timing, text.and_then(|_| duration())));
         return Ok(());
     }
+
     match name {
         FAILED_TOPIC => {
             let topic = (!value.is_empty()).then(|| topic_name(&value)).transpose();
@@ -254,16 +262,18 @@ fn apply(
         SESSION_TIMEOUT => change.session_timeout = duration(),
         RENEWAL => change.allows_renewal = value.parse().ok(),
         MAX_LOCKS => change.max_locks = Some(text.and_then(|_| value.parse().ok())),
-        // Ignoring this would copy contents to a topic that is not meant to have them.
+        // Hark always copies the whole record. Ignoring `false` would copy contents to a topic that is not meant to have them.
         COPIES_RECORD if value != setting.default => {
             return Err(invalid(format!(
                 "{name} must be true, because a redrive needs the whole record"
             )));
         }
-        // Every program that accepts another value also works with Hark's, which the group then shows.
+        // Any value is accepted, but Hark's own is stored and shown. Every program that asks for another value also works with
+        // it.
         ASSIGNMENT_INTERVAL | OFFLOAD | ISOLATION => setting.default.clone_into(&mut value),
         _ => {}
     }
+
     change.texts.push((name.to_owned(), text.map(|_| value)));
     Ok(())
 }

@@ -7,7 +7,7 @@ use model::limits::{FETCH_BYTES_MAX, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 
 use super::table::SETTINGS;
 use super::topic::default_of;
-use super::{Entry, Kind, Source, Sourced};
+use super::{Entry, Kind, Source, SourcedValue};
 use crate::apis::describe_log_dirs::DIRECTORY;
 
 /// The release whose administration APIs the door matches. kafka-ui enables its functions by this value.
@@ -24,7 +24,7 @@ pub(crate) fn entries(me: &Broker, options: &BrokerOptions, nodes: usize) -> Vec
         .min(u16::try_from(nodes).unwrap_or(u16::MAX))
         .max(1);
     let mut entries = Vec::<Entry>::new();
-    let mut add = |kind, value: Sourced| {
+    let mut add = |kind, value: SourcedValue| {
         let by_name = entries.partition_point(|it| it.value.name < value.name);
         entries.insert(by_name, read_only(kind, value));
     };
@@ -32,13 +32,13 @@ pub(crate) fn entries(me: &Broker, options: &BrokerOptions, nodes: usize) -> Vec
     for (source, all) in [(Source::Node, configured), (Source::Default, fixed())] {
         for (name, kind, text) in all {
             let text = text.into();
-            add(kind, Sourced { name, text, source });
+            add(kind, SourcedValue { name, text, source });
         }
     }
     for setting in SETTINGS {
         let default = default_of(setting, &options.topic_defaults, replicas);
         if let Some((name, (text, source))) = setting.synonym.zip(default) {
-            add(setting.kind, Sourced { name, text, source });
+            add(setting.kind, SourcedValue { name, text, source });
         }
     }
     entries
@@ -54,6 +54,7 @@ fn configured(me: &Broker, options: &BrokerOptions, replicas: u16) -> Vec<Row> {
     let check_interval = options.retention_interval.as_millis().to_string();
     let commit_retention = options.commit_retention.as_secs() / 60;
     let rebalance_delay = options.initial_rebalance_delay.as_millis();
+
     let mut rows = vec![
         ("advertised.listeners", Kind::Text, listener.clone()),
         ("listeners", Kind::Text, listener),
@@ -97,6 +98,7 @@ fn configured(me: &Broker, options: &BrokerOptions, replicas: u16) -> Vec<Row> {
             commit_retention.to_string(),
         ),
     ];
+
     rows.extend(
         me.rack
             .iter()
@@ -156,7 +158,7 @@ fn fixed() -> Vec<Row> {
     ]
 }
 
-const fn read_only(kind: Kind, value: Sourced) -> Entry {
+const fn read_only(kind: Kind, value: SourcedValue) -> Entry {
     Entry {
         value,
         inherited: None,

@@ -1,8 +1,10 @@
 //! Translates between a topic's configuration and the settings that Kafka's clients see.
 //!
-//! A setting that Hark has is stored in Hark's field, so that all doors show and change the same value. The others are
-//! properties. A property also keeps the client's value where the field holds a different one: a rounded value, or no
-//! retention limit while the cleanup policy lacks `delete`. It is shown only as long as it agrees with the field.
+//! A setting that Hark has is stored in Hark's own field, so that all doors show and change the same value. All other settings
+//! are stored as properties of the topic.
+//!
+//! A property also keeps the client's value where Hark's field holds a different one: a rounded value, or no retention limit
+//! while the cleanup policy lacks `delete`. Such a property is shown only as long as it agrees with the field.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -23,7 +25,7 @@ use super::table::{
     SETTINGS, Setting,
 };
 use super::value::items;
-use super::{Entry, Source, Sourced};
+use super::{Entry, Source, SourcedValue};
 
 /// The settings that depend on each other, and are therefore stored together.
 const CLEANUP: [&str; 3] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_BYTES];
@@ -52,12 +54,12 @@ pub(crate) fn entries(topic: &ConfiguredTopic) -> impl Iterator<Item = Entry> {
         let (text, source) = own.or_else(|| default.clone())?;
         let inherited = setting.synonym.zip(default);
         Some(Entry {
-            value: Sourced {
+            value: SourcedValue {
                 name: setting.name,
                 text,
                 source,
             },
-            inherited: inherited.map(|(name, (text, source))| Sourced { name, text, source }),
+            inherited: inherited.map(|(name, (text, source))| SourcedValue { name, text, source }),
             kind: setting.kind,
             is_read_only: false,
             documentation: Some(setting.documentation),
@@ -130,8 +132,13 @@ impl Overrides {
             (None, Edit::Delete) => return Ok(()),
             (None, _) => return Err(format!("unknown topic setting: {name}")),
         };
-        let current = self.0.get(name).map(String::as_str);
-        let current = current.or(setting.default).unwrap_or_default();
+
+        let current = self
+            .0
+            .get(name)
+            .map(String::as_str)
+            .or(setting.default)
+            .unwrap_or_default();
         let text = match edit {
             Edit::Delete => {
                 self.0.remove(name);
@@ -150,6 +157,7 @@ impl Overrides {
                 kept.join(",")
             }
         };
+
         self.0.insert(setting.name, setting.parse(&text)?);
         Ok(())
     }
@@ -185,6 +193,7 @@ impl Overrides {
     fn store_field(&self, name: &str, configuration: &mut TopicConfiguration) -> Option<&str> {
         let text = self.0.get(name).map(String::as_str);
         let policy = self.0.get(CLEANUP_POLICY).map_or("delete", String::as_str);
+
         match name {
             MODE => {
                 configuration.mode = if text == Some("gossip") {

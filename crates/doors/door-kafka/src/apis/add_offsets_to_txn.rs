@@ -35,7 +35,8 @@ async fn add(cx: &Context, request: &AddOffsetsToTxnRequest) -> Result<(), Respo
     Ok(())
 }
 
-/// Tells the two rights apart that the broker checks together.
+/// Checks the rights on the transactional id and on the group separately, because Kafka has an error code for each. The broker
+/// checks both together.
 pub(super) fn check_rights(
     cx: &Context,
     transaction: &TransactionContext,

@@ -1,6 +1,7 @@
 //! AddPartitionsToTxn, versions 0 to 3. Later versions are sent only by Kafka's brokers.
 //!
-//! A partition of a gossip topic is accepted here. Its batches are refused, because only that response has room for the reason.
+//! A partition of a gossip topic is accepted here, and its batches are refused later. Only the Produce response has a field for
+//! an error message that gives the reason.
 
 use broker::{AddedPartitions, PartitionMap, PublishError};
 use kafka_protocol::ResponseError;
@@ -46,7 +47,8 @@ pub(super) async fn handle(
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
 }
 
-/// Returns `None` if all partitions were added, and otherwise the valid ones that were refused.
+/// Adds the partitions to the transaction. Returns `None` if all were added. Otherwise returns the errors of the refused
+/// partitions that have a valid name and index.
 async fn add(
     cx: &Context,
     request: &AddPartitionsToTxnRequest,
@@ -81,7 +83,7 @@ fn partition_code(error: Option<&PublishError>) -> ResponseError {
     match error.map(|it| KafkaError::from(it.clone()).code) {
         None => ResponseError::OperationNotAttempted,
         Some(code @ ResponseError::TopicAuthorizationFailed) => code,
-        // Clients retry this, and give up at the other codes of an unavailable topic.
+        // Clients retry after this code, but give up after the other codes that an unavailable topic could get.
         Some(_) => ResponseError::UnknownTopicOrPartition,
     }
 }

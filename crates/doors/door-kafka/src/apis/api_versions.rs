@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Api, ApiTable, DATA_APIS};
 use crate::session::Context;
 
-/// The libraries that do not add a record's index to the base offset -1.
+/// The client libraries that treat the base offset -1 as unknown for the whole batch. Others add each record's index to it.
 const KNOW_UNKNOWN_OFFSETS: [&str; 2] = ["apache-kafka-java", "kafka-python"];
 /// The announced features, each with its level.
 const FEATURES: [(&str, i16); 3] = [
@@ -47,11 +47,13 @@ pub(crate) fn respond(
     if version >= 3 && !software.iter().all(|text| is_software_name(text)) {
         return response.with_error_code(ResponseError::InvalidRequest.code());
     }
+
     let mut apis = Vec::<ApiVersion>::new();
     for api in served.all() {
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }
+
     let supported = FEATURES.map(|(name, level)| {
         SupportedFeatureKey::default()
             .with_name(StrBytes::from_static_str(name))
@@ -64,6 +66,7 @@ pub(crate) fn respond(
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
+
     if version >= 3 {
         response
             .with_supported_features(supported.into())

@@ -27,9 +27,10 @@ use crate::membership::{
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_OWN_IDS: i16 = 1;
-/// The time until a member fetches the assignment for the new matches of its pattern.
+/// The heartbeat interval after the topics that match a member's pattern have changed, so that it soon fetches its new
+/// assignment.
 const REMATCHED_INTERVAL: Duration = Duration::from_millis(50);
-/// The limit on a pattern, and on a rack.
+/// The maximum length of a topic pattern, and of a rack id.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 
 pub(super) async fn handle(
@@ -50,14 +51,18 @@ async fn heartbeat(
     let heartbeat = Box::new(parse(cx, request).await?);
     let group = heartbeat.group.clone();
     let epoch = heartbeat.epoch;
-    let reply = at_coordinator(cx, &request.group_id, cx.client().reconcile(heartbeat)).await;
-    let mut reply = reply.map_err(KafkaError::cut_off)?.map_err(refused)?;
+    let mut reply = at_coordinator(cx, &request.group_id, cx.client().reconcile(heartbeat))
+        .await
+        .map_err(KafkaError::cut_off)?
+        .map_err(refused)?;
+
     let response =
         ConsumerGroupHeartbeatResponse::default().with_member_id(Some(text(reply.member.as_str())));
     if matches!(epoch, MemberEpoch::Leaving | MemberEpoch::Restarting) {
         return Ok(response.with_member_epoch(request.member_epoch));
     }
-    // Only this node has the member's rights.
+
+    // The pattern is matched again here, not at the coordinator, because only this node knows the member's rights.
     let stale = reply
         .pattern
         .take_if(|(_, revision)| *revision != cx.client().topics_revision());
@@ -71,6 +76,7 @@ async fn heartbeat(
             reply.interval = reply.interval.min(REMATCHED_INTERVAL);
         }
     }
+
     Ok(response
         .with_member_epoch(reply.epoch.cast_signed())
         .with_heartbeat_interval_ms(i32::try_from(reply.interval.as_millis()).unwrap_or(i32::MAX))
@@ -86,6 +92,7 @@ async fn parse(
     cx.client()
         .check(Operation::Read, Resource::Group(group.as_str()))
         .map_err(|denied| refused(denied.into()))?;
+
     let epoch = epoch(request)?;
     let needs_id = epoch != MemberEpoch::Joining || cx.version >= FIRST_VERSION_WITH_OWN_IDS;
     let member = (needs_id || !request.member_id.is_empty()).then(|| request.member_id.parse());
@@ -98,6 +105,7 @@ async fn parse(
     {
         return Err(invalid("a rack or a regular expression has at most 16 KiB"));
     }
+
     let names = request.subscribed_topic_names.as_deref();
     Ok(ReconcileRequest {
         group,
@@ -119,7 +127,7 @@ async fn parse(
             .as_deref()
             .map(assignor)
             .transpose()?,
-        // A member that has lost a right can still leave.
+        // A leaving member's topics are not checked, so that a member that has lost the right to read can still leave.
         names: names
             .filter(|_| request.member_epoch >= 0)
             .map(|it| readable_topics(cx, it))
@@ -135,10 +143,11 @@ async fn parse(
 fn epoch(request: &ConsumerGroupHeartbeatRequest) -> Result<MemberEpoch, KafkaError> {
     let subscribes =
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-    let owns = request
+    let owns_partitions = request
         .topic_partitions
         .as_ref()
         .is_none_or(|it| !it.is_empty());
+
     match request.member_epoch {
         0 if request.rebalance_timeout_ms < 0 => {
             Err(invalid("a joining member needs a rebalance timeout"))
@@ -146,7 +155,7 @@ fn epoch(request: &ConsumerGroupHeartbeatRequest) -> Result<MemberEpoch, KafkaEr
         0 if !subscribes => Err(invalid(
             "a joining member needs topic names or a regular expression",
         )),
-        0 if owns => Err(invalid(
+        0 if owns_partitions => Err(invalid(
             "a joining member must report an empty list of partitions",
         )),
         0 => Ok(MemberEpoch::Joining),

@@ -1,9 +1,9 @@
 //! EndTxn, versions 0 to 5. Version 5 starts a new epoch (KIP-890).
 //!
 //! Differences from Kafka:
-//! - Before version 5, the first request on a connection that has not added to the transaction gets
-//!   `CONCURRENT_TRANSACTIONS`; see [`KnownSerials`](crate::transactional::KnownSerials).
-//! - A commit that version 5 has made can be repeated with an earlier version, as Flink does after a restart.
+//! - Before version 5, the first request gets `CONCURRENT_TRANSACTIONS` if its connection has added nothing to the transaction;
+//!   see [`KnownSerials`](crate::transactional::KnownSerials).
+//! - A commit that was made with version 5 can be repeated with an earlier version, as Flink does after a restart.
 
 use broker::TransactionError;
 use kafka_protocol::ResponseError;

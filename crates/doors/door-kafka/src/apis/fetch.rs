@@ -1,13 +1,15 @@
 //! Fetch, versions 4 to 17.
 //!
 //! - There are no fetch sessions (KIP-227): every response is a full one with session id 0.
-//! - A response holds at most the door's share of 8 MiB, unless its first batch is larger. Topics then take turns.
+//! - A response holds at most the door's read allowance of 8 MiB, unless its first batch is larger. When that limit cuts
+//!   responses short, the topics take turns at being first.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
-//! - A node that does not lead a partition says so once per connection and epoch, and then forwards.
-//! - A consumer with a rack is referred to an in-sync replica there, which serves it without the leader. A replica
-//!   that stops receiving records refers it back, because some clients ignore an error there.
+//! - A node that does not lead a partition redirects the client once per connection and leader epoch, and then forwards.
+//! - A consumer with a rack is referred to an in-sync replica in that rack, which serves it without the leader. A replica that
+//!   stops receiving records refers the consumer back, because some clients ignore an error from a replica.
 //! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
-//! - The node leaves out markers, and for `read_committed` aborted batches. So the list of aborted transactions is empty.
+//! - The node leaves out transaction markers, and for `read_committed` also aborted batches. So the list of aborted
+//!   transactions is empty.
 //! - A request with a replica id is served like a consumer's.
 
 mod response;
@@ -35,7 +37,8 @@ use crate::error::{Close, read_error};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_STORAGE_ERRORS: i16 = 6;
-/// The reader of kafka-go, which speaks up to version 10, hands control records to the application.
+/// The first version that gets filler batches (see [`filler`]). The reader of kafka-go, which speaks up to version 10, would
+/// hand their control records to the application.
 const FIRST_VERSION_WITH_FILLERS: i16 = 11;
 const FIRST_VERSION_WITH_IDS: i16 = 13;
 /// The session epochs of a full request: one that needs no session, and one that would open it.
@@ -54,6 +57,7 @@ pub(super) async fn handle(
         let records = Vec::new();
         return Ok(Some(FetchResponseWithBatches { response, records }));
     }
+
     let mut topics = distinct(request.topics);
     cx.session.fetch_turn.reorder(&mut topics);
     let mut read = ChainReadRequest {
@@ -66,6 +70,7 @@ pub(super) async fn handle(
         reads_followers: false,
         isolation: isolation(request.isolation_level),
     };
+
     let mut planned = Vec::new();
     let checks_majority = cx.session.cut_off.is_check_due(Instant::now());
     for topic in &topics {
@@ -77,22 +82,26 @@ pub(super) async fn handle(
         );
         planned.extend(partitions);
     }
+
     let me = cx.client().node();
     let nearby = || planned.iter().flatten().filter_map(|(_, node)| *node);
     read.reads_followers = nearby().next().is_some();
+    // An error or a referral to another node is returned at once, without waiting for records.
     if planned.iter().any(Result::is_err) || nearby().any(|node| node != me) {
         read.wait = Duration::ZERO;
     }
+
     let mut parts = read_or_wait(cx, read).await?.into_iter();
     let rows = planned.into_iter().filter_map(|planned| match planned {
         Ok((position, nearby)) => Some(match (parts.next()?, nearby) {
-            // The read has shown that the offset is valid, which a follower cannot tell.
+            // Refer the client only after the read has validated the offset, which a follower cannot do.
             (Ok(part), Some(node)) if node != me => (referral(&part, node), Vec::new()),
             (part, _) => row(cx, position, part),
         }),
         Err(code) => Some((failed(code), Vec::new())),
     });
     let mut all = respond(cx, topics, rows, request.max_bytes);
+
     let bytes = all
         .records
         .iter()
@@ -128,6 +137,7 @@ fn respond(
                 })
                 .bytes();
         }
+
         let topic = FetchableTopicResponse::default()
             .with_partitions(partitions)
             .with_topic(topic.topic)
@@ -135,6 +145,7 @@ fn respond(
         all.response.responses.push(topic);
         sizes.push(bytes);
     }
+
     if size(max_bytes) > limit {
         cx.session
             .fetch_turn
@@ -152,6 +163,7 @@ fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
         let count = numbers.len();
         let key = (topic.topic_id, topic.topic.clone());
         let number = *numbers.entry(key).or_insert(count);
+
         let mut kept = Vec::new();
         for partition in std::mem::take(&mut topic.partitions) {
             match places.entry((number, partition.partition)) {
@@ -170,6 +182,7 @@ fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
                 }
             }
         }
+
         if !kept.is_empty() {
             all.push(topic.with_partitions(kept));
         }
@@ -192,6 +205,7 @@ fn plan(
         let unknown = Err(ResponseError::UnknownTopicOrPartition);
         return (None, vec![unknown; topic.partitions.len()]);
     };
+
     let positions: Vec<_> = topic.partitions.iter().map(position).collect();
     let indexes: Vec<_> = positions.iter().map(|it| it.partition).collect();
     let client = cx.client();
@@ -200,6 +214,7 @@ fn plan(
         .then(|| client.replicas_in_rack(&key, &indexes, rack))
         .flatten();
     let near_node = |index: PartitionIndex| near.as_ref()?.1.get(&index).copied();
+
     let mut moved = client.routes_elsewhere(&key, &indexes);
     moved.retain(|(_, index, _)| near_node(*index) != Some(client.node()));
     moved.retain(|(id, index, route)| redirects.is_due(client.node(), (*id, *index), route));
@@ -211,6 +226,7 @@ fn plan(
         }
         moved.extend(cut_off);
     }
+
     let listed = OnceCell::new();
     let nearby = |index: PartitionIndex| {
         let (node, (id, _)) = near_node(index).zip(near.as_ref())?;
@@ -224,6 +240,7 @@ fn plan(
             || cx.session.referrals.is_due((*id, index), Instant::now()) && has_own_address();
         (node == client.node() || is_referred()).then_some(node)
     };
+
     let planned = positions.into_iter().map(|it| {
         if moved.contains(&it.partition) {
             Err(ResponseError::NotLeaderOrFollower)
@@ -240,7 +257,8 @@ fn plan(
     (Some(key), planned.collect())
 }
 
-/// Turns negative numbers into ones that are too large, so that they fail like those, after the check of the right.
+/// Converts a requested position. A negative partition or offset becomes one that is too large. It then fails like any other
+/// out-of-range value, after the right to read has been checked.
 fn position(asked: &FetchPartition) -> ChainPosition {
     ChainPosition {
         partition: PartitionIndex(asked.partition.cast_unsigned()),
@@ -253,7 +271,8 @@ fn size(bytes: i32) -> usize {
     bytes.try_into().unwrap_or(0)
 }
 
-/// Reads without waiting if too many readers wait already. The attempt to wait has then slowed the client down.
+/// Runs the read as a long poll. If too many readers are waiting already, reads without waiting instead. The failed attempt to
+/// wait has then already slowed the client down.
 async fn read_or_wait(
     cx: &Context,
     mut read: ChainReadRequest,
@@ -294,6 +313,7 @@ fn row(
         }
         Err(error) => read_error(&error),
     };
+
     let code = match code {
         ResponseError::KafkaStorageError if cx.version < FIRST_VERSION_WITH_STORAGE_ERRORS => {
             ResponseError::NotLeaderOrFollower

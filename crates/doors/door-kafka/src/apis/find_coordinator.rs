@@ -45,6 +45,7 @@ async fn find(cx: &Context, key_type: i8, keys: Vec<StrBytes>) -> Vec<Coordinato
             vec![Err(KafkaError::new(ResponseError::InvalidRequest, why)); keys.len()]
         }
     };
+
     let brokers = brokers(cx).unwrap_or_default();
     let coordinator = |node: Result<NodeId, KafkaError>| match node.map(|id| live(&brokers, id)) {
         Ok(Some(broker)) => Coordinator::default()
@@ -58,6 +59,7 @@ async fn find(cx: &Context, key_type: i8, keys: Vec<StrBytes>) -> Vec<Coordinato
         )),
         Err(error) => failed(&error),
     };
+
     let found = nodes.into_iter().map(coordinator).zip(keys);
     // Copied, because a slice would keep the request's frame alive.
     let named = |(it, key): (Coordinator, StrBytes)| it.with_key(key.to_string().into());

@@ -59,13 +59,14 @@ async fn init_transactions(
 ) -> Result<Producer, ResponseError> {
     let client = cx.client();
     let code = |error: TransactionError| {
-        // The response has no field for a message.
+        // The response has no field for an error message, so the reason is logged.
         if error.code() == ErrorCode::LimitReached {
             tracing::info!(client = %cx.session.connection.client, %error, "refused a transactional producer");
         }
         transaction_code(&error, cx.version >= FIRST_WITH_PRODUCER_FENCED)
     };
-    // Until now this node was named as the coordinator of every id. It would forward all the client's requests.
+    // Until transactions were prepared, this node named itself as the coordinator of every id. Make the client look up the real
+    // coordinator, or this node would have to forward all of its requests.
     if client.prepare_transactions(&id).await.map_err(code)?
         && client.transaction_coordinator(&id) != Ok(client.node())
     {

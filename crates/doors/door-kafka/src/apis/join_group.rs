@@ -77,7 +77,8 @@ fn response(version: i16, joined: JoinReply) -> JoinGroupResponse {
         .with_protocol_name(Some(text(joined.protocol.as_deref().unwrap_or_default())))
         .with_member_id(text(joined.member.as_str()));
     if joined.skip_assignment && version < FIRST_VERSION_WITH_SKIP_ASSIGNMENT {
-        // A restarted static leader must not assign again, so it must not learn that it leads.
+        // A restarted static leader must not compute the assignment again. This version has no `skip_assignment` field, so the
+        // response names another leader.
         return response.with_leader(format!("{}-replaced", joined.leader).into());
     }
     response

@@ -31,6 +31,7 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
             *counts.entry(partition.partition_index).or_default() += 1;
         }
     }
+
     // For each partition, the error that keeps it from being looked up.
     let mut refusals = Vec::new();
     let mut queries = Vec::new();
@@ -53,6 +54,7 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
                 .map(|name| (name, of_topic)),
         );
     }
+
     let mut found = cx
         .client()
         .find_offsets(queries, isolation(request.isolation_level))
@@ -62,15 +64,19 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
         Some(code) => Some(failed(code)),
         None => found.next().map(row),
     });
+
     let topics = request.topics.into_iter().map(|topic| {
-        let rows = topic.partitions.iter().zip(rows.by_ref());
-        let rows = rows.map(|(asked, row)| {
-            let row = row.with_partition_index(asked.partition_index);
-            match asked.timestamp {
-                LATEST_TIERED => row.with_offset(-1),
-                _ => row,
-            }
-        });
+        let rows = topic
+            .partitions
+            .iter()
+            .zip(rows.by_ref())
+            .map(|(asked, row)| {
+                let row = row.with_partition_index(asked.partition_index);
+                match asked.timestamp {
+                    LATEST_TIERED => row.with_offset(-1),
+                    _ => row,
+                }
+            });
         ListOffsetsTopicResponse::default()
             .with_partitions(rows.collect())
             .with_name(topic.name)
@@ -78,7 +84,8 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-/// The latest tiered offset is looked up like the latest, for the errors of its partition.
+/// Converts a request's timestamp to a query. The latest tiered offset does not exist, but is looked up like the latest offset,
+/// so that errors of the partition are still reported.
 fn query(version: i16, timestamp: i64) -> Result<OffsetQuery, ResponseError> {
     match (timestamp, version) {
         (LATEST, _) | (LATEST_TIERED, 9..) => Ok(OffsetQuery::Latest),

@@ -44,10 +44,12 @@ pub(super) async fn handle(
             client.routes().into_iter().map(Ok).collect()
         }
     };
+
     let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
     let controller = own_id(cx, &brokers);
     let listed = brokers.iter().filter(|it| it.listed_as == it.id);
+
     let row = |route: TopicRoute| {
         let mut row = topic_row(&route, &brokers);
         if request.include_topic_authorized_operations {
@@ -59,6 +61,7 @@ pub(super) async fn handle(
     let topics = found
         .into_iter()
         .map(|it| it.map_or_else(|failed| failed, row));
+
     let mut response = MetadataResponse::default()
         .with_topics(topics.collect())
         .with_brokers(listed.map(broker_row).collect())

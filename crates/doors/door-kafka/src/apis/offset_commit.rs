@@ -52,7 +52,8 @@ async fn commit(
     let offsets = offsets(&request.topics);
     let committed = cx.client().commit_offsets(group.clone(), member, offsets);
     match at_coordinator(cx, &request.group_id, committed).await? {
-        // Only an empty group accepts a commit without a generation. Otherwise the sender's error is that of a member.
+        // Only an empty group accepts a commit without a generation. In any other group, the sender gets the error that its
+        // heartbeat would get.
         Err(ClassicError::Refused(Error::GroupNotEmpty)) => {
             let error = cx.client().classic_heartbeat(group, fence).await.err();
             Err(error.map_or(ResponseError::UnknownMemberId, classic_code))

@@ -33,10 +33,11 @@ type Found = PartitionMap<Result<CommittedOffset, OffsetError>>;
 pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let response = OffsetFetchResponse::default();
     if cx.version >= FIRST_BATCHED_VERSION {
-        let groups = stream::iter(distinct(request.groups, |it| &it.group_id));
-        let groups = groups.map(|group| fetch_batched(cx, group, request.require_stable));
+        let groups = stream::iter(distinct(request.groups, |it| &it.group_id))
+            .map(|group| fetch_batched(cx, group, request.require_stable));
         return response.with_groups(groups.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await);
     }
+
     let wanted = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics.map(|it| (it.name, it.partition_indexes)).collect()
@@ -55,6 +56,7 @@ pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetF
         }
         Err(code) => return response.with_error_code(code.code()),
     };
+
     response.with_topics(topics.into_iter().map(unbatched).collect())
 }
 
@@ -97,7 +99,8 @@ async fn fetch(
         .map_err(classic_code)
 }
 
-/// Lists the wanted partitions in request order, or all that were found. The others get `missing_code`.
+/// Lists the wanted partitions in request order, or all that were found. A wanted partition that was not found gets
+/// `missing_code`.
 fn rows(
     wanted: Option<Wanted>,
     found: &Found,
@@ -110,16 +113,17 @@ fn rows(
         });
         topics.collect()
     });
+
     let mut seen: HashMap<&str, HashSet<i32>> = HashMap::new();
     let topics = wanted.iter().map(|(name, indexes)| {
-        let known = name.parse().ok().and_then(|it| found.0.get(&it));
+        let commits_of_topic = name.parse().ok().and_then(|it| found.0.get(&it));
         let seen = seen.entry(name.as_str()).or_default();
         let indexes = indexes.iter().filter(|index| seen.insert(**index));
         let partitions = indexes.map(|&index| {
             let row = OffsetFetchResponsePartitions::default()
                 .with_partition_index(index)
                 .with_committed_offset(NO_OFFSET);
-            match partition_index(index).and_then(|index| known?.get(&index)) {
+            match partition_index(index).and_then(|index| commits_of_topic?.get(&index)) {
                 Some(Ok(commit)) => {
                     let (offset, leader_epoch) = commits::shown(commit);
                     row.with_committed_offset(offset)
@@ -130,6 +134,7 @@ fn rows(
                 None => row.with_error_code(missing_code),
             }
         });
+
         OffsetFetchResponseTopics::default()
             .with_name(TopicName(text(name)))
             .with_partitions(partitions.collect())

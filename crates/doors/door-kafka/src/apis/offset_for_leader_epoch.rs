@@ -34,6 +34,7 @@ pub(super) async fn handle(
         .find_offsets(queries, broker::Isolation::Uncommitted)
         .await
         .into_iter();
+
     let topics = request.topics.into_iter().map(|topic| {
         let was_queried = topic_name(&topic.topic).is_ok();
         let rows = topic.partitions.iter().map(|asked| {

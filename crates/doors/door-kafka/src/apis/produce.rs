@@ -1,7 +1,7 @@
 //! Produce, versions 3 to 12. Version 12 adds the partition of a batch to its transaction (KIP-890).
 //!
-//! Versions 0 to 2 are advertised, because older releases of librdkafka compress only if version 0 is. Each of their
-//! partitions gets `UNSUPPORTED_VERSION`.
+//! Versions 0 to 2 are advertised, because older releases of librdkafka compress only if version 0 is advertised. In a request
+//! of these versions, every partition gets `UNSUPPORTED_VERSION`.
 //!
 //! Differences from Kafka:
 //! - Every acknowledgement means that the batch is on disk. A partition below its minimum ISR size also refuses `acks=1`.
@@ -50,9 +50,9 @@ const OLDEST_SERVED: i16 = 3;
 const FIRST_WITH_STORAGE_ERROR: i16 = 4;
 const FIRST_WITH_ZSTD: i16 = 7;
 const FIRST_WITH_MESSAGES: i16 = 8;
-/// Batches of one request that are appended at the same time.
+/// The maximum number of batches of one request that are appended at the same time.
 const APPENDS_IN_FLIGHT_MAX: usize = 256;
-/// Error messages in one response, which would otherwise be many times as large as its request.
+/// The maximum number of error messages in one response, which could otherwise be many times as large as its request.
 const MESSAGES_MAX: usize = 2000;
 const KEYLESS: &str = "Compacted topic cannot accept message without key";
 
@@ -84,6 +84,7 @@ pub(super) async fn handle(
     // The turns are taken before the first await, while requests are still in their order of arrival.
     let topics = request.topic_data.into_iter();
     let (names, entries): (Vec<_>, Vec<_>) = topics.map(|it| enqueue(cx, it)).unzip();
+
     let appends = Appends {
         cx,
         acks: parse_acks(request.acks),
@@ -96,6 +97,7 @@ pub(super) async fn handle(
     let writers = writers(cx, &parsed).await;
     let counts: Vec<_> = entries.iter().map(Vec::len).collect();
     let mut rows = appends.run_all(&writers, entries).await.into_iter();
+
     if request.acks == 0 {
         // Closing the connection is the only way to make such a client refresh its metadata.
         return match rows.find(|row| row.error_code != 0) {
@@ -103,6 +105,7 @@ pub(super) async fn handle(
             None => Ok(None),
         };
     }
+
     let topics = names.into_iter().zip(counts).map(|(name, count)| {
         TopicProduceResponse::default()
             .with_name(name)
@@ -156,7 +159,7 @@ fn parse_name(cx: &Context, name: &str) -> Result<model::TopicName, KafkaError> 
         if name.parse::<model::TopicName>().is_ok() {
             error
         } else {
-            // Kafka only looks the name up.
+            // Kafka does not validate the name here, and only looks it up. So an invalid name is an unknown topic.
             KafkaError {
                 code: ResponseError::UnknownTopicOrPartition,
                 ..error
@@ -203,12 +206,13 @@ impl Appends<'_> {
 
     async fn run(&self, writer: &Writer<'_>, entry: Entry<'_>) -> PartitionProduceResponse {
         let row = PartitionProduceResponse::default().with_index(entry.index);
-        // No topic has the partition that a negative index becomes.
+        // A negative index becomes a partition number that is too large for any topic.
         let partition = PartitionIndex(entry.index.cast_unsigned());
         let checked = self.check(writer, partition, entry.records).await;
         let Some(mut turn) = entry.turn else {
             return self.refused(row, checked.err().unwrap_or_else(batch::missing));
         };
+
         turn.wait().await;
         let (writer, batch, acks) = match checked {
             Ok(checked) => checked,
@@ -217,13 +221,15 @@ impl Appends<'_> {
                 return self.refused(row, rejection);
             }
         };
+
         let unknown = self.unknown_offset(&batch);
         let has_append_time = writer.timestamp_rules().uses_append_time
             || batch.header().timestamp_type == TimestampType::LogAppendTime;
-        match self.append(writer, partition, (batch, acks), &turn).await {
+        match self.append(writer, partition, batch, acks, &turn).await {
             Ok(Some(receipt)) => {
                 let append_time = has_append_time.then(|| receipt.timestamp.as_millis());
-                // The response cannot name another partition, and the offset would name another record in this one.
+                // The batch may be stored in another partition, which the response cannot name. Its offset is then withheld,
+                // because it would refer to another record in the requested partition.
                 let offset = (receipt.partition == partition).then(|| receipt.offset.to_wire());
                 row.with_base_offset(offset.unwrap_or(unknown))
                     .with_log_append_time_ms(append_time.unwrap_or(-1))
@@ -277,13 +283,15 @@ impl Appends<'_> {
         &self,
         writer: &TopicWriter<'_>,
         partition: PartitionIndex,
-        (batch, acks): (Batch, Acks),
+        batch: Batch,
+        acks: Acks,
         turn: &Turn<'_>,
     ) -> Result<Option<Receipt>, KafkaError> {
-        // A client that gets no response retries nothing.
+        // With `acks=0` the client gets no response and never retries, so the batch is not refused for ordering or a redirect.
         if acks != Acks::None {
             self.admit(writer, partition, turn)?;
         }
+
         let version = self.cx.version;
         let transaction = transaction::of_batch(version, self.transactional_id.as_ref(), &batch);
         let append = ChainAppend {
@@ -300,16 +308,18 @@ impl Appends<'_> {
                 .await
                 .map_err(TransactionError::Publish),
         };
+
         appended.map_err(|error| {
-            // With these errors the leader knows the producer, and keeps its order.
+            // After these two errors the leader knows the producer, and enforces the order of its batches itself.
             if !matches!(
                 error,
                 TransactionError::Publish(PublishError::OutOfOrder { .. } | PublishError::Fenced)
             ) {
                 turn.note_failure();
             }
+
             match error {
-                // The right on the topic was checked before.
+                // The right to write the topic was checked earlier, so an authorization error here concerns the transaction.
                 TransactionError::Publish(error)
                     if !matches!(
                         error.code(),
@@ -345,7 +355,8 @@ impl Appends<'_> {
     }
 
     fn append_error(&self, error: PublishError) -> KafkaError {
-        // A leader without a majority may have been replaced. Java would not refresh its metadata for `NOT_ENOUGH_REPLICAS`.
+        // A leader without a majority may have been replaced. Disconnect, because the Java client would not refresh its
+        // metadata after `NOT_ENOUGH_REPLICAS`.
         if matches!(
             error,
             PublishError::LeaderUnavailable(Outage::IsrCannotShrink(_))

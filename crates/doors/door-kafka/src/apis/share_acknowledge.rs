@@ -13,7 +13,7 @@ use super::share_fetch::share_partition;
 use crate::convert::uuid;
 use crate::error::status;
 use crate::session::Context;
-use crate::share::exchange::{Exchange, Row, exchange};
+use crate::share::exchange::{Row, ShareExchangeRequest, exchange};
 use crate::share::messages::{AnyShareAcknowledgeRequest, AnyShareAcknowledgeResponse};
 use crate::share::session::AckRange;
 
@@ -49,14 +49,15 @@ fn parse(
         request,
         is_renewal,
     }: AnyShareAcknowledgeRequest,
-) -> Exchange {
-    let mut parsed = Exchange {
+) -> ShareExchangeRequest {
+    let mut parsed = ShareExchangeRequest {
         group: request.group_id,
         member: request.member_id,
         epoch: request.share_session_epoch,
         may_renew: is_renewal,
-        ..Exchange::default()
+        ..ShareExchangeRequest::default()
     };
+
     let range = |it: AcknowledgementBatch| AckRange {
         first: it.first_offset,
         last: it.last_offset,
@@ -72,6 +73,7 @@ fn parse(
                 .extend(partition.acknowledgement_batches.into_iter().map(range));
         }
     }
+
     parsed
 }
 

@@ -1,9 +1,10 @@
 //! ShareFetch, versions 1 and 2.
 //!
 //! - Any node serves any partition, through the group's coordinator. None redirects.
-//! - A response has the records of one topic, and at most 1,000. To end with a whole batch it may have up to 10,000: within the
-//!   requested number in the acquire mode `record_limit`, and otherwise within 20 times that.
-//! - A fetch returns with the first record, whatever its minimum of bytes.
+//! - A response has the records of one topic, and normally at most 1,000. It may have up to 10,000 in order to end with a whole
+//!   batch. In the acquire mode `record_limit` it still stays within the requested number, and otherwise within 20 times that
+//!   number.
+//! - A fetch returns as soon as there is one record, and ignores `min_bytes`.
 //! - A connection has one share session.
 //! - A node that is cut off from the majority disconnects.
 
@@ -20,7 +21,7 @@ use uuid::Uuid;
 use crate::convert::{topic_id, uuid};
 use crate::error::status;
 use crate::session::Context;
-use crate::share::exchange::{Exchange, FetchOptions, Row, exchange};
+use crate::share::exchange::{FetchOptions, Row, ShareExchangeRequest, exchange};
 use crate::share::messages::{AnyShareFetchRequest, AnyShareFetchResponse};
 use crate::share::records;
 use crate::share::session::{AckRange, SharePartition};
@@ -43,7 +44,7 @@ pub(super) async fn handle(cx: &Context, request: AnyShareFetchRequest) -> AnySh
     })
 }
 
-/// Turns a negative number into one that is too large, so that it fails like those.
+/// Converts a partition of a request. A negative index becomes one that is too large, and so fails like any unknown partition.
 pub(super) const fn share_partition(topic: Uuid, index: i32) -> SharePartition {
     (topic_id(topic), PartitionIndex(index.cast_unsigned()))
 }
@@ -55,13 +56,13 @@ fn parse(
         has_record_limit,
         is_renewal,
     }: AnyShareFetchRequest,
-) -> Exchange {
+) -> ShareExchangeRequest {
     let size = |value: i32| usize::try_from(value).unwrap_or(0);
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         let indexes = topic.partitions.iter();
         indexes.map(|index| share_partition(topic.topic_id, *index))
     });
-    let mut parsed = Exchange {
+    let mut parsed = ShareExchangeRequest {
         group: request.group_id,
         member: request.member_id,
         epoch: request.share_session_epoch,
@@ -77,8 +78,9 @@ fn parse(
             max_bytes: size(request.max_bytes).min(cx.door.share().bytes()),
             wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
         }),
-        ..Exchange::default()
+        ..ShareExchangeRequest::default()
     };
+
     let range = |it: AcknowledgementBatch| AckRange {
         first: it.first_offset,
         last: it.last_offset,
@@ -94,6 +96,7 @@ fn parse(
                 .extend(partition.acknowledgement_batches.into_iter().map(range));
         }
     }
+
     parsed
 }
 

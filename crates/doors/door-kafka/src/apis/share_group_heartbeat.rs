@@ -41,6 +41,7 @@ async fn heartbeat(
     let allowed = client.check(Operation::Read, Resource::Group(group));
     allowed.map_err(|it| group_error(it.into()))?;
     let identity = identity(cx, request)?;
+
     let response = ShareGroupHeartbeatResponse::default();
     if request.member_epoch == LEAVING_EPOCH {
         let left = client.share_leave(group, &identity.id).await;
@@ -48,8 +49,9 @@ async fn heartbeat(
             .map(|()| response.with_member_epoch(LEAVING_EPOCH))
             .map_err(group_error);
     }
-    let epoch = u32::try_from(request.member_epoch);
-    let epoch = epoch.map_err(|_| invalid_request("the member epoch must be at least -1"))?;
+
+    let epoch = u32::try_from(request.member_epoch)
+        .map_err(|_| invalid_request("the member epoch must be at least -1"))?;
     let names = request.subscribed_topic_names.as_deref();
     if epoch == 0 && names.is_none_or(<[_]>::is_empty) {
         return Err(invalid_request("a member that joins must name its topics"));
@@ -59,6 +61,7 @@ async fn heartbeat(
         return Err(invalid_request(why));
     }
     let topics = names.map(|it| readable_topics(cx, it)).transpose()?;
+
     let assigned = client.share_heartbeat(
         group,
         ShareHeartbeat {
@@ -67,18 +70,19 @@ async fn heartbeat(
             topics,
         },
     );
-    let assigned = at_coordinator(cx, &request.group_id, assigned).await;
-    let assigned = assigned
+    let assigned = at_coordinator(cx, &request.group_id, assigned)
+        .await
         .map_err(KafkaError::cut_off)?
         .map_err(group_error)?
         .map_err(refusal)?;
-    let is_news = names.is_some() || assigned.epoch != epoch;
+
+    let sends_assignment = names.is_some() || assigned.epoch != epoch;
     let partitions = || assigned.topics.iter().map(partitions).collect();
     Ok(response
         .with_member_epoch(assigned.epoch.cast_signed())
         .with_heartbeat_interval_ms(assigned.interval.as_millis().try_into().unwrap_or(i32::MAX))
         .with_assignment(
-            is_news.then(|| Assignment::default().with_topic_partitions(partitions())),
+            sends_assignment.then(|| Assignment::default().with_topic_partitions(partitions())),
         ))
 }
 

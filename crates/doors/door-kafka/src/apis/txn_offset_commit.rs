@@ -56,23 +56,33 @@ async fn stage(
     };
     let group = group_name(&request.group_id)?;
     check_rights(cx, &transaction, &group)?;
+
     let fence = fence(
         &request.member_id,
         request.group_instance_id.as_ref(),
         request.generation_id,
     )?;
     let member = (request.generation_id >= 0).then_some(fence);
+
     let mut offsets = PartitionMap::default();
     for topic in &request.topics {
         let name = topic.name.parse().ok();
-        for it in &topic.partitions {
-            let metadata = it.committed_metadata.as_deref().unwrap_or_default();
-            let commit = commits::stored(it.committed_offset, it.committed_leader_epoch, metadata);
-            if let Some((name, index)) = name.as_ref().zip(partition_index(it.partition_index)) {
+        for partition in &topic.partitions {
+            let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+            let commit = commits::stored(
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                metadata,
+            );
+            if let Some((name, index)) = name
+                .as_ref()
+                .zip(partition_index(partition.partition_index))
+            {
                 offsets.insert(name, index, commit);
             }
         }
     }
+
     let staged = cx
         .client()
         .stage_offsets(&transaction, (group, member), offsets);
@@ -83,8 +93,10 @@ async fn stage(
             ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
             code => code,
         })?;
-    // A plain commit reports success for it, but this transaction would then commit its output without its offsets.
-    // Producers do not know the error for a stale epoch.
+
+    // A plain commit reports success for another member's partition. Here that would let the transaction commit its output
+    // without its offsets, so it is an error. A stale member epoch gets the same code, because producers do not know
+    // `STALE_MEMBER_EPOCH`.
     for error in failures.0.values_mut().flat_map(|it| it.values_mut()) {
         if matches!(
             error,

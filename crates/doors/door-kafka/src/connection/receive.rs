@@ -19,11 +19,11 @@ use crate::error::Close;
 use crate::limits::{IDLE_TIMEOUT, REQUESTS_IN_FLIGHT_MAX, TOKEN_MESSAGE_BYTES_MAX};
 use crate::session::Session;
 
-/// Small requests arrive with one system call. Larger ones bypass the buffer.
+/// The size of the read buffer. A small request arrives with one system call, and a larger one bypasses the buffer.
 const BUFFER_BYTES: usize = 4096;
-/// The most memory that is allocated for a frame on the strength of its length alone.
+/// The most memory that is allocated for a frame based only on its declared length, before its bytes have arrived.
 const FIRST_ALLOCATION_BYTES_MAX: usize = 16 << 10;
-/// The same for a frame that has one of the door's permits, and so needs no copy to grow.
+/// The same limit for a frame that holds one of the door's preallocation permits. Such a frame need not be copied to grow.
 const PREALLOCATION_BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct Receiver<'a> {
@@ -57,7 +57,7 @@ impl<'a> Receiver<'a> {
     /// Starts requests until the connection ends, and then waits for those in flight.
     pub(super) async fn run(mut self) -> Result<(), Close> {
         let ended = self.start_all().await;
-        // Appends are finished even without a client. A long poll or a join is not worth waiting for.
+        // Appends are completed even if the client has disconnected. A long poll or a join is not worth waiting for.
         let grace = if self.is_exclusive && !self.kafka.door.listener().is_closing() {
             LINGER
         } else {
@@ -69,12 +69,14 @@ impl<'a> Receiver<'a> {
 
     async fn start_all(&mut self) -> Result<(), Close> {
         while self.has_next_request().await? {
-            // Waiting before the frame is read leaves it in the socket, and lets a login take effect first.
+            // Take the permit before reading the frame. The frame then stays in the socket, and a pending login takes effect
+            // first.
             let mut turn = take(&self.turns, 1).await?;
             if let Some(rate) = self.session.exceeded_rate(self.reader.buffer()) {
                 let throttled = self.kafka.door.unless_closing(self.session.wait_for(rate));
                 Box::pin(throttled).await?;
             }
+
             let budget = self.session.budget();
             let frame = self.read_frame(&budget).await?;
             let prefix = if self.session.expects_raw_sasl() {
@@ -82,10 +84,13 @@ impl<'a> Receiver<'a> {
             } else {
                 Some(Prefix::parse(&frame.bytes)?)
             };
+
+            // A request that must not overlap with others takes all turns, so it waits for those in flight.
             self.is_exclusive = prefix.is_none_or(|prefix| !apis::overlaps(prefix.key));
             if self.is_exclusive {
                 turn.merge(take(&self.turns, REQUESTS_IN_FLIGHT_MAX - 1).await?);
             }
+
             let value = match prefix {
                 Some(prefix) => {
                     apis::start(self.kafka, self.session, &budget, prefix, frame).await?
@@ -120,10 +125,14 @@ impl<'a> Receiver<'a> {
     async fn read_frame(&mut self, budget: &Budget) -> Result<Frame, Close> {
         let limits = budget.limits();
         let max = self.session.request_bytes_max();
-        let bytes = timeout(limits.header_timeout, self.reader.read_i32()).await;
-        let bytes = bytes.map_err(|_| LimitError::BodyTimeout)??;
-        let length = usize::try_from(bytes).ok().filter(|length| *length <= max);
-        let length = length.ok_or(Close::RequestSize { bytes, max })?;
+        let bytes = timeout(limits.header_timeout, self.reader.read_i32())
+            .await
+            .map_err(|_| LimitError::BodyTimeout)??;
+        let length = usize::try_from(bytes)
+            .ok()
+            .filter(|length| *length <= max)
+            .ok_or(Close::RequestSize { bytes, max })?;
+
         let mut frame = Vec::new();
         let mut upload = budget.upload();
         let is_large = length > FIRST_ALLOCATION_BYTES_MAX;
@@ -132,11 +141,13 @@ impl<'a> Receiver<'a> {
             Some(Ok(_)) => PREALLOCATION_BYTES_MAX,
             _ => FIRST_ALLOCATION_BYTES_MAX,
         };
+
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
                 frame.reserve_exact(missing.min(first_bytes.max(frame.len())));
             }
+
             let read = poll_fn(|cx| {
                 let mut rest = (&mut self.reader).take(missing.min(read_bytes_max(budget)) as u64);
                 pin!(rest.read_buf(&mut frame)).poll(cx)
@@ -146,10 +157,11 @@ impl<'a> Receiver<'a> {
                 read = timeout(limits.body_timeout, read) => read,
                 () = upload.is_wanted() => return Err(LimitError::TooSlow.into()),
             };
+
             match read.map_err(|_| LimitError::BodyTimeout)?? {
                 0 => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
-                // A login must not wait for the memory that other clients hold before theirs. It runs alone, so the
-                // connection limit bounds these bytes.
+                // A login must not wait for memory that other unauthenticated clients hold, so its bytes are not counted. A
+                // login request runs alone on its connection, so the connection limit bounds these bytes.
                 _ if length <= TOKEN_MESSAGE_BYTES_MAX && self.session.is_login(&frame) => {}
                 _ => {
                     let grown = upload
@@ -159,6 +171,7 @@ impl<'a> Receiver<'a> {
                 }
             }
         }
+
         Ok(Frame {
             bytes: frame.into(),
             memory: upload.finish(),
@@ -166,7 +179,8 @@ impl<'a> Receiver<'a> {
     }
 }
 
-/// Returns the size of the next read. Its bytes are counted only afterwards, so it is small when that may need a wait.
+/// Returns the size limit of the next read. The bytes are reserved only after the read, so the limit is small when memory is
+/// short enough that the reservation may have to wait.
 fn read_bytes_max(budget: &Budget) -> usize {
     let memory = budget.memory();
     if memory.requests.bytes() < memory.requests.bytes_max() / 4 {

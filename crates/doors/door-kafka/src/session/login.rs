@@ -107,7 +107,8 @@ impl Session {
         let door = self.door();
         let is_anonymous = !has_sasl && door.client().caller().principal.user().is_none();
         if is_anonymous && self.connection.certificate.is_some() {
-            // Not done earlier, because a client that later uses SASL may have a certificate that names no user.
+            // The certificate is used only now, not when the connection opens, because a client that logs in with SASL may have
+            // a certificate that names no user.
             let door = door.authenticate(&self.visitor(&door, None)).await;
             self.identity.lock().door = door.map_err(Failure::from)?;
         } else if is_anonymous && door.client().has_all_rights().is_err() {
@@ -168,7 +169,7 @@ impl Session {
         let door = self.door();
         let is_anonymous =
             !door.client().has_all_rights()? && door.client().caller().principal.user().is_none();
-        // The credentials were ignored while the cluster had no users.
+        // A SASL login left the client anonymous if the cluster had no users then. Now that it has users, log in again.
         if is_anonymous && self.login.lock().has_sasl {
             Err(LoginError::Required.into())
         } else {
@@ -227,6 +228,7 @@ impl Session {
         if message.len() > bytes_max {
             return self.parsed(Err("the SASL message is too long")).await;
         }
+
         match step {
             Step::AwaitsFirst(Mechanism::Plain) => {
                 let proof = self.parsed(LoginProof::of_plain(message)).await?;

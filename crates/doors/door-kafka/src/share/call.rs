@@ -8,8 +8,8 @@ use sorted::SortedMap;
 
 use super::session::{Ack, AckKind, SharePartition, ShareSession, partitions_of};
 
-/// The call to the coordinator, and what its response is matched against.
-pub(super) struct Call {
+/// The parameters of a call to the coordinator, which are also needed to interpret its response.
+pub(super) struct CoordinatorCall {
     pub(super) topics: Vec<(AssignedTopic, Vec<Ack>)>,
     pub(super) max_records: usize,
     pub(super) max_with_batch: usize,
@@ -19,7 +19,7 @@ pub(super) struct Call {
     pub(super) is_fetching: bool,
 }
 
-impl Call {
+impl CoordinatorCall {
     pub(super) fn request(&self, session: &ShareSession) -> ShareFetch {
         let topics = self.topics.iter().map(|(topic, acks)| {
             let indexes = self.fetched(session, topic.id).map(|(_, index)| index);

@@ -15,7 +15,7 @@ use model::{ErrorCode, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::Call;
+use super::call::CoordinatorCall;
 use super::group_error;
 use super::records::batches_of;
 use super::session::{
@@ -27,21 +27,21 @@ use crate::session::{Context, Session};
 
 const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
-/// The longest pause before a fetch fails. Clients fetch again at once.
+/// The longest pause before a failed fetch returns. Without a pause, clients would fetch again at once.
 const FAILURE_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The time that a node without a majority gives the coordinator. franz-go abandons a fetch after five seconds, and then asks
 /// the same node again instead of refreshing its metadata.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(crate) struct Exchange {
+pub(crate) struct ShareExchangeRequest {
     pub(crate) group: Option<GroupId>,
     pub(crate) member: Option<StrBytes>,
     pub(crate) epoch: i32,
     pub(crate) may_renew: bool,
     /// The partitions that the request names, with their acknowledgements.
     pub(crate) named: SortedMap<SharePartition, Vec<AckRange>>,
-    /// `None` only acknowledges, and keeps the session's partitions.
+    /// `None` for a request that only acknowledges. Such a request leaves the session's partitions unchanged.
     pub(crate) fetch: Option<FetchOptions>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct FetchOptions {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Exchanged {
+pub(crate) struct ShareExchangeOutcome {
     /// The partitions that the request names, and those that have records or an error.
     pub(crate) rows: SortedMap<SharePartition, Row>,
     pub(crate) lock_timeout_ms: i32,
@@ -70,10 +70,14 @@ pub(crate) struct Row {
 }
 
 /// Serves a request. An error concerns the whole request.
-pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchanged, KafkaError> {
+pub(crate) async fn exchange(
+    cx: &Context,
+    request: ShareExchangeRequest,
+) -> Result<ShareExchangeOutcome, KafkaError> {
     let mut slot = cx.session.share.lock().await;
     let session = enter(cx.client(), &mut slot, &request).await?;
-    let mut done = Exchanged::default();
+
+    let mut done = ShareExchangeOutcome::default();
     let mut acks = find_acks(session, &request, &mut done);
     let is_closing = request.epoch == CLOSING_EPOCH;
     let options = request.fetch.filter(|_| !is_closing);
@@ -88,10 +92,12 @@ pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchange
         }
         add_moved(cx.client(), session, &options.forgotten, &mut acks);
     }
+
     let options = options.filter(|it| it.max_records > 0);
     let call = plan(cx.client(), session, &acks, options.as_ref(), &mut done);
     let outcome = run(cx, session, call, &mut done).await;
     done.lock_timeout_ms = session.lease.as_millis().try_into().unwrap_or(i32::MAX);
+
     if is_closing {
         release_all(cx.client(), slot.take()).await;
     } else if let Some(options) = options
@@ -113,8 +119,8 @@ pub(crate) async fn end_session(session: &Session) {
     }
 }
 
-/// Makes the client of a node without a majority ask another one for the leaders. A disconnect releases the member's records,
-/// so unless the fetch has failed, it takes two checks in a row.
+/// Disconnects the client if this node has no majority, so that it asks another node for the leaders. A disconnect releases the
+/// member's records. So unless the fetch has failed, two checks in a row must find the node cut off.
 fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: bool) {
     if has_failed || cx.session.cut_off.is_check_due(Instant::now()) {
         let is_cut_off = is_cut_off(cx.client());
@@ -125,7 +131,7 @@ fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: b
     }
 }
 
-/// Returns once a call that may wait this long is overdue, and the node has no majority.
+/// Completes once a call with this long-poll `wait` is overdue, and the node has no majority.
 async fn until_cut_off(client: &Client, wait: Duration) -> GroupError {
     sleep(wait + CUT_OFF_TIMEOUT).await;
     while !is_cut_off(client) {
@@ -143,7 +149,7 @@ fn is_cut_off(client: &Client) -> bool {
 async fn enter<'a>(
     client: &Client,
     slot: &'a mut Option<ShareSession>,
-    request: &Exchange,
+    request: &ShareExchangeRequest,
 ) -> Result<&'a mut ShareSession, KafkaError> {
     let is_name = |it: &&str| (1..=GROUP_NAME_BYTES_MAX).contains(&it.len());
     let group = request.group.as_ref().map(|it| it.as_str()).filter(is_name);
@@ -151,6 +157,7 @@ async fn enter<'a>(
         let why = format!("the group id and the member id have 1 to {GROUP_NAME_BYTES_MAX} bytes");
         return Err(invalid_request(why));
     };
+
     let is_own = |it: &ShareSession| it.group == group && it.member == member;
     if request.epoch == OPENING_EPOCH && request.fetch.is_some() {
         if request.named.values().any(|it| !it.is_empty()) {
@@ -158,6 +165,7 @@ async fn enter<'a>(
                 "the request that opens a share session cannot acknowledge records",
             ));
         }
+
         let memory = client
             .share_session_memory(group)
             .map_err(|it| group_error(it.into()))?;
@@ -167,8 +175,8 @@ async fn enter<'a>(
         session.epoch = OPENING_EPOCH;
         session.partitions = SortedSet::new();
     }
-    let session = slot.as_mut().filter(|it| is_own(it));
-    let session = match session {
+
+    let session = match slot.as_mut().filter(|it| is_own(it)) {
         Some(session) if [session.epoch, CLOSING_EPOCH].contains(&request.epoch) => session,
         None if request.epoch != OPENING_EPOCH => {
             let why = "this connection has no share session of the member";
@@ -182,11 +190,16 @@ async fn enter<'a>(
             ));
         }
     };
+
     session.epoch = session.epoch.checked_add(1).unwrap_or(OPENING_EPOCH + 1);
     Ok(session)
 }
 
-fn find_acks(session: &mut ShareSession, request: &Exchange, done: &mut Exchanged) -> Vec<Ack> {
+fn find_acks(
+    session: &mut ShareSession,
+    request: &ShareExchangeRequest,
+    done: &mut ShareExchangeOutcome,
+) -> Vec<Ack> {
     let mut acks = Vec::new();
     for (partition, ranges) in &request.named {
         let found = check_ranges(ranges, request.may_renew)
@@ -196,7 +209,8 @@ fn find_acks(session: &mut ShareSession, request: &Exchange, done: &mut Exchange
     acks
 }
 
-/// Releases the records of forgotten partitions that another node leads now. Clients acknowledge them at neither node.
+/// Adds releases to `acks` for the records of forgotten partitions that another node leads now. Clients acknowledge those
+/// records neither here nor at the new leader.
 fn add_moved(
     client: &Client,
     session: &ShareSession,
@@ -226,8 +240,8 @@ fn plan(
     session: &mut ShareSession,
     acks: &[Ack],
     options: Option<&FetchOptions>,
-    done: &mut Exchanged,
-) -> Call {
+    done: &mut ShareExchangeOutcome,
+) -> CoordinatorCall {
     let wanted = options.map_or(0, |it| it.max_records.min(TAKE_RECORDS_MAX));
     let max_with_batch = options.map_or(0, |it| {
         if it.has_record_limit {
@@ -237,7 +251,7 @@ fn plan(
         }
     });
     let room = session.room(Instant::now(), wanted);
-    let mut call = Call {
+    let mut call = CoordinatorCall {
         max_records: room.min(wanted),
         max_with_batch: room.min(max_with_batch),
         max_bytes: options.map_or(0, |it| it.max_bytes),
@@ -245,6 +259,7 @@ fn plan(
         topics: Vec::new(),
         is_fetching: options.is_some(),
     };
+
     let mut by_topic = SortedMap::<TopicId, Vec<Ack>>::new();
     for (id, _) in session.partitions.iter().filter(|_| call.is_fetching) {
         by_topic.entry(*id).or_default();
@@ -254,6 +269,7 @@ fn plan(
             by_topic.entry(first.partition.0).or_default().extend(run);
         }
     }
+
     for (id, acks) in by_topic {
         let topic = match client.share_topic(id) {
             Ok(topic) => topic,
@@ -280,18 +296,20 @@ fn plan(
 async fn run(
     cx: &Context,
     session: &mut ShareSession,
-    call: Call,
-    done: &mut Exchanged,
+    call: CoordinatorCall,
+    done: &mut ShareExchangeOutcome,
 ) -> Result<(), KafkaError> {
     let is_full = call.is_fetching && call.max_records == 0;
     let has_acks = call.topics.iter().any(|(_, acks)| !acks.is_empty());
-    if !has_acks && (is_full || call.topics.is_empty()) {
+    let has_nothing_to_do = !has_acks && (is_full || call.topics.is_empty());
+    if has_nothing_to_do {
         let _ = cx
             .door
             .unless_closing(sleep(call.wait.min(FAILURE_PAUSE_MAX)))
             .await;
         return Ok(());
     }
+
     let fetched = |id| call.fetched(session, id);
     let wait = call.wait.min(POLL_TIMEOUT_MAX);
     let response = tokio::select! {
@@ -309,6 +327,7 @@ async fn run(
             return Ok(());
         }
     };
+
     let topics = call.topics.iter().zip(&response.topics);
     for ((topic, acks), _) in topics.filter(|(_, it)| it.is_none()) {
         let why = "the share group has not begun this topic; subscribe to it";
@@ -318,6 +337,7 @@ async fn run(
             &KafkaError::new(ResponseError::UnknownTopicOrPartition, why),
         );
     }
+
     done.receive(session, call.topics, response);
     Ok(())
 }
@@ -326,7 +346,7 @@ async fn run(
 async fn fetch_or_wait(
     cx: &Context,
     session: &ShareSession,
-    call: &Call,
+    call: &CoordinatorCall,
 ) -> Result<ShareFetchOutcome, GroupError> {
     let mut max_records = call.max_records;
     if !call.wait.is_zero() {
@@ -348,7 +368,13 @@ async fn fetch_or_wait(
 async fn release_all(client: &Client, session: Option<ShareSession>) {
     let Some(mut session) = session else { return };
     let acks = Vec::from_iter(session.releases(|_| true));
-    let call = plan(client, &mut session, &acks, None, &mut Exchanged::default());
+    let call = plan(
+        client,
+        &mut session,
+        &acks,
+        None,
+        &mut ShareExchangeOutcome::default(),
+    );
     if !call.topics.is_empty()
         && let Err(error) = client.share_fetch(call.request(&session)).await
     {
@@ -363,8 +389,8 @@ fn topic_error(error: FetchError) -> KafkaError {
     }
 }
 
-/// Returns the error for each partition of a call that has failed, or else the one for the whole request. Clients retry
-/// `KAFKA_STORAGE_ERROR` in both fetches and acknowledgements, and refresh their metadata.
+/// Converts the error of a failed call. `Ok` is the error to report for each partition, and `Err` an error for the whole
+/// request. Clients retry `KAFKA_STORAGE_ERROR` in both fetches and acknowledgements, and refresh their metadata.
 fn partition_error(error: GroupError) -> Result<KafkaError, KafkaError> {
     let code = match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => return Err(group_error(error)),
@@ -377,7 +403,7 @@ fn partition_error(error: GroupError) -> Result<KafkaError, KafkaError> {
     Ok(KafkaError::new(code, error))
 }
 
-impl Exchanged {
+impl ShareExchangeOutcome {
     fn row(&mut self, partition: SharePartition) -> &mut Row {
         self.rows.entry(partition).or_default()
     }
@@ -404,6 +430,7 @@ impl Exchanged {
     ) {
         let now = Instant::now();
         session.lease = response.lease;
+
         for ((AssignedTopic { id, .. }, acks), topic) in topics.into_iter().zip(response.topics) {
             let Some(topic) = topic else { continue };
             for ack in &acks {
@@ -423,12 +450,13 @@ impl Exchanged {
                         .get_or_insert_with(not_held);
                 }
             }
+
             for batch in batches_of(&topic.records).chain(topic.batches) {
                 self.row((id, batch.partition)).batches.push(batch);
             }
             for (_, Row { batches, .. }) in self.rows.range_mut(partitions_of(id)) {
                 batches.order_by_key(|it| it.batch.header().base_offset);
-                // Only redrives open a position twice. The second lease expires.
+                // Only a redrive can lease the same position twice. The second lease is dropped from the response, and expires.
                 batches.dedup_by(|next, kept| {
                     next.batch.header().base_offset < kept.batch.next_offset()
                 });

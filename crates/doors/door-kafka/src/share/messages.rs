@@ -132,6 +132,7 @@ impl Encodable for AnyShareOffsetsResponse {
     /// Each structure ends with the number of its tagged fields, which is 0.
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<()> {
         let mut lags = self.lags.iter().filter(|_| version > WITHOUT_LAG);
+
         buf.put_i32(self.response.throttle_time_ms);
         put_length(buf, self.response.groups.len());
         for group in &self.response.groups {
@@ -152,10 +153,12 @@ impl Encodable for AnyShareOffsetsResponse {
                 }
                 buf.put_u8(0);
             }
+
             buf.put_i16(group.error_code);
             put_text(buf, group.error_message.as_ref());
             buf.put_u8(0);
         }
+
         buf.put_u8(0);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Builds the records of a `ShareFetch` response.
 //!
-//! A response holds exactly the records that it acquires. A stored batch is sent only if all its records are leased. Otherwise
-//! they get a new batch, because one job would cost the transfer of all the others.
+//! A response holds exactly the records that it acquires. A stored batch is sent as it is only if all its records are leased.
+//! Otherwise the leased records are encoded as a new batch, because delivering one job would transfer all the others too.
 
 use broker::{LeasedBatch, LeasedRecord};
 use bytes::Bytes;
@@ -16,7 +16,8 @@ const RECORD_OVERHEAD_BYTES: usize = 16;
 
 /// Builds a batch for each run of records whose offsets and leases are consecutive.
 ///
-/// Leaves out a record that exceeds a batch without compression. Its lock then expires, until it has failed.
+/// Leaves out a record that is too large for an uncompressed batch. Its lock then expires at each attempt, until the record
+/// counts as failed.
 pub(super) fn batches_of(records: &[LeasedRecord]) -> impl Iterator<Item = LeasedBatch> {
     let follows = |a: &LeasedRecord, b: &LeasedRecord| {
         a.delivered.offset.checked_add(1) == Some(b.delivered.offset)

@@ -17,7 +17,7 @@ use crate::limits::{SHARE_LEASES_MAX, SHARE_PARTITIONS_MAX};
 const ENTRY_BYTES: usize = 160;
 /// The partitions, and the leases, that a session may have even when the node's budget is used up.
 const ENTRIES_MIN: usize = 32;
-/// A lease is remembered this long after its end, because a failover starts it again.
+/// The time for which a lease is remembered after its end, because a failover of the coordinator restarts its timer.
 const EXPIRY_GRACE: Duration = Duration::from_secs(60);
 
 /// Kafka's types of acknowledgement.
@@ -40,7 +40,7 @@ pub(crate) struct ShareSession {
     pub(super) lease: Duration,
     /// True if the node had no majority at the last check.
     pub(super) was_cut_off: bool,
-    /// By their first position. No two overlap.
+    /// The leased ranges, by their first position. No two overlap.
     held: SortedMap<Position, HeldRange>,
     /// The number of leases in `held`.
     leases: usize,
@@ -119,8 +119,8 @@ impl ShareSession {
         fits
     }
 
-    /// Returns the number of further leases that the session may hold. Forgets those that the client has let expire, at once
-    /// if there is no room for the `wanted` ones.
+    /// Returns the number of further leases that the session may hold. Also forgets expired leases: normally after
+    /// [`EXPIRY_GRACE`], but at once if there is no room for `wanted` new ones.
     pub(super) fn room(&mut self, now: Instant, wanted: usize) -> usize {
         let room = |this: &Self| {
             let allowed = this.allowed(this.leases).min(SHARE_LEASES_MAX);
@@ -175,7 +175,8 @@ impl ShareSession {
         held.map(|(key, held)| held.ack(*key, AckKind::Release))
     }
 
-    /// Forgets leases that the coordinator has answered for, unless they were renewed until `renewed`.
+    /// Forgets the leases of an acknowledgement that the coordinator has processed. With `renewed`, keeps them and sets their
+    /// end to that time instead.
     pub(super) fn settle(&mut self, ack: &Ack, renewed: Option<Instant>) {
         let offsets = ack.offset..ack.offset.saturating_add(ack.count as u64);
         let keys = self.isolate(ack.partition, offsets);
@@ -277,7 +278,7 @@ impl AckRange {
         self.last.abs_diff(self.first) + 1
     }
 
-    /// Returns the number of offsets that the client takes for records.
+    /// Returns the number of offsets in the range that the client acknowledges as records, not as gaps.
     fn records(&self) -> u64 {
         match *self.types {
             [GAP] => 0,
@@ -331,7 +332,7 @@ impl AckKind {
             ACCEPT => Self::Accept,
             REJECT => Self::Reject,
             RENEW => Self::Renew,
-            // A gap is a release too: every lease has a record, which the client has then not processed.
+            // A gap counts as a release too. Every lease has a record, so a client that reports a gap has not processed it.
             _ => Self::Release,
         }
     }

@@ -125,7 +125,8 @@ async fn trim(
     connection: &mut Connection,
     version: i16,
     name: &str,
-    (index, offset): (i32, i64),
+    index: i32,
+    offset: i64,
 ) -> Result<i64, ResponseError> {
     let partition = DeleteRecordsPartition::default()
         .with_partition_index(index)

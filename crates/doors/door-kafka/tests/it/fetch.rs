@@ -18,7 +18,8 @@ const FOREVER_MS: i32 = 250_000;
 /// Appends one batch with a record of `bytes` for each timestamp, and returns its offset.
 pub(crate) async fn append(
     server: &Server,
-    (name, partition): (&str, u32),
+    name: &str,
+    partition: u32,
     times: &[i64],
     bytes: usize,
 ) -> i64 {
@@ -112,8 +113,8 @@ pub(crate) async fn until_waiting(server: &Server, count: u64) {
 #[tokio::test(start_paused = true)]
 async fn every_version_returns_whole_batches_and_watermarks() {
     let (server, mut client) = Server::with_topic(2).await;
-    append(&server, ("t", 0), &[1, 2, 3], 100).await;
-    append(&server, ("t", 0), &[4], 100).await;
+    append(&server, "t", 0, &[1, 2, 3], 100).await;
+    append(&server, "t", 0, &[4], 100).await;
     delete_before(&server, "t", 1).await;
     let request = request(&server, &[("t", 0, 2), ("t", 1, 0)]);
     for version in 4..=17 {
@@ -130,7 +131,7 @@ async fn every_version_returns_whole_batches_and_watermarks() {
 async fn an_error_ends_the_wait_and_spares_other_partitions() {
     use ResponseError::{OffsetOutOfRange, UnknownTopicId, UnknownTopicOrPartition};
     let (server, mut client) = Server::with_topic(2).await;
-    append(&server, ("t", 0), &[1, 2], 1).await;
+    append(&server, "t", 0, &[1, 2], 1).await;
     delete_before(&server, "t", 1).await;
     for (version, position, code) in [
         (12, ("t", 0, 0), OffsetOutOfRange),
@@ -164,7 +165,7 @@ async fn only_the_first_batch_exceeds_the_limits() {
     let server = Server::start().await;
     for name in ["a", "b", "c"] {
         for _ in 0..3 {
-            append(&server, (name, 0), &[1], 1000).await;
+            append(&server, name, 0, &[1], 1000).await;
         }
     }
     let mut client = server.connect();
@@ -201,10 +202,10 @@ async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
     for (at, bytes) in [(0, 1000), (1, 100_000)] {
         let request = request(&server, &[("a", 0, at), ("b", 0, at)]).with_min_bytes(bytes * 3 / 2);
         let bytes = bytes.try_into().unwrap();
-        append(&server, ("a", 0), &[1], bytes).await;
+        append(&server, "a", 0, &[1], bytes).await;
         let id = client.send(12, &request).await;
         until_waiting(&server, 2).await;
-        append(&server, ("b", 0), &[1], bytes).await;
+        append(&server, "b", 0, &[1], bytes).await;
         assert_eq!(offsets(&rows(client.receive(12, id).await)), [[at], [at]]);
     }
     let too_few = request(&server, &[("a", 0, 1)]).with_min_bytes(i32::MAX);
@@ -215,7 +216,7 @@ async fn a_fetch_waits_for_enough_bytes_in_all_topics_together() {
 #[tokio::test(start_paused = true)]
 async fn a_gap_batch_advances_a_client_to_the_end_after_a_jump() {
     let server = Server::start().await;
-    append(&server, ("t", 0), &[1], 1).await;
+    append(&server, "t", 0, &[1], 1).await;
     let name = "t".parse().unwrap();
     let at_end = request(&server, &[("t", 0, 1)]);
     let id = server.broker.topic(&name).unwrap().id;
@@ -234,7 +235,7 @@ async fn a_gap_batch_advances_a_client_to_the_end_after_a_jump() {
     // An older client gets no control batch: neither a filler, nor the marker that starts the origin log.
     let id = client.send(10, &at_end).await;
     until_waiting(&server, 1).await;
-    let at = append(&server, ("t", 0), &[1], 1).await;
+    let at = append(&server, "t", 0, &[1], 1).await;
     assert_eq!(offsets(&rows(client.receive(10, id).await)), [[at]]);
 }
 
@@ -245,7 +246,7 @@ async fn a_waiting_fetch_gets_nothing_once_its_right_is_gone() {
     client.send(13, &request).await;
     until_waiting(&server, 1).await;
     server.add_admin().await;
-    append(&server, ("t", 0), &[1], 1).await;
+    append(&server, "t", 0, &[1], 1).await;
     // The first user makes a login necessary, so the connection closes.
     assert_eq!(client.receive_frame().await, None);
 }
@@ -256,7 +257,7 @@ async fn a_fetch_continues_at_the_next_offset_after_a_change_of_mode() {
     let name = "t".parse().unwrap();
     for (offset, mode) in (0..).zip([Mode::Gossip, Mode::Leader, Mode::Gossip]) {
         server.broker.switch_mode(&name, mode, None).await.unwrap();
-        assert_eq!(append(&server, ("t", 0), &[1], 1).await, offset);
+        assert_eq!(append(&server, "t", 0, &[1], 1).await, offset);
         let rows = fetch(&mut client, 13, &request(&server, &[("t", 0, offset)])).await;
         assert_eq!(offsets(&rows), [[offset]]);
         assert_eq!(
@@ -271,9 +272,9 @@ async fn a_backlog_does_not_starve_the_next_topic() {
     const PARTITIONS: i32 = 12;
     let (server, mut client) = Server::with_topic(PARTITIONS.cast_unsigned()).await;
     for partition in 0..PARTITIONS.cast_unsigned() {
-        append(&server, ("t", partition), &[1], 900_000).await;
+        append(&server, "t", partition, &[1], 900_000).await;
     }
-    append(&server, ("quiet", 0), &[1], 900_000).await;
+    append(&server, "quiet", 0, &[1], 900_000).await;
     // The client names its topics in the same order each time, and the first alone fills a response.
     let mut request = request(&server, &[("t", 0, 0), ("quiet", 0, 0)]);
     let first = request.topics[0].partitions[0].clone();

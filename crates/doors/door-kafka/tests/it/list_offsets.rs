@@ -39,7 +39,7 @@ async fn every_version_finds_bounds_and_timestamps() {
     let server = Server::start().await;
     server.create_topic("t", 2).await;
     for times in [&[2, 4, 6][..], &[3, 90, 90], &[8]] {
-        append(&server, ("t", 0), times, 100).await;
+        append(&server, "t", 0, times, 100).await;
     }
     let mut client = server.connect();
     for version in 1..=10 {
@@ -74,8 +74,8 @@ async fn every_version_finds_bounds_and_timestamps() {
 #[tokio::test(start_paused = true)]
 async fn deleted_records_of_a_retained_batch_are_not_found() {
     let server = Server::start().await;
-    append(&server, ("t", 0), &[90, 4], 100).await;
-    append(&server, ("t", 0), &[8, 5], 100).await;
+    append(&server, "t", 0, &[90, 4], 100).await;
+    append(&server, "t", 0, &[8, 5], 100).await;
     delete_before(&server, "t", 1).await;
     let mut client = server.connect();
     for (timestamp, expected) in [
@@ -116,7 +116,7 @@ async fn each_partition_has_its_own_error() {
 #[tokio::test(start_paused = true)]
 async fn every_epoch_ends_at_the_high_watermark() {
     let server = Server::start().await;
-    append(&server, ("t", 0), &[1, 2], 1).await;
+    append(&server, "t", 0, &[1, 2], 1).await;
     let asked = [("no name", 0), ("t", 5), ("missing", 0), ("t", -1)];
     let topics = asked.map(|(name, epoch)| {
         let partition = OffsetForLeaderPartition::default().with_leader_epoch(epoch);

@@ -1,8 +1,9 @@
 //! One read for all filtered readers that wait at the end of a topic on this node.
 //!
-//! The feed looks up each key that it reads among the waiting readers, and wakes only those that match. The others do no work:
-//! when their wait ends, their cursors move to the feed's head. After anything unusual, such as an error, a gap, an unavailable
-//! partition or a change of mode, the feed stops, and its readers read independently until another has started.
+//! The feed looks up each key that it reads among the waiting readers, and wakes only the readers whose filter matches. The
+//! other readers do no work: when their wait ends, their cursors move to the feed's head. After anything unusual, such as an
+//! error, a gap, an unavailable partition or a change of mode, the feed stops. Its readers then read independently until the
+//! feed has been started again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,17 +26,18 @@ use super::recent::{Chunk, RecentRecords};
 use crate::feeds::{FeedKey, advance, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
-/// The wait of each read, and the time for which a feed outlives its last reader. Long polls come back sooner.
+/// The long-poll timeout of each read of a feed, and the time for which a feed keeps running after its last reader has left. A
+/// client that long-polls sends its next poll sooner than that.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// A filter, and a number that tells equal ones apart.
+/// A waiter's filter, and a sequence number that distinguishes waiters with equal filters.
 type WaiterKey = (KeyFilter, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyFeeds(Mutex<SortedMap<FeedKey, Arc<Feed>>>);
 
-/// A poll's share in the feed of each of its topics.
+/// A filtered poll's registration with the feed of each of its topics.
 pub(super) struct KeySubscriber<'a> {
     door: &'a Door,
     feeds: Vec<Arc<Feed>>,
@@ -55,14 +57,14 @@ struct State {
     stopped_at: Option<Instant>,
     subscribers: usize,
     left_at: Option<Instant>,
-    /// Each is sent the position up to which nothing has matched.
+    /// The waiting readers. When a reader is woken, it receives the position up to which no record has matched its filter.
     waiters: SortedMap<WaiterKey, oneshot::Sender<Arc<Cursor>>>,
     waiters_added: u64,
-    /// The number of waiting prefixes of each length.
+    /// The number of waiting prefix filters, by the length of the prefix.
     prefix_lengths: SortedMap<usize, usize>,
 }
 
-/// Removes a waiter when it is dropped.
+/// A reader's entry in the waiters of a feed. Dropping it removes the entry.
 struct Waiting<'a> {
     feed: &'a Feed,
     key: WaiterKey,
@@ -93,8 +95,9 @@ impl<'a> KeySubscriber<'a> {
         subscriber
     }
 
-    /// Waits for matches, and moves each topic's cursor past them and the other records. Returns the matches of each topic,
-    /// which are none at the timeout. Returns `None` if the caller must read without the feeds, as after `interruption`.
+    /// Waits for matching records, and moves each topic's cursor past all records that were read. Returns the matches of each
+    /// topic, or empty lists at the timeout. Returns `None` if the caller must read without the feeds, for example because
+    /// `interruption` has completed.
     pub(super) async fn next(
         &self,
         cursors: &mut [Cursor],
@@ -103,11 +106,15 @@ impl<'a> KeySubscriber<'a> {
     ) -> Option<Vec<Vec<Delivered>>> {
         let mut interruption = pin!(interruption);
         self.start_feeds();
+
         loop {
             let (found, mut waiting) = self.take(cursors, scan)?;
-            if waiting.is_empty() || waiting.len() < found.len() || Instant::now() >= scan.until {
+            let is_done =
+                waiting.is_empty() || waiting.len() < found.len() || Instant::now() >= scan.until;
+            if is_done {
                 return Some(found);
             }
+
             let is_interrupted = tokio::select! {
                 biased;
                 (passed, at, _) = select_all(waiting.iter_mut().map(|it| &mut it.woken)) => {
@@ -119,6 +126,7 @@ impl<'a> KeySubscriber<'a> {
                 _ = &mut interruption => true,
                 () = sleep_until(scan.until) => false,
             };
+
             for (cursor, mut waiting) in cursors.iter_mut().zip(waiting) {
                 if let Some(passed) = waiting.passed() {
                     advance(cursor, &passed);
@@ -130,7 +138,8 @@ impl<'a> KeySubscriber<'a> {
         }
     }
 
-    /// Returns the kept matches of each topic, and a waiter in each feed that has none. Moves no cursor if it returns `None`.
+    /// Returns the buffered matches of each topic, and registers a waiter in each feed that has no match. Returns `None` if the
+    /// feeds cannot serve these cursors, and then leaves all cursors unchanged.
     fn take(
         &self,
         cursors: &mut [Cursor],
@@ -141,21 +150,27 @@ impl<'a> KeySubscriber<'a> {
         let mut ends = cursors.to_vec();
         let mut records_left = scan.max_records;
         let mut bytes_left = self.door.share().bytes();
+
         for (feed, end) in self.feeds.iter().zip(&mut ends) {
             let has_duplicates = self.door.client().has_duplicates(&feed.key.topic, end);
             let is_filtered = self.door.client().filters_records(end);
-            if !is_shareable(end) || is_filtered || has_duplicates.ok()? {
+            let must_read_alone = !is_shareable(end) || is_filtered || has_duplicates.ok()?;
+            if must_read_alone {
                 return None;
             }
+
             let mut state = feed.state.lock();
-            // A cursor beyond the head is accepted only if a read has checked it.
-            let recent = state.recent.as_ref();
-            let recent = recent.filter(|it| scan.steps > 0 || is_passed(end, &it.head))?;
+            // A cursor beyond the feed's head is accepted only if one of the poll's own reads has validated it.
+            let recent = state
+                .recent
+                .as_ref()
+                .filter(|it| scan.steps > 0 || is_passed(end, &it.head))?;
             let records = recent.take(end, scan.filter, records_left, bytes_left)?;
             if records.is_empty() {
                 let (key, woken) = state.add_waiter(scan.filter);
                 waiting.push(Waiting { feed, key, woken });
             }
+
             records_left = records_left.saturating_sub(records.len());
             bytes_left = bytes_left.saturating_sub(records.iter().map(|it| it.record.size()).sum());
             let is_full = !records.is_empty() && (records_left == 0 || bytes_left == 0);
@@ -164,6 +179,7 @@ impl<'a> KeySubscriber<'a> {
                 break;
             }
         }
+
         cursors.swap_with_slice(&mut ends);
         Some((found, waiting))
     }
@@ -187,7 +203,8 @@ impl Drop for KeySubscriber<'_> {
 }
 
 impl Feed {
-    /// Starts the feed with the rights of a reader, unless it runs or would serve no other.
+    /// Starts the feed with the rights of one reader. Does nothing if the feed is running, has fewer than two subscribers, or
+    /// stopped less than [`RESTART_DELAY`] ago.
     fn start(self: &Arc<Self>, door: &Door) {
         let mut state = self.state.lock();
         let is_pausing = state
@@ -220,14 +237,16 @@ impl Feed {
             .resolve_for(topic, &ReadStart::Latest, options.copy);
         let mut head = Arc::new(end.await.ok().filter(is_shareable)?);
         self.state.lock().recent = Some(RecentRecords::new(Arc::clone(&head)));
+
         loop {
             let began = Instant::now();
             let polled = self.key.read(door, &head, IDLE_TIMEOUT).await?;
-            // A broker that is closing does not wait.
+            // A broker that is closing returns from a poll at once, so the loop would spin.
             let has_not_waited = polled.cursor == *head && began.elapsed() < IDLE_TIMEOUT / 2;
             if has_not_waited || !polled.gaps.is_empty() {
                 return None;
             }
+
             let before = std::mem::replace(&mut head, Arc::new(polled.cursor));
             let chunk = Chunk::new(Arc::clone(&before), polled.records, Arc::clone(&head));
             {
@@ -243,6 +262,7 @@ impl Feed {
                     return None;
                 }
             }
+
             yield_now().await;
         }
     }
@@ -304,7 +324,8 @@ impl State {
 }
 
 impl Waiting<'_> {
-    /// Returns the position up to which nothing has matched, unless that was received already.
+    /// Returns the position up to which no record has matched the filter. Returns `None` if `woken` has already delivered that
+    /// position.
     fn passed(&mut self) -> Option<Arc<Cursor>> {
         let state = self.feed.state.lock();
         if state.waiters.contains_key(&self.key) {

@@ -15,8 +15,9 @@ use super::detached;
 use crate::feeds::{KEPT_BYTES_MAX, KEPT_FOR, advance, is_passed};
 use crate::memory_cost;
 
-/// The memory of a chunk without records, and of each position in its cursor.
+/// The estimated memory of a chunk without records.
 const CHUNK_BYTES: usize = 256;
+/// The estimated memory of each position in a chunk's cursor.
 const POSITION_BYTES: usize = 16;
 
 #[derive(Debug)]
@@ -33,7 +34,7 @@ pub(super) struct RecentRecords {
 pub(super) struct Chunk {
     before: Arc<Cursor>,
     after: Arc<Cursor>,
-    /// Sorted by key, each with its place in the read.
+    /// The records sorted by key, each with its index in the order of the read.
     records: Vec<(usize, Delivered)>,
     read_at: Instant,
     memory: Reservation,
@@ -59,7 +60,7 @@ impl RecentRecords {
         };
         chunk.memory = memory;
         if self.chunks.with(|_| ()).is_none() {
-            // The chunks hold the reservations, and an eviction drops them all.
+            // Each chunk holds its own reservation, so the queue needs none. An eviction drops all chunks together.
             self.chunks = pool.keep(VecDeque::new(), Reservation::default(), Duration::ZERO);
             self.bytes = 0;
         }
@@ -75,8 +76,8 @@ impl RecentRecords {
         });
     }
 
-    /// Returns the matches after `cursor`, and moves it past them. Stops after the chunk that reaches a limit. Returns `None`
-    /// if some records after the cursor are not kept.
+    /// Returns the matches after `cursor`, and moves the cursor past them. Stops after the chunk that reaches a limit. Returns
+    /// `None` if some records after the cursor are no longer buffered.
     pub(super) fn take(
         &self,
         cursor: &mut Cursor,
@@ -86,23 +87,26 @@ impl RecentRecords {
     ) -> Option<Vec<Delivered>> {
         // A cursor of several topics omits the partitions that have had no record.
         for &(partition, next) in self.head.positions() {
-            if next == Offset::ZERO
+            let is_omitted = next == Offset::ZERO
                 && self.head.topic() == cursor.topic()
-                && cursor.position(partition).is_none()
-            {
+                && cursor.position(partition).is_none();
+            if is_omitted {
                 cursor.set(partition, next);
             }
         }
+
         let mut found = Vec::new();
         if is_passed(&self.head, cursor) {
             return Some(found);
         }
+
         self.chunks.with(|chunks| {
             let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
             let mut end = &chunks
                 .get(first)
                 .filter(|it| is_passed(&it.before, cursor))?
                 .after;
+
             let mut bytes = 0;
             for chunk in chunks.range(first..) {
                 for record in chunk.matches(filter) {
@@ -116,6 +120,7 @@ impl RecentRecords {
                     break;
                 }
             }
+
             advance(cursor, end);
             Some(found)
         })?

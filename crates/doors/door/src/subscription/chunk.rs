@@ -11,11 +11,12 @@ use wire::cursor::Cursor;
 use super::page::{Page, Position};
 use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, OVERHEAD_BYTES};
 
-/// The memory of a chunk without items, and of each position in its two cursors.
+/// The estimated memory of a chunk without items.
 const CHUNK_BYTES: usize = 256;
+/// The estimated memory of each position in a chunk's two cursors.
 const POSITION_BYTES: usize = 32;
 
-/// A door's form of streamed items. Must be a `static`, because its address identifies it.
+/// A door's wire format for streamed items. Must be a `static`, because encodings are compared by address.
 #[derive(Debug)]
 pub struct Encoding {
     /// False if the door sends the cursor separately.
@@ -46,17 +47,21 @@ impl Chunk {
         end: Cursor,
         pool: &Pool,
     ) -> Option<Vec<Self>> {
-        // A long cursor is sent with each chunk, and must stay a small part of it.
+        // Each chunk is sent with a cursor. If cursors are long, chunks grow, so that the cursor stays a small part of each.
         let bytes_max = PIECE_BYTES.max(2 * POSITION_BYTES * end.positions().len());
+
         let mut chunks = Vec::new();
         let mut chunk = Self::new(before);
         for item in items {
             let bytes = item.record_bytes();
             let is_large = bytes > Some(PIECE_BYTES);
-            if !chunk.items.is_empty() && (is_large || chunk.is_large || chunk.cost() > bytes_max) {
+            let needs_new_chunk =
+                !chunk.items.is_empty() && (is_large || chunk.is_large || chunk.cost() > bytes_max);
+            if needs_new_chunk {
                 let next = Self::new(chunk.after.clone());
                 chunks.push(std::mem::replace(&mut chunk, next));
             }
+
             chunk.is_large = is_large;
             chunk.size = (
                 chunk.size.0 + usize::from(bytes.is_some()),
@@ -65,8 +70,10 @@ impl Chunk {
             item.advance(&mut chunk.after);
             chunk.items.push(item);
         }
+
         chunk.after = end;
         chunks.push(chunk);
+
         let mut memory = pool.take_now(chunks.iter().map(Self::cost).sum())?;
         for chunk in &mut chunks {
             chunk.memory = memory.split(chunk.cost());
@@ -83,6 +90,7 @@ impl Chunk {
         {
             return bytes.clone();
         }
+
         let mut text = Vec::new();
         let mut cursor = self.before.clone();
         let is_cheap = self.after.positions().len() <= CURSOR_PER_RECORD_PARTITIONS_MAX;
@@ -99,6 +107,7 @@ impl Chunk {
                 due.filter(|_| encoding.has_cursors).map(Cursor::encode),
             );
         }
+
         let bytes = Bytes::from(text.into_boxed_slice());
         self.memory.add(pool.take_anyway(bytes.len()));
         self.encoded.push((encoding, bytes.clone()));

@@ -1,9 +1,9 @@
 //! One read for all subscribers that follow the end of a topic on this node.
 //!
-//! A feed reads whenever a subscriber has had all of its [chunks](super::chunk), so the fastest one sets the pace. A subscriber
-//! that falls behind the oldest chunk reads independently until it has caught up. So do all of them after anything
-//! unusual, such as an error, an unavailable partition or a change of mode. The right to read is checked for each
-//! subscriber.
+//! A feed reads whenever a subscriber has received all of its [chunks](super::chunk), so the fastest subscriber sets the pace.
+//! A subscriber that falls behind the oldest chunk reads independently until it has caught up. All subscribers read
+//! independently after anything unusual, such as an error, an unavailable partition or a change of mode. The right to read is
+//! checked for each subscriber.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -36,7 +36,7 @@ const WAKE_AT_ONCE: usize = 32;
 #[derive(Debug, Default)]
 pub(crate) struct Feeds(Mutex<SortedMap<FeedKey, Arc<Feed>>>);
 
-/// A subscriber's share in a feed.
+/// A subscription's registration with a feed.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     door: Door,
@@ -48,7 +48,7 @@ pub(super) struct Subscriber {
     clippy::large_enum_variant,
     reason = "a return value, which is never stored"
 )]
-pub(super) enum Next {
+pub(super) enum FeedOutcome {
     /// [`Subscriber::take_encoded`] has items.
     Encoded,
     /// Items that the subscriber must still encode. May be empty.
@@ -71,11 +71,12 @@ struct State {
     head: Option<Cursor>,
     chunks: Evictable<VecDeque<Chunk>>,
     read: Option<AbortHandle>,
-    /// Counts the changes of the above.
+    /// Incremented whenever the head or the chunks change, or the running read ends.
     version: u64,
     failures: u64,
     subscribers: usize,
-    /// The subscribers that wait for the next version, and those that waited for an earlier one and are not woken yet.
+    /// The number of subscribers that wait for the next version. `due` counts those that waited for an earlier version and have
+    /// not been woken yet.
     waiting: usize,
     due: usize,
 }
@@ -104,32 +105,39 @@ impl Subscriber {
     }
 
     /// Waits for the items after `cursor`. Cancel safe.
-    pub(super) async fn next(&self, cursor: &Cursor, until: Instant) -> Result<Next, GroupError> {
+    pub(super) async fn next(
+        &self,
+        cursor: &Cursor,
+        until: Instant,
+    ) -> Result<FeedOutcome, GroupError> {
         let client = self.door.client();
         let feed = &self.feed;
         client.check(Operation::Read, Resource::Topic(&feed.key.topic))?;
         if cursor.snapshot().is_some() != feed.key.follows_snapshot
             || client.filters_records(cursor)
         {
-            return Ok(Next::Alone);
+            return Ok(FeedOutcome::Alone);
         }
+
         let mut denied = pin!(client.wait_shared(&feed.key.topic));
         let mut timeout = pin!(sleep_until(until));
         let mut failures = None;
         let mut reads = 0;
+
         loop {
             let mut changed = pin!(feed.changed.notified());
             let _waiting = {
                 let mut state = feed.state.lock();
                 if *failures.get_or_insert(state.failures) != state.failures {
-                    return Ok(Next::Alone);
+                    return Ok(FeedOutcome::Alone);
                 }
                 if let Some(next) = state.find(cursor) {
                     drop(state);
-                    let is_own = matches!(next, Next::Page(_))
+                    let is_own = matches!(next, FeedOutcome::Page(_))
                         && client.has_duplicates(&feed.key.topic, cursor)?;
-                    return Ok(if is_own { Next::Alone } else { next });
+                    return Ok(if is_own { FeedOutcome::Alone } else { next });
                 }
+
                 let is_near = |head: &Cursor| {
                     head == cursor || head.topic() == cursor.topic() && reads < CATCH_UP_READS_MAX
                 };
@@ -137,6 +145,7 @@ impl Subscriber {
                     feed.move_to(&mut state, Some(cursor.clone()));
                 }
                 feed.read_next(&mut state, &self.door);
+
                 changed.as_mut().enable();
                 state.waiting += 1;
                 if state.waiting == state.subscribers {
@@ -144,11 +153,12 @@ impl Subscriber {
                 }
                 Waiting(feed, state.version)
             };
+
             tokio::select! {
                 biased;
                 () = changed => reads += 1,
                 denied = &mut denied => return Err(denied.into()),
-                () = &mut timeout => return Ok(Next::Timeout),
+                () = &mut timeout => return Ok(FeedOutcome::Timeout),
             }
         }
     }
@@ -163,9 +173,11 @@ impl Subscriber {
         let mut parts = Vec::new();
         let mut bytes = 0;
         let mut size = (0, 0);
+
         let take = |chunks: &mut VecDeque<Chunk>| {
             let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
             chunks.get(first).filter(|it| it.before == *cursor)?;
+
             let mut last = None;
             for chunk in chunks.range_mut(first..).take_while(|it| !it.is_large) {
                 let part = chunk.encoded(encoding, pool(&self.door));
@@ -179,19 +191,21 @@ impl Subscriber {
             }
             last.cloned()
         };
+
         let after = self.feed.state.lock().chunks.with(take)??;
         self.door
             .client()
             .deliver_shared(&self.feed.key.topic, size)
             .ok()?;
         *cursor = after;
+
         match parts.len() {
             1 => parts.pop(),
             _ => Some(parts.concat().into()),
         }
     }
 
-    /// Checks and counts the delivery of a page.
+    /// Checks that the subscriber may receive a page, and counts its records as delivered.
     pub(super) fn deliver(&self, page: &Page) -> Result<(), GroupError> {
         let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
         let size = (sizes.clone().count(), sizes.sum());
@@ -235,12 +249,13 @@ impl Feed {
 
     /// Starts a read at the head, with the rights of `door`, unless one is running.
     fn read_next(self: &Arc<Self>, state: &mut State, door: &Door) {
-        let None = &state.read else {
+        if state.read.is_some() {
             return;
-        };
+        }
         let Some(head) = &state.head else {
             return;
         };
+
         let feed = Arc::clone(self);
         let door = door.clone();
         let head = head.clone();
@@ -248,6 +263,7 @@ impl Feed {
         let read = tokio::spawn(async move {
             let mut chunks = None;
             contain(async { chunks = feed.read(&door, head).await }).await;
+
             let mut state = feed.state.lock();
             match chunks {
                 _ if state.version != version => {}
@@ -264,7 +280,7 @@ impl Feed {
         state.read = Some(read.abort_handle());
     }
 
-    /// Returns `None` after anything unusual.
+    /// Reads the chunks after `head`. Returns `None` if the read is unusual (see [`FeedKey::read`]) or memory is short.
     async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
         let polled = self.key.read(door, &head, READ_WAIT).await?;
         let end = polled.cursor.clone();
@@ -312,21 +328,23 @@ impl Feed {
 
 impl State {
     /// Returns `None` if a subscriber at `cursor` must wait for the next read.
-    fn find(&self, cursor: &Cursor) -> Option<Next> {
+    fn find(&self, cursor: &Cursor) -> Option<FeedOutcome> {
         let found = self.chunks.with(|chunks| {
             while chunks
                 .pop_front_if(|it| it.read_at.elapsed() > KEPT_FOR)
                 .is_some()
             {}
+
             let chunk = chunks.get(chunks.partition_point(|it| is_passed(&it.after, cursor)))?;
             Some(if chunk.before == *cursor && !chunk.is_large {
-                Next::Encoded
+                FeedOutcome::Encoded
             } else if is_passed(&chunk.before, cursor) {
-                Next::Page(chunk.page_after(cursor))
+                FeedOutcome::Page(chunk.page_after(cursor))
             } else {
-                Next::Alone
+                FeedOutcome::Alone
             })
         });
+
         // The head of an idle feed may be in a predecessor of the subscriber's topic.
         let is_behind = |head: &Cursor| {
             !is_passed(head, cursor) && (head.topic() == cursor.topic() || self.read.is_some())
@@ -336,16 +354,17 @@ impl State {
                 || !is_shareable(cursor)
                 || self.head.as_ref().is_some_and(is_behind)
         };
+
         found
             .flatten()
-            .or_else(|| is_alone().then_some(Next::Alone))
+            .or_else(|| is_alone().then_some(FeedOutcome::Alone))
     }
 
     fn append(&mut self, new: Vec<Chunk>, door: &Door) {
         let Some(last) = new.last() else { return };
         self.head = Some(last.after.clone());
         if self.chunks.with(|_| ()).is_none() {
-            // The chunks hold the reservations, and an eviction drops them all.
+            // Each chunk holds its own reservation, so the queue needs none. An eviction drops all chunks together.
             self.chunks = pool(door).keep(VecDeque::new(), Reservation::default(), Duration::ZERO);
         }
         self.chunks.with(|chunks| {

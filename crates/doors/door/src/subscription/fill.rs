@@ -11,15 +11,15 @@ use model::limits::HEARTBEAT_INTERVAL_MAX;
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
-use super::feed::{Next, Subscriber};
+use super::feed::{FeedOutcome, Subscriber};
 use super::page::{Page, Position};
 use super::source::Source;
 use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, Subscription};
 
 /// Maximum number of records that are prefetched and buffered for the client.
 const PREFETCH_RECORDS_MAX: usize = 1024;
-/// A long cursor of several topics is sent at most this often, for each of its entries, unless the records outweigh it.
-/// Records that arrive in between share the next cursor.
+/// The pause between two polls for each entry of a long cursor of several topics, which limits how often the cursor is sent.
+/// There is no pause if the records are larger than the cursor. Records that arrive during a pause share the next cursor.
 const CURSOR_INTERVAL_PER_ENTRY: Duration = Duration::from_micros(100);
 const CURSOR_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// The approximate length of one entry in such a cursor.
@@ -35,15 +35,19 @@ impl Subscription {
         if self.has_more() {
             return Ok(true);
         }
+
         let until = Instant::now() + wait;
         if let Some(is_filled) = self.fill_from_feed(until).await? {
             return Ok(is_filled);
         }
+
         if self.next_poll > Instant::now() {
             Box::pin(sleep_until(self.next_poll.min(until))).await;
         }
         self.prefetch(until.saturating_duration_since(Instant::now()))
             .await?;
+
+        // Only an unfiltered read of one whole topic, outside a group, can use the shared feed.
         if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
             && let Position::One(end) = &self.end
             && poll.partitions.is_none()
@@ -73,7 +77,8 @@ impl Subscription {
         }
     }
 
-    /// Sends a heartbeat as a poll, which also takes part in rebalances. Its record is dropped and reread later.
+    /// Sends a heartbeat in the form of a poll, which also takes part in rebalances. A record that the poll returns is dropped,
+    /// and read again later.
     fn heartbeat(&mut self) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async {
             let poll = self
@@ -100,10 +105,10 @@ impl Subscription {
                 && self.unavailable.is_empty()
             {
                 let page = match subscriber.next(cursor, until).await? {
-                    Next::Encoded => return Ok(Some(true)),
-                    Next::Timeout => return Ok(Some(false)),
-                    Next::Alone => break,
-                    Next::Page(page) => page,
+                    FeedOutcome::Encoded => return Ok(Some(true)),
+                    FeedOutcome::Timeout => return Ok(Some(false)),
+                    FeedOutcome::Alone => break,
+                    FeedOutcome::Page(page) => page,
                 };
                 let Some(memory) = self.door.budget().response_memory_now(page.memory_cost())
                 else {
@@ -124,6 +129,7 @@ impl Subscription {
         if !self.unavailable.is_empty() {
             wait = wait.min(UNAVAILABLE_RECHECK_INTERVAL);
         }
+
         Box::pin(async move {
             let mut memory = None;
             loop {
@@ -135,6 +141,7 @@ impl Subscription {
                         (self.source).poll(door, &self.cursor, filter, PREFETCH_RECORDS_MAX, wait);
                     let page = poll.await?;
                     let bytes = page.memory_cost();
+
                     let enough = bytes.min(budget.memory().answers.bytes_max());
                     let taken = memory
                         .take()
@@ -145,6 +152,7 @@ impl Subscription {
                     }
                     bytes
                 };
+
                 memory = Some(budget.response_memory(bytes).await);
             }
         })
@@ -157,12 +165,14 @@ impl Subscription {
             self.sent = 0;
         }
         self.next_poll = self.polled + pause_after(&page);
+
         if page.awaits_assignment() {
             if matches!(self.cursor, Position::Unknown) {
                 self.cursor = page.end;
             }
             return;
         }
+
         if let (Source::Topic(poll, _), Position::One(old), Position::One(new)) =
             (&mut self.source, &mut self.cursor, &page.end)
             && new.topic() != old.topic()
@@ -172,6 +182,7 @@ impl Subscription {
             *old = Cursor::new(new.topic(), []).with_snapshot(new.snapshot().cloned());
             poll.partitions = poll.partitions.take().filter(|_| is_new);
         }
+
         match page.start {
             _ if page.items.is_empty() => self.cursor.clone_from(&page.end),
             Some(start) => self.cursor = start,
@@ -181,9 +192,12 @@ impl Subscription {
         self.end = page.end;
         self.runs = page.runs;
         self.prefetched = self.door.budget().keep_in(memory, page.items);
-        let unavailable = page.unavailable.iter();
-        let unavailable =
-            Vec::from_iter(unavailable.map(|(name, it)| (name.clone(), it.partition)));
+
+        let unavailable: Vec<_> = page
+            .unavailable
+            .iter()
+            .map(|(name, it)| (name.clone(), it.partition))
+            .collect();
         if self.unavailable != unavailable {
             self.unavailable = unavailable;
             self.availability_change = Some(Delivery::Unavailable(page.unavailable));
@@ -191,7 +205,7 @@ impl Subscription {
     }
 }
 
-/// Returns the time to wait before the next poll, so that a long cursor does not follow every single record.
+/// Returns the time to wait before the next poll, so that a long cursor is not sent after every single record.
 fn pause_after(page: &Page) -> Duration {
     match page.end {
         Position::Several(_, entries)

@@ -27,7 +27,7 @@ pub(super) struct Page {
     pub(super) items: VecDeque<Delivery>,
     /// The topics of `items`. Empty for a poll of one topic.
     pub(super) runs: VecDeque<TopicRun>,
-    /// The position before the items, if it can differ from the one that was polled.
+    /// The position before the items, if it can differ from the position that the poll started at.
     pub(super) start: Option<Position>,
     pub(super) end: Position,
     pub(super) unavailable: Vec<(Option<TopicName>, PartitionOutage)>,

@@ -133,6 +133,7 @@ impl Source {
                 ..MultiGroupPollRequest::clone(poll)
             }),
         };
+
         polled.await.map(Page::of_topics)
     }
 }

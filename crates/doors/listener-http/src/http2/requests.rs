@@ -36,7 +36,8 @@ pub(super) struct RequestGuard {
 
 /// An extension of every HTTP/2 request. A door acquires it before it starts a call that may stay open indefinitely.
 ///
-/// gRPC clients queue calls beyond the limit of streams without an error, so a queue behind subscriptions would never move.
+/// gRPC clients silently queue calls beyond the HTTP/2 stream limit. If subscriptions held all streams, that queue would never
+/// move.
 #[derive(Debug, Clone)]
 pub struct StreamingSlot(pub(super) Arc<RequestGuard>);
 

@@ -30,7 +30,7 @@ const CONNECTION_HEADERS: [&str; 5] = [
     "upgrade",
 ];
 
-/// An extension of an HTTP/2 response: the future that produces its body, in the response's own task.
+/// An extension of an HTTP/2 response: the future that produces its body. It runs in the response's own task.
 ///
 /// It is polled before each poll of the body, which therefore needs no waker. It also runs while the client is not reading, and
 /// must complete once the body is dropped.
@@ -58,11 +58,13 @@ pub(super) async fn send(
             response = response => response,
             reset = poll_fn(|cx| respond.poll_reset(cx)) => return reset.map(drop),
         };
+
         let (mut parts, body) = response.into_parts();
         complete_headers(&mut parts.headers, &body);
         let is_end = body.is_end_stream() || method == Method::HEAD;
         let producer = parts.extensions.remove().and_then(BodyProducer::take);
         let stream = respond.send_response(Response::from_parts(parts, ()), is_end);
+
         let sending = async {
             if is_end {
                 stream.map(drop)
@@ -76,6 +78,7 @@ pub(super) async fn send(
             None => sending.await,
         }
     };
+
     if let Err(error) = sent.await {
         tracing::debug!(%error, "a response was not sent completely");
         respond.send_reset(Reason::INTERNAL_ERROR);
@@ -108,12 +111,14 @@ async fn send_body(
         _guard: Arc::clone(guard),
         _unwritten: Arc::clone(&unwritten),
     };
+
     loop {
         let frame = tokio::select! {
             biased;
             reset = poll_fn(|cx| stream.poll_reset(cx)) => return reset.map(drop),
             frame = body.frame() => frame,
         };
+
         match frame.map(|frame| frame.map(Frame::into_data)) {
             None => return stream.send_data(chunk(Bytes::new()), true),
             Some(Err(_)) => {
@@ -123,7 +128,8 @@ async fn send_body(
             // Some clients limit the number of empty frames.
             Some(Ok(Ok(bytes))) if bytes.is_empty() => {}
             Some(Ok(Ok(bytes))) => {
-                // One chunk may always wait in `h2`. Asking for capacity wakes this task even if there is some.
+                // One chunk may always wait in `h2` without a check, because asking for capacity wakes this task even if there
+                // is room.
                 if Arc::strong_count(&unwritten) > 1 {
                     wait_for_capacity(&mut stream).await?;
                 }

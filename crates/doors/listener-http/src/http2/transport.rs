@@ -24,20 +24,20 @@ pub(super) struct Transport {
     socket: Box<Socket>,
     filter: FrameFilter,
     input: BytesMut,
-    meter: Arc<Meter>,
+    meter: Arc<TrafficMeter>,
     is_write_blocked: bool,
 }
 
 /// Counters shared between the connection's task and its transport, which `h2` owns.
 #[derive(Default)]
-pub(super) struct Meter {
+pub(super) struct TrafficMeter {
     frames_left: AtomicUsize,
     activity: AtomicU64,
     sent: AtomicU64,
     reads_promptly: AtomicBool,
 }
 
-impl Meter {
+impl TrafficMeter {
     pub(super) fn begin_turn(&self) {
         self.frames_left.store(FRAMES_PER_TURN, Relaxed);
     }
@@ -47,7 +47,7 @@ impl Meter {
         self.activity.load(Relaxed)
     }
 
-    /// Marks the client as one that reads its socket regardless of its application, as gRPC libraries do.
+    /// Marks the client as one that keeps reading its socket even while its application is not consuming, as gRPC libraries do.
     pub(super) fn expect_prompt_reads(&self) {
         self.reads_promptly.store(true, Relaxed);
     }
@@ -63,7 +63,7 @@ impl Meter {
 }
 
 impl Transport {
-    pub(super) fn new(socket: Box<Socket>, meter: Arc<Meter>) -> Self {
+    pub(super) fn new(socket: Box<Socket>, meter: Arc<TrafficMeter>) -> Self {
         meter.begin_turn();
         Self {
             socket,

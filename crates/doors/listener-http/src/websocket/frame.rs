@@ -35,6 +35,7 @@ pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     let Some(([first, second], rest)) = input.split_first_chunk::<2>() else {
         return Ok(None);
     };
+
     let is_final = first & 0x80 != 0;
     let opcode = first & 0x0f;
     if first & 0x70 != 0 {
@@ -45,6 +46,7 @@ pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     if second & 0x80 == 0 {
         return Err(FrameError::Protocol("a client frame is not masked"));
     }
+
     let (length, rest) = match second & 0x7f {
         126 => match rest.split_first_chunk::<2>() {
             Some((length, rest)) => (u64::from(u16::from_be_bytes(*length)), rest),
@@ -56,6 +58,7 @@ pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
         },
         length => (u64::from(length), rest),
     };
+
     match opcode {
         CONTINUATION..=BINARY => {}
         CLOSE..=PONG if is_final && length <= CONTROL_BYTES_MAX => {}
@@ -66,6 +69,7 @@ pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
         }
         _ => return Err(FrameError::Protocol("a frame has an unknown type")),
     }
+
     let Some((mask, rest)) = rest.split_first_chunk::<4>() else {
         return Ok(None);
     };

@@ -32,7 +32,7 @@ pub struct BinaryStream {
     /// Input that arrived together with the upgrade request.
     ahead: Bytes,
     decoder: BinaryDecoder,
-    /// The rest of a frame.
+    /// The part of a frame that the socket has not accepted yet.
     unsent: Bytes,
     is_closed: bool,
 }

@@ -7,7 +7,7 @@ use sorted::SortedMap;
 
 use super::Budget;
 
-/// The number of budgets below which unused ones are kept.
+/// Unused budgets are dropped only once the table has at least this many entries.
 const KEPT_MIN: usize = 256;
 
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Encodes a fetch response without copying its large batches.
 //!
-//! The library wants a partition's records in one piece. So it encodes the response without them, and they are spliced in.
+//! The protocol library needs a partition's records in one contiguous buffer. So the library encodes the response without
+//! records, and this module splices them in.
 
 use bytes::BytesMut;
 use kafka_protocol::error::Result;
@@ -12,14 +13,15 @@ use wire::Batch;
 use crate::encode::{put_batch, put_length};
 
 const FIRST_FLEXIBLE_VERSION: i16 = 12;
-/// A smaller batch is cheaper to copy than to write as a slice of its own.
+/// The size from which a batch is shared instead of copied. A smaller batch is cheaper to copy than to write as its own slice.
 const SHARED_FROM_BYTES: usize = 8 * 1024;
-/// A batch of this size fills at least half of its buffer, because the log reads in steps of twice as much.
+/// The size from which a batch is always shared. Such a batch fills at least half of its buffer, because the log reads in steps
+/// of twice this size.
 const ALWAYS_SHARED_FROM_BYTES: usize = 128 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct FetchResponseWithBatches {
-    /// Has empty records and no tagged fields.
+    /// The response with empty records, and without tagged fields.
     pub(super) response: FetchResponse,
     /// One for each partition of the response, in order.
     pub(super) records: Vec<PartitionRecords>,
@@ -28,7 +30,7 @@ pub(crate) struct FetchResponseWithBatches {
 #[derive(Debug, Default)]
 pub(super) struct PartitionRecords {
     pub(super) batches: Vec<Batch>,
-    /// The most that was read for them. The batches may be slices of a buffer of this size.
+    /// The byte limit of the read that returned the batches. They may be slices of a buffer of this size.
     pub(super) read_bytes_max: usize,
 }
 

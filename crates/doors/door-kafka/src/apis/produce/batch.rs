@@ -16,7 +16,7 @@ use wire::batch::{HEADER_BYTES, RecordFault};
 use wire::{Batch, BatchError, Compression};
 
 use super::fixed;
-use crate::append_order::{Mark, Position};
+use crate::append_order::{OrderingMark, Position};
 use crate::error::KafkaError;
 
 /// The positions of two header fields. The checksum covers everything after itself.
@@ -40,8 +40,9 @@ pub(super) struct Rejection {
     pub(super) keyless: Vec<i32>,
 }
 
-/// Reads the fields that order a batch, which need not be valid. Returns `None` if there is no whole header.
-pub(super) fn mark(records: &[u8]) -> Option<Mark> {
+/// Reads the header fields that determine a batch's order, without validating the batch. Returns `None` if the header is
+/// incomplete.
+pub(super) fn mark(records: &[u8]) -> Option<OrderingMark> {
     let header = records.get(..HEADER_BYTES)?;
     let producer = (
         raw::batch_producer_id(header),
@@ -52,12 +53,12 @@ pub(super) fn mark(records: &[u8]) -> Option<Mark> {
         Some(base) => {
             let count = raw::batch_record_count(header).cast_unsigned();
             let at = |sequence| Position { producer, sequence };
-            Mark::Idempotent {
+            OrderingMark::Idempotent {
                 start: at(base),
                 end: at(base.wrapping_add(count)),
             }
         }
-        None => Mark::Plain {
+        None => OrderingMark::Plain {
             checksum: header.get(CRC)?.try_into().ok()?,
         },
     })
@@ -93,6 +94,7 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
         Err(BatchError::Timestamp(-1)) => Batch::parse_of_client(records, rules.now),
         parsed => parsed,
     }?;
+
     let header = batch.header();
     let (code, message) = if header.is_control || header.is_signed {
         (
@@ -114,11 +116,12 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
     Err(fixed(code, message).into())
 }
 
-/// Also corrects the largest timestamp in the header, on which searches by time rely.
+/// Decodes and validates every record. Also corrects the largest timestamp in the header, on which searches by time rely.
 fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Rejection> {
     compress::check_portable(&batch)?;
     let records = compress::records(&batch)?;
     let copies = FailedCopies::in_batch(&records);
+
     let mut newest = None;
     let mut lacks_keys = false;
     let mut keyless = Vec::new();
@@ -133,6 +136,7 @@ fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Re
             keyless.extend((keyless.len() < rules.keyless_max).then_some(index));
         }
     }
+
     if lacks_keys {
         let error = fixed(
             InvalidRecord,
@@ -140,6 +144,7 @@ fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Re
         );
         return Err(Rejection { error, keyless });
     }
+
     match newest.filter(|it| *it != batch.header().max_timestamp) {
         Some(newest) => {
             let corrected = with_max_timestamp(batch.bytes(), newest.as_millis());

@@ -23,7 +23,7 @@ async fn attempt(connection: &mut Connection, what: &str) -> Failure {
     let code = match what {
         "create" => return create(connection, "u", &[]).await,
         "configure" => return alter(connection, "t", &[("min.insync.replicas", SET, "1")]).await,
-        "trim" => return trim(connection, 2, "t", (0, -1)).await.err(),
+        "trim" => return trim(connection, 2, "t", 0, -1).await.err(),
         "describe" => connection.call(4, &description(TOPIC, "t")).await.results[0].error_code,
         "describe node" => connection.call(4, &description(BROKER, "")).await.results[0].error_code,
         "grow" => connection.call(3, &growth("t", 2)).await.results[0].error_code,

@@ -231,7 +231,8 @@ async fn deleting_records_spans_a_change_of_partitions() {
         ((1, -1), Ok(5)),
     ];
     for (version, (asked, expected)) in (0..=2).cycle().zip(cases) {
-        let start = trim(&mut connection, version, "t", asked).await;
+        let (index, offset) = asked;
+        let start = trim(&mut connection, version, "t", index, offset).await;
         assert_eq!(start, expected, "{asked:?}");
     }
     for (name, setting) in [
@@ -247,7 +248,7 @@ async fn deleting_records_spans_a_change_of_partitions() {
         ("rumours", Err(PolicyViolation)),
         ("none", Err(UnknownTopicOrPartition)),
     ] {
-        let start = trim(&mut connection, 2, name, (0, -1)).await;
+        let start = trim(&mut connection, 2, name, 0, -1).await;
         assert_eq!(start, expected, "{name}");
     }
 }

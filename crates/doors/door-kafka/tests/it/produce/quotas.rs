@@ -18,7 +18,8 @@ const INVALID: i16 = 42;
 /// Sets a quota, or removes it without a value. Returns the error code.
 async fn alter(
     client: &mut Connection,
-    (kind, name): (&str, Option<&str>),
+    kind: &str,
+    name: Option<&str>,
     key: &str,
     value: Option<f64>,
 ) -> i16 {
@@ -70,9 +71,9 @@ async fn quotas_of_users_are_set_described_and_removed() {
             INVALID,
         ),
     ];
-    for (entity, key, value, code) in rows {
+    for ((kind, name), key, value, code) in rows {
         assert_eq!(
-            alter(root, entity, key, value).await,
+            alter(root, kind, name, key, value).await,
             code,
             "{key} {value:?}"
         );
@@ -86,7 +87,10 @@ async fn quotas_of_users_are_set_described_and_removed() {
     assert_eq!(describe(root, 1, None).await, all[..1]);
     assert_eq!(describe(root, 0, Some("ann")).await, all[1..]);
     let only = &mut server.connect_as("ann").await;
-    assert_eq!(alter(only, ann, "connections", None).await, 31);
+    assert_eq!(
+        alter(only, "user", Some("ann"), "connections", None).await,
+        31
+    );
     // The second connection ends without a response, since clients take an error in a login as final.
     let second = &mut server.connect();
     assert!(
@@ -95,7 +99,10 @@ async fn quotas_of_users_are_set_described_and_removed() {
             .await
             .is_err()
     );
-    assert_eq!(alter(root, ann, "connections", None).await, 0);
+    assert_eq!(
+        alter(root, "user", Some("ann"), "connections", None).await,
+        0
+    );
     assert_eq!(server.try_login(PLAIN, "ann", PASSWORD).await, 0);
 }
 
@@ -107,7 +114,7 @@ async fn a_response_names_the_pause_that_the_next_request_waits_for() {
     let root = &mut server.connect_as("root").await;
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         assert_eq!(
-            alter(root, ("user", Some("root")), key, Some(10_000.0)).await,
+            alter(root, "user", Some("root"), key, Some(10_000.0)).await,
             0
         );
     }
@@ -146,7 +153,7 @@ async fn a_validated_creation_is_refused_at_the_quota_and_takes_none_of_it() {
     let server = Server::start().await.with_users().await;
     let root = &mut server.connect_as("root").await;
     assert_eq!(
-        alter(root, ("user", Some("root")), "topics", Some(1.0)).await,
+        alter(root, "user", Some("root"), "topics", Some(1.0)).await,
         0
     );
     for (name, validate_only, code) in [

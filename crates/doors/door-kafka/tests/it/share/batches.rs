@@ -24,7 +24,7 @@ async fn with_batches(sizes: &[usize]) -> (Server, Member) {
     let mut member = Member::join(&server, "a").await;
     assert_eq!(member.fetch(10).await, []);
     for size in sizes {
-        append(&server, ("t", 0), &vec![7; *size], 10).await;
+        append(&server, "t", 0, &vec![7; *size], 10).await;
     }
     let count = sizes.iter().sum::<usize>() as u64;
     until(async || queue(&server).await, |it| it.open.ready == count).await;
@@ -86,7 +86,7 @@ async fn each_record_of_a_batch_has_its_own_answer() {
 #[tokio::test(start_paused = true)]
 async fn the_deleted_start_of_a_batch_is_not_sent() {
     let (server, _) = Server::with_topic(1).await;
-    append(&server, ("t", 0), &[7; 40], 10).await;
+    append(&server, "t", 0, &[7; 40], 10).await;
     delete_before(&server, "t", 3).await;
     super::configure(&server, "share.auto.offset.reset", Some("earliest")).await;
     let mut member = Member::join(&server, "a").await;
