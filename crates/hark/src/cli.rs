@@ -1,8 +1,9 @@
 //! The command-line definition.
 //!
 //! Every option has a `HARK_…` environment variable; an empty variable counts as unset. The confirmations `--yes`,
-//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
-//! which would prevent every node from starting, and every restore, nor the shorthands `--host`, `--port` and `--node_id`.
+//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. `--check` has none, because
+//! that variable would prevent every node from starting, and every restore from running. The shorthands `--host`, `--port`
+//! and `--node_id` have none either.
 
 mod empty;
 mod help;
@@ -59,11 +60,11 @@ pub(crate) struct Cli {
     pub connection: String,
     /// The values of all arguments, which may be misplaced secrets.
     #[arg(skip)]
-    pub values: secrets::Values,
+    pub values: secrets::ArgumentValues,
     /// The connection options that the command does not use.
     #[arg(skip)]
     pub unused: unused::UnusedOptions,
-    /// A warning for each.
+    /// A warning for each environment variable whose name is probably mistyped.
     #[arg(skip)]
     pub mistyped_variables: Vec<String>,
 }
@@ -159,7 +160,7 @@ pub(crate) enum Command {
 /// Parses the command line and the environment. Exits with code 2 if they are invalid.
 pub(crate) fn parse() -> Cli {
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    // Shaping the help takes longer than parsing, so only a refusal pays for it.
+    // Building the help takes longer than parsing, so it is built only if parsing fails or the help is requested.
     read(parser(), &arguments).unwrap_or_else(|_| explain(&arguments))
 }
 

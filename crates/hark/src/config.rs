@@ -15,7 +15,7 @@ use user_input::hand_written;
 use user_input::settings::Settings;
 
 use crate::cli::home;
-use crate::cli::secrets::Values;
+use crate::cli::secrets::ArgumentValues;
 
 const GLOBAL_HEADING: &str = "Options of every command";
 /// The name that users usually give the settings file.
@@ -92,17 +92,18 @@ struct ConfigFile {
 /// adds the file's settings to `values`.
 pub(crate) fn load(
     common: CommonOptions,
-    values: &mut Values,
+    values: &mut ArgumentValues,
 ) -> Outcome<(Settings, ServeOptions)> {
     let (mut file, table) = match &common.config {
         Some(path) => ConfigFile::read(path)?,
         None => Default::default(),
     };
     values.add_settings(&table);
+
     let given = joined(&common.client.server);
     let server_on_command_line = given.clone().filter(|_| common.names_server);
-    let of_file = joined(&file.client.server);
-    let server = given.or(of_file);
+    let from_file = joined(&file.client.server);
+    let server = given.or(from_file);
     let access = common.login.over(file.login);
     let default = if access.prefers_tls() {
         SERVER_DEFAULT_WITH_TLS
@@ -119,14 +120,15 @@ pub(crate) fn load(
             Some(FormatArg::Table) | None => Format::Table,
         },
     };
+
     if let Some(path) = common.config {
         file.serve.sources = Sources::of_file(path, settings.serve_keys.clone());
     }
     Ok((settings, file.serve))
 }
 
-/// Warns if the current directory has settings for this command, and `--config` does not name them. They are not read unasked,
-/// because anyone who can write there could send a login to another server.
+/// Warns if the current directory has a settings file for this command that `--config` does not name. Such a file is never
+/// read implicitly, because anyone who can write to the directory could redirect a login to another server.
 pub(crate) fn warn_of_unread_file(common: &CommonOptions, is_node: bool) {
     let tables: &[&str] = if is_node {
         &["[serve]"]
@@ -193,7 +195,7 @@ impl ConfigFile {
     }
 }
 
-/// Replaces the error for a key that the file lacks on purpose.
+/// Replaces the parse error with advice if the file sets a key that is deliberately unsupported, such as a password.
 fn explained(error: String, text: &str) -> String {
     let is_unknown = |key: &&str| error.contains(&format!("unknown field `{key}`"));
     if text.lines().any(sets_a_secret) {
@@ -228,7 +230,7 @@ mod tests {
             client,
             ..CommonOptions::default()
         };
-        Ok(super::load(common, &mut Values::default())?.0)
+        Ok(super::load(common, &mut ArgumentValues::default())?.0)
     }
 
     #[test]

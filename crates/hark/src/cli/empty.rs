@@ -18,6 +18,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
         let Some(text) = name.and_then(|name| value(&name)) else {
             return option;
         };
+
         match option.get_value_delimiter() {
             _ if text.is_empty() => option.env(None::<&'static str>),
             // A list such as `${A},${B}` has an empty element if only one variable is set.
@@ -37,6 +38,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
             None => option,
         }
     });
+
     command.mut_subcommands(|below| without(below, value))
 }
 

@@ -7,14 +7,14 @@ use terminal::exit::CODES_HELP;
 
 /// A script that a test runs. An example is a comment and the line after it.
 const EXAMPLES: &str = include_str!("examples.sh");
-/// The most examples that a command shows of its subcommands.
+/// The maximum number of examples that a command's help takes from its subcommands.
 const INHERITED_EXAMPLES_MAX: usize = 5;
-/// The summary of a command with more options lists only those in its examples.
+/// If a command has more options than this, its `-h` summary lists only the options that its examples use.
 const SUMMARY_OPTIONS_MAX: usize = 8;
 
 /// The commands that the overview describes.
 const EVERYDAY: [&str; 7] = ["serve", "pub", "sub", "topic", "group", "status", "local"];
-/// The commands that it only names.
+/// The commands that the overview only names, by group.
 const GROUPS: [(&str, &str); 7] = [
     ("Messages", "last, browse, transaction, mqtt, key"),
     ("Cluster", "node, init, discovery, fleet, ready"),
@@ -81,6 +81,7 @@ fn shape_command(mut command: Command, parents: &[&str], detail: Detail) -> Comm
     let name = command.get_name().to_owned();
     let path = [parents, &[&name]].concat();
     let examples = examples_of(&command, &path);
+
     let mut sections = Vec::from_iter(command.get_after_help().map(ToString::to_string));
     if !examples.is_empty() {
         let lines = examples
@@ -88,6 +89,7 @@ fn shape_command(mut command: Command, parents: &[&str], detail: Detail) -> Comm
             .map(|it| format!("\n  {}\n  {}", it.comment, it.line));
         sections.push(format!("Examples:{}", lines.collect::<String>()));
     }
+
     if detail == Detail::Summary {
         let options = command.get_arguments().filter(|it| !it.is_positional());
         let has_many = options.count() > SUMMARY_OPTIONS_MAX;
@@ -100,6 +102,7 @@ fn shape_command(mut command: Command, parents: &[&str], detail: Detail) -> Comm
             path.join(" ")
         ));
     }
+
     if !sections.is_empty() {
         command = command.after_help(sections.join("\n\n"));
     }

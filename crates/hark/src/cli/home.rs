@@ -1,4 +1,5 @@
-//! Expands `~/` in paths. A shell does that for a word, but not after `--data=`, in most variables or in a settings file.
+//! Expands `~/` in paths. A shell does that only at the start of a word: not after `--data=`, not in most variables, and not
+//! in a settings file.
 
 use std::path::{Path, PathBuf};
 

@@ -70,6 +70,7 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
     let mut word = None::<String>;
     let mut quote = None;
     let mut is_pattern = false;
+
     for letter in line.chars().chain([' ']) {
         match (quote, letter) {
             (Some(open), _) if open == letter => quote = None,
@@ -90,6 +91,7 @@ fn split(line: &str) -> (Vec<Vec<String>>, Vec<String>) {
             }
         }
     }
+
     // If the line ends inside a quote, keep the unfinished word as the last argument.
     commands.last_mut().unwrap().extend(word);
     (commands, patterns)
@@ -139,6 +141,7 @@ fn every_command_is_accepted_by_the_parser() {
     let mut parser = help::shape(Cli::command(), help::Detail::Full);
     let mut seen = 0;
     let mut faults = Vec::new();
+
     for (name, text) in pages().into_iter().chain(messages()) {
         for (line, is_prose) in code(&text) {
             let is_synopsis = is_prose
@@ -147,6 +150,7 @@ fn every_command_is_accepted_by_the_parser() {
             if is_synopsis || NOT_COMMANDS.iter().any(|it| line.starts_with(it)) {
                 continue;
             }
+
             let (commands, patterns) = split(&line);
             let run = |program: &'static str| {
                 commands
@@ -158,31 +162,35 @@ fn every_command_is_accepted_by_the_parser() {
                 let error = parse_error(&mut parser, words, is_prose);
                 faults.extend(error.map(|error| format!("{name}: {line}: {error}")));
             }
+
             // zsh, the default shell of macOS, refuses a pattern that matches no file.
             if run("curl").next().is_some() && !patterns.is_empty() {
                 faults.push(format!("{name}: {patterns:?} need quotes"));
             }
         }
     }
+
     assert!(seen > 200, "{seen}");
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
 #[test]
 fn every_option_that_is_named_exists() {
-    let mut known = SortedSet::<&str>::new();
+    let mut defined = SortedSet::<&str>::new();
     let mut command = Cli::command();
     command.build();
     for option in all_arguments(&command) {
-        known.extend(option.get_long());
-        known.extend(option.get_all_aliases().into_iter().flatten());
+        defined.extend(option.get_long());
+        defined.extend(option.get_all_aliases().into_iter().flatten());
     }
+
     let spans = pages().into_iter().flat_map(|(name, text)| {
         let spans = code(&text)
             .into_iter()
             .filter(|(span, _)| span.starts_with("--"));
         spans.map(move |(span, _)| (name.clone(), span))
     });
+
     let mut seen = 0;
     let mut faults = Vec::new();
     for (name, text) in spans.chain(messages()) {
@@ -190,11 +198,12 @@ fn every_option_that_is_named_exists() {
         let options = words.filter_map(|word| word.strip_prefix("--"));
         for option in options.filter(|it| it.starts_with(|it: char| it.is_ascii_lowercase())) {
             seen += 1;
-            if !known.contains(option) && !FOREIGN_OPTIONS.contains(&option) {
+            if !defined.contains(option) && !FOREIGN_OPTIONS.contains(&option) {
                 faults.push(format!("{name}: --{option}"));
             }
         }
     }
+
     assert!(seen > 200, "{seen}");
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

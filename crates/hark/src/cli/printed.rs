@@ -81,33 +81,36 @@ pub(super) fn joined(text: &str) -> String {
 }
 
 /// Returns an error if a command names an unknown subcommand or option. The command may be incomplete.
-fn fault(mut at: &Command, line: &str) -> Option<String> {
+fn fault(mut command: &Command, line: &str) -> Option<String> {
     let ends = |word: &str| matches!(word, "|" | "&&" | "&" | ">" | "<" | "#" | "…");
     for word in line.split_whitespace().skip(1) {
         let word = word.trim_end_matches([',', ';', '.', '"', ')']);
         // The quoted argument of `hark fleet run` is a separate command.
-        let is_remote = at.get_name() == "run" && word.starts_with('\'');
-        if ends(word) || word == "--" || is_remote {
+        let is_remote = command.get_name() == "run" && word.starts_with('\'');
+        let is_past_command = ends(word) || word == "--" || is_remote;
+        if is_past_command {
             break;
         }
+
         // Drop a format placeholder, or the alternatives after the first.
         let word = word.split(['{', '\\']).next().unwrap_or_default();
         if let Some(option) = word.strip_prefix("--") {
             let name = option.split(['=', '{']).next().unwrap_or_default();
-            let is_known = name.is_empty() || has_option(at, name);
+            let is_known = name.is_empty() || has_option(command, name);
             if !is_known {
-                return Some(format!("{} has no --{name}", at.get_name()));
+                return Some(format!("{} has no --{name}", command.get_name()));
             }
-        } else if at.has_subcommands() {
-            match at.find_subcommand(word) {
-                Some(below) => at = below,
+        } else if command.has_subcommands() {
+            match command.find_subcommand(word) {
+                Some(subcommand) => command = subcommand,
                 None if is_name(word) => {
-                    return Some(format!("{} has no command {word}", at.get_name()));
+                    return Some(format!("{} has no command {word}", command.get_name()));
                 }
                 None => {}
             }
         }
     }
+
     None
 }
 

@@ -37,13 +37,17 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
     if let Some(word) = word_after_user(error, &arguments) {
         text = text.replace(&format!("'{word}'"), &format!("'{MASK}'"));
     }
-    let mut registry = SecretRegistry::default();
+
     let variables = Vec::from_iter(secrets::variables());
-    let values = arguments.iter().map(|it| without_option(it));
-    let values = values.chain(variables.iter().map(|(_, value)| value.as_str()));
+    let values = arguments
+        .iter()
+        .map(|it| without_option(it))
+        .chain(variables.iter().map(|(_, value)| value.as_str()));
     if let Some(replacement) = about_login(error, values) {
         text = replacement;
     }
+
+    let mut registry = SecretRegistry::default();
     for (name, value) in variables {
         registry.add(&name, &value);
     }
@@ -56,6 +60,7 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
             text = text.replace(argument, &UrlText::from(argument.as_str()).to_string());
         }
     }
+
     registry.redact(&text).into_owned()
 }
 
@@ -94,7 +99,8 @@ fn without_option(argument: &str) -> &str {
     }
 }
 
-/// Returns the variable that holds an invalid value. clap names only the option, which the user has not typed.
+/// Returns the environment variable that holds an invalid value. clap's error names only the option, although the user
+/// has not typed that option.
 fn variable_at_fault(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
     let (option, value) = invalid_value(error)?;
     let long = option.split([' ', '=', '[']).next()?.strip_prefix("--")?;

@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command};
 use redact::SecretRegistry;
 use terminal::exit::{Failure, Outcome};
 
-/// Options that name the file of a secret, and so are often given the secret itself.
+/// Options that take the path of a secret's file. Users often pass the secret itself by mistake.
 const SECRET_FILES: [&str; 9] = [
     "client-key",
     "encryption-key-file",
@@ -38,7 +38,7 @@ const REMOVALS: [&str; 3] = ["delete", "remove", "revoke"];
 
 /// The values of a command's arguments, variables and settings.
 #[derive(Default)]
-pub(crate) struct Values {
+pub(crate) struct ArgumentValues {
     values: Vec<Value>,
     is_removal: bool,
 }
@@ -50,24 +50,27 @@ struct Value {
     text: String,
 }
 
-impl Values {
+impl ArgumentValues {
     pub(super) fn add_matches(&mut self, command: &Command, matches: &ArgMatches) {
         for argument in command.get_arguments() {
             let id = argument.get_id().as_str();
             let texts = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
             let mut texts = Vec::from_iter(texts.map(|it| it.to_string_lossy().into_owned()));
+
             // clap has split a list at every comma, even within a password.
             if argument.get_value_delimiter() == Some(',') && !texts.is_empty() {
                 texts = redact::split_urls(&texts.join(","))
                     .map(str::to_owned)
                     .collect();
             }
+
             self.values.extend(texts.into_iter().map(|text| Value {
                 name: argument.get_long().unwrap_or(id).to_owned(),
                 label: label(argument),
                 text,
             }));
         }
+
         if let Some((name, matches)) = matches.subcommand()
             && let Some(command) = command.find_subcommand(name)
         {
@@ -160,9 +163,9 @@ impl Value {
     }
 }
 
-impl std::fmt::Debug for Values {
+impl std::fmt::Debug for ArgumentValues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Values").finish_non_exhaustive()
+        f.debug_struct("ArgumentValues").finish_non_exhaustive()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Names the way out of the usual mistakes on the command line. clap's own tips compare only the spelling.
+//! Suggests corrections for common mistakes on the command line. clap's own tips compare only the spelling.
 
 use std::ffi::OsString;
 
@@ -15,7 +15,7 @@ const FROM: &str = "write --from earliest, or --from with an offset or a time";
 const READERS: &str = "pub sub last browse";
 const ANY: &str = "";
 
-/// Options that Hark lacks, each with the commands to which its tip applies. The first that fits counts.
+/// Options that Hark lacks, each with the commands to which its tip applies. The first matching entry is used.
 const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
     ("--topic", READERS, TOPIC),
     ("-t", READERS, TOPIC),
@@ -66,7 +66,7 @@ pub(super) fn improve(
     if let Some(tip) = tip(&error, command, &words) {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
-        // That usage would list the option that clap has guessed.
+        // clap's usage line would list the option that clap has guessed.
         error.remove(ContextKind::Usage);
         error.insert(
             ContextKind::Suggested,
@@ -82,6 +82,7 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
     else {
         return None;
     };
+
     match (error.kind(), command) {
         (ErrorKind::InvalidSubcommand, _) if words.first() == Some(&word.as_str()) => {
             let found = UNKNOWN_COMMANDS.iter().find(|(it, _)| lists(it, word));
@@ -97,8 +98,9 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
         }
         (ErrorKind::UnknownArgument, _) if word.starts_with('-') => {
             let applies = |commands: &str| commands == ANY || lists(commands, command);
-            let mut known = UNKNOWN_OPTIONS.iter();
-            let found = known.find(|(it, commands, _)| it == word && applies(commands));
+            let found = UNKNOWN_OPTIONS
+                .iter()
+                .find(|(option, commands, _)| option == word && applies(commands));
             found.map(|(_, _, tip)| *tip)
         }
         (ErrorKind::UnknownArgument, "serve") if word.parse::<u16>().is_ok() => Some(PORT),

@@ -25,6 +25,7 @@ impl UnusedOptions {
             path.push(name);
             leaf = below;
         }
+
         let (uses_server, uses_login) = match path[..] {
             ["bench", "http" | "all"] => (true, false),
             ["fleet", "invite"] => (true, true),
@@ -43,6 +44,7 @@ impl UnusedOptions {
             ] => (false, false),
             _ => (true, true),
         };
+
         let login = CONNECTION_OPTIONS
             .into_iter()
             .filter(|name| !uses_login && *name != "config");
@@ -50,6 +52,7 @@ impl UnusedOptions {
         let is_typed = |name: &&str| {
             matches.value_source(&name.replace('-', "_")) == Some(ValueSource::CommandLine)
         };
+
         Self {
             command: path.join(" "),
             options: unused
@@ -59,8 +62,8 @@ impl UnusedOptions {
         }
     }
 
-    /// Warns, so that an alias with `--server` works for every command. A benchmark fails instead, because its results
-    /// would be taken for those of that server.
+    /// Reports the unused options. This is only a warning, so that a shell alias with `--server` works for every command. A
+    /// benchmark fails instead, because the user would mistake its results for those of that server.
     pub(crate) fn report(&self) -> Outcome {
         if self.options.is_empty() {
             return Ok(());

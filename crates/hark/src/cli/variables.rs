@@ -37,7 +37,8 @@ fn known_variables(command: &Command) -> Vec<&str> {
     known.chain(SECRET_VARIABLES).collect()
 }
 
-/// Other unknown names pass: Kubernetes and `hark sub --exec` set some.
+/// Returns a warning if `name` is another program's name for a variable, or is one edit away from a known name. Other
+/// unknown names are accepted, because Kubernetes and `hark sub --exec` set some.
 fn mistyped_variable(known: &[&str], name: &str) -> Option<String> {
     if known.contains(&name) {
         return None;

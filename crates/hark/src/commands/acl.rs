@@ -105,6 +105,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
     let named = [args.rules(EffectName::Allow), args.rules(EffectName::Deny)].concat();
     let mut present = list(context).await?;
     present.retain(|rule| named.contains(rule));
+
     if present.is_empty() {
         // Validate only now: a rule stored by an earlier release must be removable even if it is no longer valid.
         args.check()?;
@@ -114,6 +115,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
         );
         return Err(Failure::not_found(why));
     }
+
     // Remove the cluster rule last: it may grant the right to remove rules.
     present.sort_by_key(|rule| (rule.name.is_none(), change_order(rule, false)));
     for rule in &present {
@@ -125,6 +127,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
             .query_opt("name", rule.name.as_ref());
         call::<Acl>(context, &request).await?;
     }
+
     note("hark: these rules were removed");
     Ok(present)
 }

@@ -110,14 +110,14 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
             partition,
             dry_run,
         } => {
-            let request = group_request(&name, Request::post, &["reset"])?;
-            let request = request.json(&ResetRequest {
+            let request = group_request(&name, Request::post, &["reset"])?.json(&ResetRequest {
                 topic: topic.to_string(),
                 from,
                 partition,
                 dry_run: dry_run.then_some(true),
             });
             let group: GroupAnswer = context.client.call(&request).await?;
+
             if dry_run {
                 let request = group_request(&name, Request::get, &[])?;
                 let now: GroupAnswer = context.client.call(&request).await?;
@@ -151,17 +151,18 @@ pub(crate) async fn run(command: GroupCommand, mut context: Context) -> Outcome 
             if messages.is_empty() {
                 queue::redrive(&name, max, &mut context).await?;
             } else {
-                queue::dispose(&name, ("redrive", "redrove"), messages, &mut context).await?;
+                queue::dispose(&name, "redrive", "redrove", messages, &mut context).await?;
             }
         }
         GroupCommand::Discard { name, messages } => {
             if messages.is_empty() {
                 queue::discard(&name, &mut context).await?;
             } else {
-                queue::dispose(&name, ("discard", "discarded"), messages, &mut context).await?;
+                queue::dispose(&name, "discard", "discarded", messages, &mut context).await?;
             }
         }
     }
+
     context.out.flush()
 }
 
@@ -181,7 +182,7 @@ async fn list(request: &Request, context: &mut Context) -> Outcome {
     Ok(())
 }
 
-/// Returns a table of the consumer groups and one of the queues. Omits an empty one, unless both are.
+/// Returns one table of the consumer groups and one of the queues. An empty table is omitted, unless both are empty.
 fn tables(all: &[GroupAnswer]) -> String {
     let (queues, groups): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.queue.is_some());
     let tables = [
@@ -195,17 +196,20 @@ fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
     if out.format == Format::Json {
         return out.json(group);
     }
+
     let summary = match &group.queue {
         Some(queue) => queue_table::summary(group, queue),
         None => table::summary(group),
     };
     out.line(&summary.text())?;
     out.line("")?;
+
     for finding in &group.diagnosis {
         out.line(&escaped(&finding.message))?;
         out.line(&format!("  {}", escaped(&finding.advice)))?;
         out.line("")?;
     }
+
     if let Some(queue) = &group.queue {
         if !group.members.is_empty() {
             out.line(&table::members(group).text())?;
@@ -221,11 +225,12 @@ fn show(group: &GroupAnswer, out: &mut Out) -> Outcome {
         out.line("")?;
         out.line(&table::positions(group).text())?;
     }
+
     let positions = group.commits.iter().chain(&group.uncommitted);
     let unknown = positions.filter_map(|it| Some((it, it.reason.as_ref()?)));
-    for (it, reason) in unknown.take(NOTES_MAX) {
-        let topic = &it.topic;
-        let partition = it.partition;
+    for (position, reason) in unknown.take(NOTES_MAX) {
+        let topic = &position.topic;
+        let partition = position.partition;
         let reason = escaped(reason);
         out.line(&format!("partition {partition} of {topic}: {reason}"))?;
     }

@@ -79,11 +79,13 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if args.renew {
         return renew(&args, settings);
     }
+
     let mut holders = args.holders()?;
     let sides = args.sides()?;
     if args.if_missing {
         holders.retain(|holder| !args.dir.join(holder.dir_name()).exists());
     }
+
     let made = pki::make(&args.dir, &holders).map_err(refused)?;
     if !sides.is_empty() {
         pki::make_for_clients(&args.dir, &sides).map_err(refused)?;
@@ -91,6 +93,7 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     if let Some(open) = made.is_open {
         output::note(&format!("warning: {}: {open}", args.dir.display()));
     }
+
     let answer = json!({
         "dir": args.dir.to_string_lossy(),
         "authority_is_new": made.authority_is_new,
@@ -196,6 +199,7 @@ fn text(
         "Signed by the authority in"
     };
     let mut text = format!("{authority} {}.\n", dir.display());
+
     if !made.nodes.is_empty() {
         text.push_str("\nCopy to each node its own directory, and nothing else:\n");
     }
@@ -218,15 +222,17 @@ fn text(
             quoted(&path.to_string_lossy()),
         ));
     }
+
     if !made.nodes.is_empty() {
         text.push_str(
             "\n--advertise names the node itself, and --peers all nodes. Until the cluster has a user, everyone who \
              reaches\nthe address of --http can read and delete everything.\n",
         );
     }
-    sides
-        .iter()
-        .for_each(|(side, path)| text.push_str(&usage(side, path)));
+
+    for (side, path) in sides {
+        text.push_str(&usage(side, path));
+    }
     text + "\nKeep ca.key offline: anyone who has it can add nodes to this cluster, and issue certificates for users."
 }
 

@@ -91,14 +91,17 @@ async fn set(args: SetArgs, context: &mut Context) -> Outcome {
         keys_url: args.keys_url,
     };
     let rules: AclsAnswer = call(context, &Request::get(&["admin", "acls"])).await?;
-    // The node asks the issuer before it answers.
+
+    // The node contacts the issuer before it responds, so the request may take longer.
     let request = Request::post(&PATH).json(&issuer).harmless();
     let answer: IssuerAnswer = call(context, &request.waits(Duration::from_secs(10))).await?;
+
     let name = &answer.name;
     let keys = counted(answer.keys.len() as u64, "key");
     let line = format!("set issuer {name}, with {keys}");
     context.out.show_line(&answer, &line)?;
     warn_of_fetch_error(&answer);
+
     let is_shared = |rule: &Acl| rule.principal == EVERYBODY && rule.effect == EffectName::Allow;
     note(&if rules.acls.iter().any(is_shared) {
         "hark: warning: the rules for '*' apply to the users of this issuer too; see `hark acl list '*'`".to_owned()

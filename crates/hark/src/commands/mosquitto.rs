@@ -63,6 +63,7 @@ struct Report {
 pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome {
     let passwords = args.passwords.as_deref().map(read).transpose()?;
     let acl = args.acl.as_deref().map(read).transpose()?;
+
     let settings = Settings {
         allows_anonymous: args.allow_anonymous,
         is_strict: args.strict,
@@ -73,6 +74,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
         let why = "nothing was imported: without the lines marked 'error', clients could gain rights; correct them";
         return Err(Failure::config(why));
     }
+
     let total = send(args, &translation, context).await?;
     let kept = total.passwords_kept.iter();
     for user in kept.filter_map(|it| translation.users.get(it.as_str())) {
@@ -84,6 +86,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
         });
     }
     print_remarks(args, &mut translation.remarks);
+
     let report = Report {
         dry_run: args.dry_run,
         users_added: total.users_added,
@@ -98,6 +101,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
             "hark: users may do only what rules allow; import them with --acl, or allow all names: hark acl allow '*' all --mqtt '#'",
         );
     }
+
     match report.lines_lost {
         0 => Ok(()),
         lost => {
@@ -108,7 +112,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
     }
 }
 
-/// Tries everything first, so that a conflict or a limit does not leave a part imported.
+/// Sends all requests as a dry run first, so that a conflict or a limit does not leave a partial import.
 async fn send(
     args: &ImportArgs,
     translation: &Translation<'_>,
@@ -119,6 +123,7 @@ async fn send(
             "the first user turns logins on, so add an administrator before the import: hark user add NAME --admin",
         ));
     }
+
     let mut requests = requests(translation);
     let tried = send_all(&requests, context).await?;
     let limits = [
@@ -131,9 +136,12 @@ async fn send(
         );
         return Err(Failure::refused(why));
     }
-    if args.dry_run || tried.users_added + tried.passwords_changed + tried.acls_added == 0 {
+
+    let changes = tried.users_added + tried.passwords_changed + tried.acls_added;
+    if args.dry_run || changes == 0 {
         return Ok(tried);
     }
+
     requests.iter_mut().for_each(|it| it.dry_run = false);
     let sent = send_all(&requests, context).await;
     sent.inspect_err(|_| {
@@ -141,7 +149,8 @@ async fn send(
     })
 }
 
-/// Returns dry runs. The rules come first, so that no user logs in before its denials exist.
+/// Builds the import requests, marked as dry runs. The rules come first, so that no user can log in before its deny rules
+/// exist.
 fn requests(translation: &Translation<'_>) -> Vec<ImportRequest> {
     let user = |(name, entry): &(&&str, &UserEntry<'_>)| ImportedUser {
         name: (**name).to_owned(),
@@ -190,7 +199,7 @@ fn acl(rule: &AclEntry) -> Acl {
     super::acl::acl(&rule.principal, effect, rule.operation, &rule.resource)
 }
 
-/// Accepts any permissions, and comments in any encoding, as Mosquitto does.
+/// Reads one of Mosquitto's files. Like Mosquitto, it accepts any file permissions, and comments in any encoding.
 fn read(path: &Path) -> Outcome<String> {
     let file = files::text::read_bytes(path, FILE_BYTES_MAX);
     let file = file.map_err(|error| Failure::config(format!("{}: {error}", path.display())))?;

@@ -229,10 +229,14 @@ fn description(answer: &MqttSessionAnswer) -> String {
         connection_lines(answer),
         format!("will topic: {will}\nopen packets: {outgoing} to the client, {incoming} from it"),
     ];
+
     if !answer.subscriptions.is_empty() {
         let mut table = Table::new(&["FILTER", "QOS"]);
-        for it in &answer.subscriptions {
-            table.row([excerpt(&it.filter, CELL_CHARS_MAX), it.qos.to_string()]);
+        for subscription in &answer.subscriptions {
+            table.row([
+                excerpt(&subscription.filter, CELL_CHARS_MAX),
+                subscription.qos.to_string(),
+            ]);
         }
         parts.push(table.text());
     }
@@ -240,13 +244,15 @@ fn description(answer: &MqttSessionAnswer) -> String {
     if shown < answer.session.subscription_count {
         parts.push(format!("only the first {shown} subscriptions are shown"));
     }
+
     if !answer.topics.is_empty() {
         let mut table = Table::new(&["TOPIC", "LAG"]);
-        for it in &answer.topics {
-            table.row([it.topic.clone(), or_unknown(it.lag)]);
+        for topic in &answer.topics {
+            table.row([topic.topic.clone(), or_unknown(topic.lag)]);
         }
         parts.push(table.text());
     }
+
     parts.join("\n\n")
 }
 

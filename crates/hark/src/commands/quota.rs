@@ -74,6 +74,7 @@ pub(crate) async fn run(command: QuotaCommand, mut context: Context) -> Outcome 
             return context.out.show_text(&usage, || usage_text(&usage));
         }
     }
+
     let request = Request::post(&["admin", "quotas"]).json(&change);
     let changed: UserQuotas = context.client.call(&request).await?;
     context
@@ -142,31 +143,38 @@ fn usage_text(usage: &QuotaUsageAnswer) -> String {
         "LARGEST USER",
         "HOLDS",
     ]);
-    for it in &usage.budgets {
+    for budget in &usage.budgets {
         let amount = |value: u64| {
-            if it.in_bytes {
+            if budget.in_bytes {
                 Size(value).to_string()
             } else {
                 value.to_string()
             }
         };
         budgets.row([
-            it.name.clone(),
-            amount(it.used),
-            amount(it.capacity),
-            yes_or_no(it.full).to_owned(),
-            or_dash(it.largest_user.as_ref()),
-            amount(it.largest_used),
+            budget.name.clone(),
+            amount(budget.used),
+            amount(budget.capacity),
+            yes_or_no(budget.full).to_owned(),
+            or_dash(budget.largest_user.as_ref()),
+            amount(budget.largest_used),
         ]);
     }
+
     let mut users = Table::new(&["USER", "QUOTA", "HOLDS", "LIMIT"]);
-    for it in &usage.users {
-        for (quota, held) in it.held.values() {
-            let limit = it.limits.values().find(|(name, _)| *name == quota);
+    for holder in &usage.users {
+        for (quota, held) in holder.held.values() {
+            let limit = holder.limits.values().find(|(name, _)| *name == quota);
             let limit = or_dash(limit.map(|(_, value)| value));
-            users.row([it.user.clone(), quota.to_owned(), held.to_string(), limit]);
+            users.row([
+                holder.user.clone(),
+                quota.to_owned(),
+                held.to_string(),
+                limit,
+            ]);
         }
     }
+
     format!("{}\n\n{}", budgets.text(), users.text())
 }
 

@@ -26,6 +26,7 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
         }
         Err(_) => context.client.call(&request).await?,
     };
+
     if context.out.format == Format::Json {
         context.out.json(&status)?;
     } else {
@@ -42,13 +43,14 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     for warning in &status.warnings {
         note(&format!("warning: {warning}"));
     }
-    // An edge node may be away, unless it names a reason why it cannot return by itself.
-    if status.cluster.has_majority || is_away(&status) && status.reason.is_none() {
-        Ok(())
-    } else {
+
+    // An edge node may be disconnected from the hubs, unless it reports a reason why it cannot reconnect by itself.
+    let is_healthy = status.cluster.has_majority || (is_away(&status) && status.reason.is_none());
+    if !is_healthy {
         // The explanation has already been printed.
-        Err(Failure::new(Exit::NoMajority, ""))
+        return Err(Failure::new(Exit::NoMajority, ""));
     }
+    Ok(())
 }
 
 fn table(status: &StatusAnswer) -> Table {
@@ -93,6 +95,7 @@ fn table(status: &StatusAnswer) -> Table {
         ("waiting polls", counters.polls_waiting.to_string()),
         ("in flight", Size(counters.bytes_in_flight).to_string()),
     ];
+
     let mut table = Table::new(&["NODE", &status.node]);
     cluster_rows(&status.cluster)
         .into_iter()
@@ -127,6 +130,7 @@ fn health(status: &StatusAnswer) -> String {
         }
         (None, None) => own.to_string(),
     };
+
     for clock in &status.clocks_off {
         let by = rough(Duration::from_millis(clock.ahead_ms.unsigned_abs()));
         let way = if clock.ahead_ms < 0 {
@@ -137,21 +141,29 @@ fn health(status: &StatusAnswer) -> String {
         let node = status.cluster.node_label(clock.node);
         text = format!("{text}; the clock of node {node} is {by} {way} the others");
     }
+
     if status.partitions_unavailable > 0 && !is_away(status) {
         let count = status.partitions_unavailable;
-        let of = status.partitions;
+        let total = status.partitions;
         let away = counted(count, "partition");
-        let away = format!("{away} of {of} cannot be read or written: {}", down(status));
+        let away = format!(
+            "{away} of {total} cannot be read or written: {}",
+            down(status)
+        );
         // Replace "ok" instead of appending to it: a row that starts with "ok" would hide the unavailable partitions.
         text = match text.as_str() {
             "ok" => away,
             _ => format!("{text}; {away}"),
         };
     }
-    match storage_failures(status).join("; ") {
-        storage_failures if storage_failures.is_empty() => text,
-        storage_failures if text == "ok" => format!("ok, but {storage_failures}"),
-        storage_failures => format!("{text}; {storage_failures}"),
+
+    let failures = storage_failures(status).join("; ");
+    if failures.is_empty() {
+        text
+    } else if text == "ok" {
+        format!("ok, but {failures}")
+    } else {
+        format!("{text}; {failures}")
     }
 }
 

@@ -284,6 +284,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
             stamp: (args.stamp == Some(StampArg::Publisher)).then_some(StampName::Publisher),
         },
     });
+
     let created = context.client.call(&request).await;
     let topic: TopicAnswer = created.map_err(|error| {
         let exists = error.code() == Some(ErrorCode::TopicExists);
@@ -294,6 +295,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
         }
         failure
     })?;
+
     context.out.show(&topic, || summary(&topic))
 }
 
@@ -313,7 +315,7 @@ impl CreateArgs {
     }
 }
 
-/// Warns of an unclear unit.
+/// Converts a retention to milliseconds, and warns if its unit is ambiguous.
 fn retention_ms(retention: Retention) -> u64 {
     retention.warn_if_unclear("retention");
     millis(retention.span.0)
@@ -359,9 +361,11 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
         cleanup: args.cleanup.map(|policy| Some(policy.name())),
         retention_policy: args.retention_policy.map(PolicyArg::name),
     };
+
     if args.dry_run {
         return deletion::show_preview(&args.name, &changes, context).await;
     }
+
     deletion::confirm_change(&args.name, &changes, args.yes, context).await?;
     if changes.partitions.is_some()
         && let Ok(before) = fetch(&args.name, context).await
@@ -370,6 +374,7 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     {
         note_key_order(&args.name);
     }
+
     let topic = if changes == ConfigRequest::default() {
         fetch(&args.name, context).await?
     } else {

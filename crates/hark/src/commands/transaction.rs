@@ -63,16 +63,18 @@ fn table(list: &TransactionsAnswer) -> Table {
             names.join(",")
         }
     };
-    for it in &list.transactions {
-        let topics = SortedSet::from_iter(it.partitions.iter().map(|it| it.topic.as_str()));
+
+    for transaction in &list.transactions {
+        let topics =
+            SortedSet::from_iter(transaction.partitions.iter().map(|it| it.topic.as_str()));
         table.row([
-            it.id.clone(),
-            it.state.clone(),
-            format!("{}s", it.age_ms / 1000),
-            format!("{}s", it.timeout_ms.div_ceil(1000)),
-            it.partitions.len().to_string(),
+            transaction.id.clone(),
+            transaction.state.clone(),
+            format!("{}s", transaction.age_ms / 1000),
+            format!("{}s", transaction.timeout_ms.div_ceil(1000)),
+            transaction.partitions.len().to_string(),
             listed(topics.into_iter().collect()),
-            listed(it.groups.iter().map(String::as_str).collect()),
+            listed(transaction.groups.iter().map(String::as_str).collect()),
         ]);
     }
     table

@@ -106,6 +106,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     } else {
         Vec::new()
     };
+
     let file = args.new.password_file.as_deref();
     let user = CreateUserRequest {
         password: (!args.no_password)
@@ -117,6 +118,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     let request = Request::post(&["admin", "users"]);
     let request = with_body(request, &user, user.password.is_some());
     let answer: UserAnswer = call(context, &request).await?;
+
     let kind = if answer.admin {
         "administrator"
     } else {
@@ -124,6 +126,7 @@ async fn add(args: AddArgs, context: &mut Context) -> Outcome {
     };
     let line = format!("added {kind} {}", answer.name);
     context.out.show_line(&answer, &line)?;
+
     notes.iter().for_each(|text| note(text));
     note_if(before.login == "off" && !answer.admin);
     if !answer.admin {

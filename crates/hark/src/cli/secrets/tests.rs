@@ -51,7 +51,7 @@ fn printed(command: &mut Command, words: &[&str], secret: &str) -> String {
     match command.try_get_matches_from_mut(&arguments) {
         Err(error) => refusal::redacted(&error, &arguments),
         Ok(matches) => {
-            let mut values = Values::default();
+            let mut values = ArgumentValues::default();
             values.add_matches(command, &matches);
             let failure = values.refuse_credentials().err();
             let message =

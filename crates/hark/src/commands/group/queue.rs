@@ -112,7 +112,7 @@ pub(super) async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
     show_settings(&request.harmless(), context).await
 }
 
-/// Without options, shows the settings. That needs only the right to describe the queue.
+/// Changes a queue's settings. Without options it only shows them, which needs only the right to describe the queue.
 pub(super) async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let change = QueueConfigRequest::from(args.settings);
     let request = if change == QueueConfigRequest::default() {
@@ -154,6 +154,7 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
             }
         })?;
         count += step.count;
+
         // Messages that fail again during the command do not raise the goal, or the command might never end.
         let goal = max.unwrap_or(u64::MAX).min(count + step.remaining);
         max = Some(goal);
@@ -161,10 +162,12 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
             break (step.remaining, count >= goal);
         }
     };
+
     show_count("redrove", &RedriveAnswer { count, remaining }, context)?;
     if is_complete {
         return Ok(());
     }
+
     let why = "the queue accepts no more messages now; run the command again when its workers have \
                finished some, or raise its --max-open";
     Err(Failure::new(Exit::Busy, why))
@@ -178,17 +181,20 @@ pub(super) async fn discard(name: &str, context: &mut Context) -> Outcome {
 /// Redrives or discards chosen messages. Both routes take the same body.
 pub(super) async fn dispose(
     name: &str,
-    (route, verb): (&str, &str),
+    route: &str,
+    verb: &str,
     mut messages: Vec<MessagePosition>,
     context: &mut Context,
 ) -> Outcome {
     messages.sort_by_key(|it| (it.partition, it.offset));
     messages.dedup();
     let chosen = messages.len() as u64;
+
     let messages = ChosenMessages(messages);
     let request = group_request(name, Request::post, &[route])?.json(&DiscardRequest { messages });
     let answer: RedriveAnswer = context.client.call(&request).await?;
     show_count(verb, &answer, context)?;
+
     match chosen.saturating_sub(answer.count) {
         0 => Ok(()),
         left => Err(Failure::refused(format!(

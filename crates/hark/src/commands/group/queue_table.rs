@@ -10,7 +10,7 @@ use terminal::units::Span;
 
 /// The number of characters that the table of messages shows of a reason.
 const REASON_CHARS: usize = 80;
-/// The same for a key or message.
+/// The number of characters that the table shows of a key or message.
 const CONTENT_CHARS: usize = 30;
 
 pub(super) fn list(queues: &[&GroupAnswer]) -> Table {
@@ -93,27 +93,30 @@ pub(super) fn messages(messages: &[QueueMessageAnswer<'_>]) -> Table {
         "MESSAGE",
         "REASON",
     ]);
-    for it in messages {
-        let record = it.record.as_ref();
+
+    for message in messages {
+        let record = message.record.as_ref();
         let content = |text: Option<&str>| excerpt(text.unwrap_or("-"), CONTENT_CHARS);
-        let state = match it.remaining_ms.map(Duration::from_millis) {
-            Some(time) => format!("{}, {} left", it.state, rough(time)),
-            None if it.in_failed_topic => format!("{}, moved", it.state),
-            None => it.state.to_string(),
+        let state = match message.remaining_ms.map(Duration::from_millis) {
+            Some(time) => format!("{}, {} left", message.state, rough(time)),
+            None if message.in_failed_topic => format!("{}, moved", message.state),
+            None => message.state.to_string(),
         };
-        // A reason is often the tail of an error output, whose last line says the most.
-        let reason = it.reason.as_deref().and_then(|it| it.lines().last());
+        // A reason is often the tail of a program's error output, whose last line is the most informative.
+        let reason = message.reason.as_deref().and_then(|it| it.lines().last());
+
         table.row([
-            it.partition.to_string(),
-            it.offset.to_string(),
+            message.partition.to_string(),
+            message.offset.to_string(),
             state,
-            it.attempts.to_string(),
-            or_none(&it.consumer).to_owned(),
+            message.attempts.to_string(),
+            or_none(&message.consumer).to_owned(),
             content(record.and_then(|it| it.key.as_deref())),
             content(record.and_then(|it| it.message.as_deref())),
             excerpt(reason.unwrap_or("-"), REASON_CHARS),
         ]);
     }
+
     table
 }
 

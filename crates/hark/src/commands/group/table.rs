@@ -37,7 +37,8 @@ pub(super) fn preview(topic: &str, now: &GroupAnswer, after: &GroupAnswer) -> Ta
     table
 }
 
-/// Compares the lags, because offsets may jump. The two descriptions may have seen different ends.
+/// Formats the number of messages between two positions. It is derived from the lags, because offsets may have gaps. Each
+/// lag is subtracted from its own end offset, because the end may have moved between the two descriptions.
 fn messages_between(from: Option<&GroupCommitAnswer>, to: &GroupCommitAnswer) -> String {
     let read = |it: &GroupCommitAnswer| Some(it.end?.saturating_sub(it.lag?));
     match from.and_then(read).zip(read(to)) {

@@ -67,6 +67,7 @@ pub(super) async fn delete_sessions(
             "no condition selects the sessions; give at least one of --prefix, --state, --of-user, --node and --offline-for",
         ));
     }
+
     if !yes {
         let (all, online) = count_sessions(conditions, context).await?;
         let all = counted(all, "session");
@@ -74,38 +75,43 @@ pub(super) async fn delete_sessions(
             "{all} ({online} online) with their subscriptions and waiting messages"
         ))?;
     }
+
     let mut total = MqttSessionsDeletedAnswer::default();
     loop {
-        let request = Request::post(&["admin", "mqtt", "sessions", "delete-matching"]);
-        let request = request.json(&conditions.query(total.next, PAGE_MAX));
+        let request = Request::post(&["admin", "mqtt", "sessions", "delete-matching"])
+            .json(&conditions.query(total.next, PAGE_MAX));
         let page = context.client.call(&request).await;
         let page: MqttSessionsDeletedAnswer = page.inspect_err(|_| note_progress(total.deleted))?;
+
         total.deleted += page.deleted;
         total.unconfirmed += page.unconfirmed;
         for outage in page.unavailable {
-            if total
+            let is_new = total
                 .unavailable
                 .iter()
-                .all(|it| it.partition != outage.partition)
-            {
+                .all(|it| it.partition != outage.partition);
+            if is_new {
                 total.unavailable.push(outage);
             }
         }
+
         total.next = page.next;
         if total.next.is_none() {
             break;
         }
     }
+
     if total.unconfirmed > 0 {
-        let some = counted(total.unconfirmed, "session");
+        let sessions = counted(total.unconfirmed, "session");
         note(&format!(
-            "hark: {some} may reappear, because a node that may have the connection or a copy did not respond"
+            "hark: {sessions} may reappear, because a node that may have the connection or a copy did not respond"
         ));
     }
     context.out.show_line(
         &total,
         &format!("deleted {}", counted(total.deleted, "session")),
     )?;
+
     let outage = total.unavailable.first();
     outage.map_or(Ok(()), |it| Err(incomplete(&it.reason)))
 }
@@ -118,6 +124,7 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
             escaped(&filter)
         ))?;
     }
+
     let mut total = MqttRetainedDeletedAnswer::default();
     loop {
         let request =
@@ -128,22 +135,26 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
             });
         let page = context.client.call(&request).await;
         let page: MqttRetainedDeletedAnswer = page.inspect_err(|_| note_progress(total.deleted))?;
+
         total.deleted += page.deleted;
         for topic in page.unavailable {
             if !total.unavailable.contains(&topic) {
                 total.unavailable.push(topic);
             }
         }
+
         total.next = page.next;
         if total.next.is_none() {
             break;
         }
     }
+
     if !has_wildcard && total == MqttRetainedDeletedAnswer::default() {
         return Err(Failure::not_found(
             "this MQTT name has no retained message; list them with `hark mqtt retained`",
         ));
     }
+
     context.out.show_line(
         &total,
         &format!("deleted {}", counted(total.deleted, "retained message")),

@@ -116,6 +116,7 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
         Some(_) => None,
         None => Some(NodeId(cluster.free_id.ok_or_else(full)?)),
     };
+
     let all_here = cluster.nodes.iter().all(|node| is_loopback(&node.peer));
     let is_local = all_here && args.host.as_deref().is_none_or(is_loopback);
     let authority = template.authority.as_deref();
@@ -128,10 +129,12 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
         let dir = option("dir", &dir.to_string_lossy());
         format!("hark init{dir} {whom} --if-missing")
     });
+
     let name = id.map_or(CertHolder::Any, CertHolder::Node).dir_name();
     let made = dir.join(&name);
     let cluster_dir = if is_local { &made } else { Path::new(&name) };
     let cluster_dir = init.is_some().then_some(cluster_dir);
+
     Ok(Plan {
         id: id.map(|id| id.0),
         changed: false,
@@ -204,6 +207,7 @@ impl Plan {
         };
         let mut text = format!("{who}Nothing has changed yet: the node joins when it starts.\n");
         text.extend(self.first.map(|first| format!("\n{first}\n")));
+
         if let Some(init) = &self.init {
             text += if self.needs_authority {
                 "\nCreate its certificate on the machine that has the cluster's ca.key, and pass that directory as --dir:"
@@ -212,6 +216,7 @@ impl Plan {
             };
             text += &format!("\n  {init}\n");
         }
+
         text += &match &self.copy {
             Some(dir) => format!(
                 "\nCopy {} to the new machine, and start the node beside it:",
@@ -220,11 +225,13 @@ impl Plan {
             None => "\nStart it with:".to_owned(),
         };
         text += &format!("\n  {}\n", self.serve);
+
         // Earlier releases report no shared settings.
         let tls = self.tls.filter(|_| !self.serve.contains(" --tls-cert"));
         text.extend(
             tls.map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),
         );
+
         text.extend(self.notes.iter().map(|note| format!("{note}\n")));
         text + "\nReplicas move to the new node automatically."
     }

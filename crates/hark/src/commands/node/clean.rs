@@ -76,6 +76,7 @@ pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Out
     let data = std::path::absolute(&data).unwrap_or(data);
     let shown = data.display();
     let doing = || format!("clean {}", data.display());
+
     // An unreadable directory must not be reported as empty.
     unless_missing(fs::read_dir(&data).map(drop)).while_doing(doing())?;
     let has_data = is_data_directory(&data);
@@ -85,10 +86,12 @@ pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Out
         );
         return Err(Failure::usage(why));
     }
+
     if has_data {
         let _lock = lock_directory(&data)?;
         delete(&data).while_doing(doing())?;
     }
+
     let answer = json!({ "data": shown.to_string(), "deleted": has_data });
     let invitation = data.join(serve::invitation::FOLDER);
     Out::new(format)?.show_text(&answer, || {

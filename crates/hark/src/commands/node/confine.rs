@@ -46,7 +46,7 @@ pub(super) async fn run(args: ConfineArgs, mut context: Context) -> Outcome {
     let cluster: ClusterAnswer = context.client.call(&request).await?;
     context.out.show(&cluster, || nodes_table(&cluster))?;
 
-    // The change is done, so a list that cannot be read only costs its warnings.
+    // The change has succeeded. If the users or topics cannot be listed, only the warnings are skipped.
     if !users.is_empty()
         && let Ok(stored) = user::users(&context).await
     {

@@ -73,7 +73,7 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     settings::check(&invitee, &status)?;
     let mut must_open = lone_node::must_open(&status, &invitee, advertise.as_ref())?;
     let issuer = Issuer::of_cluster(args.dir.as_deref(), &status)?;
-    // Another command may have had its turn in between.
+    // Fetch the status again: another command may have changed the cluster while this one waited for the issuer's lock.
     let mut status = hub_status(&context.client).await?;
     must_open = must_open && lone_node::must_open(&status, &invitee, advertise.as_ref())?;
     let id = issuer.choose_id(&invitee, Some(&status.cluster))?;
@@ -100,7 +100,7 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
         "notes": notes,
     });
     let is_member = status.cluster.node(id.0).is_some();
-    let text = text((id, is_member), &invitee, &file, &peers, &notes);
+    let text = text(id, is_member, &invitee, &file, &peers, &notes);
     context.out.show_text(&answer, || text)
 }
 
@@ -142,7 +142,7 @@ async fn hub_status(client: &Client) -> Outcome<StatusAnswer> {
     }
 }
 
-/// Fails early, before an id is reserved.
+/// Checks the path of `--to`, so that the command fails before it reserves an id.
 fn check_target(file: &Path) -> Outcome {
     let is_missing = |dir: &Path| !dir.as_os_str().is_empty() && !dir.is_dir();
     let why = match file.parent() {
@@ -156,7 +156,8 @@ fn check_target(file: &Path) -> Outcome {
     )))
 }
 
-/// Fails unless the file is missing, or is an earlier invitation of the same node whose key the new one will have.
+/// Fails if writing `file` could lose data. It may be replaced only if it is an earlier invitation of the same node, and
+/// the new invitation will keep its encryption key.
 fn check_replaceable(file: &Path, id: NodeId, issuer: &Issuer) -> Outcome {
     let kept_key = issuer.recorded_key(id)?;
     let why = match Invitation::read(file).ok().filter(|it| it.id == id.0) {
@@ -173,7 +174,8 @@ fn check_replaceable(file: &Path, id: NodeId, issuer: &Issuer) -> Outcome {
 }
 
 fn text(
-    (id, is_member): (NodeId, bool),
+    id: NodeId,
+    is_member: bool,
     invitee: &Invitee,
     file: &Path,
     peers: &[PeerAddress],
@@ -192,6 +194,7 @@ fn text(
     } else {
         "Copy it to the new machine"
     };
+
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let mut text = format!(
         "Wrote {}, with the secret keys of {role} {id}. {step}, and run there:\n  \

@@ -19,7 +19,7 @@ use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
 use user_input::settings::Settings;
 
-use self::show::{Action, RecoverAnswer};
+use self::show::{RecoverAnswer, RecoveryAction};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
@@ -60,35 +60,41 @@ async fn act(
     let store = SqliteStore::open(&SqliteStore::path_in(data));
     let store = Arc::new(store.map_err(|error| refused(error.into()))?);
     let survivor = StoppedNode::read(store).await.map_err(refused)?;
+
     let action = match rejoin {
-        None => Action::Recover,
-        Some(cluster) if survivor.is_stranded_from(cluster) => Action::JoinRestored(cluster),
-        Some(cluster) => Action::Rejoin(cluster),
+        None => RecoveryAction::Recover,
+        Some(cluster) if survivor.is_stranded_from(cluster) => {
+            RecoveryAction::JoinRestored(cluster)
+        }
+        Some(cluster) => RecoveryAction::Rejoin(cluster),
     };
     let checked = match action {
-        Action::Recover => survivor.check(),
-        Action::JoinRestored(_) => Ok(()),
-        Action::Rejoin(cluster) => survivor.check_rejoin(cluster),
+        RecoveryAction::Recover => survivor.check(),
+        RecoveryAction::JoinRestored(_) => Ok(()),
+        RecoveryAction::Rejoin(cluster) => survivor.check_rejoin(cluster),
     };
     checked.map_err(refused)?;
+
     let mut answer = RecoverAnswer::of(data, &survivor);
     if out.format == Format::Table {
         out.line(&answer.text(action))?;
         out.flush()?;
     }
-    if action == Action::Recover {
+
+    if action == RecoveryAction::Recover {
         living::check(&survivor, &settings.access.resolve()?).await?;
     }
+
     if is_confirmed {
         let cluster = match action {
-            Action::Recover => survivor.recover(random()).await,
-            Action::Rejoin(cluster) => {
+            RecoveryAction::Recover => survivor.recover(random()).await,
+            RecoveryAction::Rejoin(cluster) => {
                 if survivor.catalog().is_edge(survivor.member().raft_id.node()) {
                     node::former::mark_rejoined(data).while_doing("mark the data directory")?;
                 }
                 survivor.rejoin(cluster).await.map(|()| cluster)
             }
-            Action::JoinRestored(cluster) => {
+            RecoveryAction::JoinRestored(cluster) => {
                 let former = survivor.member().cluster;
                 // Closes the database.
                 drop(survivor);
@@ -98,6 +104,7 @@ async fn act(
         };
         answer.becomes = Some(cluster.map_err(refused)?.to_string());
     }
+
     out.show_text(&answer, || answer.next_steps(action))
 }
 

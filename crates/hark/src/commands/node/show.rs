@@ -50,6 +50,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         "PEER",
         "RACK",
     ];
+
     if has_names {
         header.insert(1, "NAME");
     }
@@ -61,6 +62,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     if has_confined {
         header.extend(["TOPICS", "USERS"]);
     }
+
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = if node.id == cluster.id {
@@ -83,6 +85,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
             or_dash(node.edge.is_none().then_some(&node.peer)),
             or_dash(node.rack.as_ref()),
         ];
+
         if has_names {
             row.insert(1, or_dash(node.name.as_ref()));
         }
@@ -94,6 +97,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         }
         table.row(row);
     }
+
     add_awaited(&mut table, &header, cluster);
     table
 }

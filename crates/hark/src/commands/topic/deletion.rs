@@ -1,4 +1,4 @@
-//! The commands and changes that delete messages. Each says so first.
+//! The commands and configuration changes that delete messages. Each of them warns the user first.
 
 use clap::Args;
 use hark_client::Request;
@@ -65,7 +65,7 @@ pub(super) async fn show_preview(
     Ok(())
 }
 
-/// Warns of a change that deletes messages, and asks at a terminal. A script continues.
+/// Warns of a change that deletes messages. At a terminal it also asks for confirmation; in a script it continues.
 pub(super) async fn confirm_change(
     name: &TopicName,
     changes: &ConfigRequest,

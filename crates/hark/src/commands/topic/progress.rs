@@ -89,10 +89,12 @@ fn switch_lines(switch: &SwitchAnswer, progress: &ProgressAnswer) -> Vec<String>
         "the change {change} at {} is {state}",
         rfc3339(switch.time)
     )];
+
     for node in switch.nodes.iter().filter(|node| node.state != "switched") {
         let label = progress.node_names.label(node.node);
         lines.push(format!("  node {label}: {}", escaped(&node.state)));
     }
+
     for group in &switch.groups {
         let name = escaped(&group.name);
         let remaining = or_unknown(group.remaining);
@@ -109,5 +111,6 @@ fn switch_lines(switch: &SwitchAnswer, progress: &ProgressAnswer) -> Vec<String>
     if switch.groups_incomplete {
         lines.push("  groups may be missing, because a coordinator did not respond".to_owned());
     }
+
     lines
 }

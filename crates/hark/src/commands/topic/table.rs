@@ -26,6 +26,7 @@ pub(super) fn list(answer: &TopicsAnswer) -> Table {
         "ISR",
         "BEHIND",
     ]);
+
     for topic in &answer.topics {
         let more = incomplete(&topic.unavailable);
         let (in_sync, behind) = replicas_by_state(topic);
@@ -111,6 +112,7 @@ fn logs(topic: &TopicAnswer) -> Table {
         "SIZE",
     ];
     let mut table = Table::new(&header);
+
     for log in &topic.partitions {
         table.row([
             log.partition.to_string(),
@@ -141,6 +143,7 @@ fn partitions(topic: &TopicAnswer) -> Table {
         "EPOCH",
         "LEADER HTTP",
     ]);
+
     for partition in &topic.partitions {
         let bounds = partition.start.zip(partition.end);
         // Earlier releases do not report a record count.
@@ -205,6 +208,7 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
         ModeName::Leader => "partitions",
         ModeName::Gossip => "logs",
     };
+
     let rows = [
         ("id", topic.id.clone()),
         ("mode", mode(topic.mode).to_owned()),
@@ -232,10 +236,12 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
             setting(own.max_message_bytes, effective.max_message_bytes, size),
         ),
     ];
+
     let mut table = Table::new(&["TOPIC", &topic.name]);
     let is_shown = |name: &str| name != "min-isr" || topic.mode == ModeName::Leader;
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));
     rows.for_each(|(name, value)| table.row([name, &value]));
+
     if effective.stamp.is_some() {
         table.row(["stamp", "publisher"]);
     }

@@ -1,4 +1,4 @@
-//! The settings that a new node takes over from the cluster, and what the operator must provide for them.
+//! The settings that a new node copies from the cluster, and the files and options that the operator must provide for them.
 
 use http_api::ClusterAnswer;
 use terminal::advice::option;
@@ -28,7 +28,7 @@ impl SharedSettings {
         settings.find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// Returns the instructions for all that the command cannot contain.
+    /// Returns instructions about the files and options that the printed command cannot include.
     pub(super) fn notes(
         &self,
         args: &AddArgs,
@@ -44,6 +44,7 @@ impl SharedSettings {
         if !is_local && self.value("tls-cert").is_some() {
             notes.push("The certificate of --tls-cert must be valid for the new host.".to_owned());
         }
+
         let nodes = || cluster.nodes.iter();
         let fixed = [
             (
@@ -61,6 +62,7 @@ impl SharedSettings {
         ];
         let fixed = fixed.into_iter().filter(|(applies, _)| *applies);
         notes.extend(fixed.map(|(_, note)| note.to_owned()));
+
         notes
     }
 }

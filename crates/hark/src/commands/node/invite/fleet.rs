@@ -24,26 +24,30 @@ pub(crate) fn issue(request: &InvitationRequest, settings: &Settings) -> Outcome
     }
     let status = status.as_ref();
     let issuer = issuer(request, status)?;
+
     let mut notes = Vec::new();
     let mut invite = |node: &NewNode| {
         let invitee = invitee(node, &issuer, status);
         let id = issuer.choose_id(&invitee, status.map(|it| &it.cluster))?;
+
         let mut peers = request.hubs.clone();
         if let Some(status) = status {
             settings::check(&invitee, status)?;
             let members = settings::hubs(&status.cluster, id).into_iter();
             peers.extend(members.filter(|it| !request.hubs.contains(it)));
         }
-        let (invitation, own) = issuer.invite(id, &invitee, &peers, status)?;
-        notes.extend(own);
+
+        let (invitation, node_notes) = issuer.invite(id, &invitee, &peers, status)?;
+        notes.extend(node_notes);
         Ok(invitation)
     };
     let invitations = request.nodes.iter().map(&mut invite).collect();
+
     notes.sort();
     notes.dedup();
-    notes
-        .iter()
-        .for_each(|it| note(&format!("hark: for each new node: {it}")));
+    for text in &notes {
+        note(&format!("hark: for each new node: {text}"));
+    }
     invitations
 }
 
@@ -55,14 +59,14 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
             hosts: hosts.filter(PeerAddress::is_loopback).collect(),
             ..Invitee::default()
         };
-        return if lone_node::must_open(status, &invitee, None)? {
-            Err(Failure::refused(
+        if lone_node::must_open(status, &invitee, None)? {
+            return Err(Failure::refused(
                 "the first node has run alone, and has no certificates; invite one node with `hark node invite` first",
-            ))
-        } else {
-            Issuer::of_cluster(dir, status)
-        };
+            ));
+        }
+        return Issuer::of_cluster(dir, status);
     }
+
     let dir = dir.unwrap_or_else(|| AUTHORITY_DIR.as_ref());
     if request.has_members && !has_authority(dir) {
         return Err(Failure::not_found(format!(
@@ -71,6 +75,7 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
             dir.display()
         )));
     }
+
     if request.has_members {
         note(
             "hark: the new nodes get no settings of the others; to copy those of a hub, name it with --server",
@@ -79,7 +84,7 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
     Issuer::open(dir)
 }
 
-/// A machine keeps the id of its earlier invitation, or of the member with its name.
+/// Builds the invitee for a machine. It keeps the id of its earlier invitation, or of the member that has its name.
 fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> Invitee {
     let cluster = status.map(|it| &it.cluster);
     let mut members = cluster.into_iter().flat_map(|it| &it.nodes);

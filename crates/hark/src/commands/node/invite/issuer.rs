@@ -1,7 +1,7 @@
 //! Issues invitations with the cluster's certificate authority.
 //!
-//! The authority's directory keeps a copy of each. The copies reserve their ids until the nodes join, and preserve the
-//! keys for encryption at rest.
+//! The authority's directory keeps a copy of each invitation. These copies reserve their node ids until the nodes join, and
+//! preserve the keys for encryption at rest.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -26,7 +26,7 @@ pub(crate) const AUTHORITY_DIR: &str = "hark-cluster";
 pub(super) struct Invitee {
     pub id: Option<NodeId>,
     pub name: Option<String>,
-    /// Other nodes use the first one.
+    /// The node's host names or addresses. Other nodes connect to the first one.
     pub hosts: Vec<PeerAddress>,
     pub is_edge: bool,
     pub rack: Option<String>,
@@ -36,7 +36,7 @@ pub(super) struct Invitee {
 pub(super) struct Issuer {
     pub dir: PathBuf,
     authority: Authority,
-    /// Makes concurrent commands take turns, so that each finds the ids of the others.
+    /// The lock that serializes concurrent commands, so that each one sees the ids that the others have reserved.
     _lock: File,
 }
 
@@ -61,7 +61,7 @@ impl Issuer {
         Self::open(&found)
     }
 
-    /// Creates the authority if it is missing.
+    /// Opens the authority in `dir`, and creates it if it is missing.
     pub(super) fn open(dir: &Path) -> Outcome<Self> {
         let shown = dir.display();
         let lock = lock(dir).while_doing(format_args!("lock {shown}"))?;
@@ -81,7 +81,8 @@ impl Issuer {
         })
     }
 
-    /// Returns the invitee's id, that of a pending invitation with its name, or else the lowest that no node has or was given.
+    /// Chooses the node id: the one that the invitee asks for, or else that of a pending invitation with the same name, or else
+    /// the lowest id that no node or invitation has.
     pub(super) fn choose_id(
         &self,
         invitee: &Invitee,
@@ -94,6 +95,7 @@ impl Issuer {
                 Failure::refused("the cluster has no free id left; invite a node again with --id")
             });
         };
+
         let is_removed = |it: &ClusterAnswer| it.free_id.is_none_or(|free| id.0 < free);
         let is_confined = |it: &ClusterAnswer| it.confinements.iter().any(|it| it.node == id.0);
         let why = match cluster.map(|it| (it, it.node(id.0))) {
@@ -103,10 +105,10 @@ impl Issuer {
             Some((_, Some(node))) if node.edge.is_none() && invitee.is_edge => {
                 "is a hub; leave out --edge, or first restart it with --edge"
             }
-            Some((it, None)) if is_confined(it) && !invitee.is_edge => {
+            Some((cluster, None)) if is_confined(cluster) && !invitee.is_edge => {
                 "is confined, and so reserved for an edge node; add --edge"
             }
-            Some((it, None)) if !is_confined(it) && is_removed(it) => {
+            Some((cluster, None)) if !is_confined(cluster) && is_removed(cluster) => {
                 "was removed, and its id is never used again; leave out --id"
             }
             _ => return Ok(id),
@@ -133,7 +135,7 @@ impl Issuer {
             .max()
     }
 
-    /// Issues and records an invitation. Also returns what its user should know. `status` is `None` for a new cluster.
+    /// Issues and records an invitation. Also returns notes for the operator. `status` is `None` for a new cluster.
     pub(super) fn invite(
         &self,
         id: NodeId,
@@ -148,6 +150,7 @@ impl Issuer {
             CertHolder::Node(id)
         };
         let mut invitation = self.certify(holder, id, settings.serve, status)?;
+
         if settings.has_tls {
             let hosts = invitee.hosts.iter().map(|it| it.host().to_owned());
             let server = ClientPortHolder::Server(hosts.collect());
@@ -156,6 +159,7 @@ impl Issuer {
         }
         let client_ca = settings.client_ca;
         (invitation.files).extend(client_ca.map(|it| ("client-ca.crt".to_owned(), it)));
+
         invitation.storage_key = self.recorded_key(id)?;
         if settings.encrypts && invitation.storage_key.is_none() {
             let key = ClusterKey::generate().while_doing("generate a key")?;
@@ -168,6 +172,7 @@ impl Issuer {
                  storage-key into this one before you replace it."
             ));
         }
+
         let record = self.dir.join(file_name(id));
         files::durable::replace(&record, invitation.text().as_bytes(), 0o600)
             .while_doing(format_args!("write {}", record.display()))?;
@@ -225,7 +230,8 @@ pub(super) fn file_name(id: NodeId) -> String {
 /// directory, the node's cluster directory and its parent.
 pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Option<PathBuf> {
     let own = Path::new(status.cluster_dir.as_deref()?);
-    // Release 0.3.0 reports none. If such a node runs on another machine, any authority is accepted.
+    // Release 0.3.0 does not report its authority's fingerprint. If such a node runs on another machine, its files cannot be
+    // read either, and any authority is accepted.
     let trusted = status.cluster_authority.clone();
     let trusted = trusted.or_else(|| pki::fingerprint(own).ok());
     let places = match dir {

@@ -1,4 +1,4 @@
-//! Opens a node that has run alone to other machines, by giving it an invitation of its own.
+//! Makes a standalone node reachable from other machines, by giving it an invitation of its own.
 //!
 //! The node finds that file in its data directory, and restarts with it; see `serve::invitation`.
 
@@ -28,8 +28,8 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns true if the responding node needs certificates or another address before the invitee can reach it. Fails if it
-/// cannot get them here.
+/// Returns true if the responding node needs certificates or another address before the invitee can reach it. Fails if this
+/// command cannot provide them, for example because it runs on another machine.
 pub(super) fn must_open(
     status: &StatusAnswer,
     invitee: &Invitee,
@@ -44,9 +44,11 @@ pub(super) fn must_open(
             "--advertise is a loopback address, which other machines cannot reach; name this machine's address on the network",
         ));
     }
+
     let is_known = |host| (status.cluster.nodes.iter()).any(|it| has_host(&it.peer, host));
     let is_new_address = advertise.is_some_and(|it| !is_known(it));
-    if is_reached && status.cluster_dir.is_some() && !(is_new_address && can_reopen(status)) {
+    let is_open = is_reached && status.cluster_dir.is_some();
+    if is_open && !(is_new_address && can_reopen(status)) {
         if is_new_address {
             note(
                 "hark: warning: --advertise is ignored, because the cluster has its addresses; --host names the new node",
@@ -54,6 +56,7 @@ pub(super) fn must_open(
         }
         return Ok(false);
     }
+
     let why = match status.data_dir.as_deref().map(Path::new) {
         _ if status.cluster.nodes.len() > 1 => {
             "the nodes of this cluster can be reached only from their own machine; `hark node add --host HOST` shows how \
@@ -76,7 +79,7 @@ fn can_reopen(status: &StatusAnswer) -> bool {
     is_invited && status.cluster.nodes.len() == 1
 }
 
-/// Returns the node's status after its restart.
+/// Writes an invitation into the standalone node's data directory, and returns the node's status after it has restarted.
 pub(super) async fn open(
     client: &Client,
     status: &StatusAnswer,
@@ -88,6 +91,7 @@ pub(super) async fn open(
     if can_reopen(status) {
         note("hark: warning: earlier invitations have the old address; issue them again with --id");
     }
+
     let host = advertise.map(|it| it.host().to_owned());
     if let Some(host) = host
         .as_deref()
@@ -97,17 +101,21 @@ pub(super) async fn open(
             "hark: warning: {host} is no address of this machine; unless it leads here, repeat this with another --advertise"
         ));
     }
-    // Without one, the node finds its address.
+
+    // Without an advertised host, the node detects its own address.
     let host = host.or_else(|| own_host(status, invitee));
     let serve = Table::from_iter(host.map(|it| ("advertise".to_owned(), it.into())));
     let invitation = issuer.certify(CertHolder::Node(id), id, serve, Some(status))?;
+
     let data = Path::new(status.data_dir.as_deref().unwrap_or_default());
     deliver(data, &invitation.text()).while_doing(format_args!("write to {}", data.display()))?;
     await_acceptance(data).await?;
+
     let restarted = timeout(RESTART_TIMEOUT, await_restart(client, status.started)).await;
     let status = restarted.map_err(|_| {
         Failure::timeout("the first node has not come back with its certificates; read its log, and then run this again")
     })?;
+
     let peer = status.cluster.node(id.0).map_or("", |it| &it.peer);
     note(&format!(
         "hark: node {id} has restarted with certificates. Other nodes must reach it at {peer}, TCP and UDP. If that is wrong, \

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 
 use super::issuer::Invitee;
 
-/// The shared settings that describe the hubs' network, in which an edge node is not.
+/// The shared settings that describe the hubs' network. They do not apply to an edge node, which is outside that network.
 const HUBS_ONLY: [&str; 3] = ["discovery", "proxy-protocol", "trusted-proxy"];
 const CLIENT_CA_BYTES_MAX: usize = 256 << 10;
 
@@ -25,7 +25,7 @@ pub(super) struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// `status` is that of a hub, or `None` for a new cluster.
+    /// Derives the settings of node `id`. `status` is that of a hub, or `None` for a new cluster.
     pub(super) fn new(
         id: NodeId,
         invitee: &Invitee,
@@ -40,9 +40,10 @@ impl NodeSettings {
             }
             settings.serve_clients_like(status);
             let mut nodes = status.cluster.nodes.iter();
-            // A member's directory is encrypted or not for good.
+            // Encryption cannot be turned on or off for the data directory of an existing member.
             settings.encrypts = member.is_none() && nodes.any(|it| it.encrypted == Some(true));
         }
+
         let name = invitee.name.as_ref().or_else(|| member?.name.as_ref());
         let rack = invitee.rack.as_ref().or_else(|| member?.rack.as_ref());
         let mut hosts = invitee.hosts.iter().map(PeerAddress::host);
@@ -55,6 +56,7 @@ impl NodeSettings {
             value.into_iter().for_each(|it| settings.add(key, it));
         }
         hosts.for_each(|host| settings.add("allow-host", host));
+
         for peer in peers {
             settings.add("peers", peer.to_string());
         }
@@ -69,6 +71,7 @@ impl NodeSettings {
         let Some((key, value)) = shared.split_once('=') else {
             return self.add(shared, true);
         };
+
         match key {
             _ if is_edge && HUBS_ONLY.contains(&key) => {}
             // No node gets the private keys of another.
@@ -98,7 +101,7 @@ impl NodeSettings {
         }
     }
 
-    /// Opens each client port to the network only if the hub's is.
+    /// Copies the hub's client ports. Each one listens on the network only if the hub's port does.
     fn serve_clients_like(&mut self, hub: &StatusAnswer) {
         let http = hub.cluster.node(hub.cluster.id).map(|it| it.http.parse());
         let http: Option<PeerAddress> = http.and_then(Result::ok);
@@ -135,7 +138,8 @@ impl NodeSettings {
     }
 }
 
-/// Fails if the hub could not reach the invitee, or if that could not serve clients as the hub does.
+/// Checks that the invitee can join. Fails, for example, if the hub could not reach it, or if it could not serve clients
+/// over TLS as the hub does.
 pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
     let own = hub.cluster.node(hub.cluster.id);
     let is_on_network = own.is_some_and(|it| {
@@ -143,14 +147,14 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
             .parse()
             .is_ok_and(|it: PeerAddress| !it.is_loopback())
     });
-    if is_on_network
-        && !invitee.is_edge
-        && invitee.hosts.first().is_some_and(PeerAddress::is_loopback)
-    {
+    let has_loopback_host = invitee.hosts.first().is_some_and(PeerAddress::is_loopback);
+    let is_unreachable = is_on_network && !invitee.is_edge && has_loopback_host;
+    if is_unreachable {
         return Err(Failure::usage(
             "--host begins with a loopback address, which the other machines cannot reach; name the new machine's address first",
         ));
     }
+
     let mut nodes = hub.cluster.nodes.iter();
     let outdated = nodes.find(|it| it.edge.is_none() && it.version.as_deref() == Some("0.3.0"));
     if let Some(outdated) = outdated.filter(|_| invitee.is_edge) {
@@ -159,12 +163,14 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
             outdated.id
         )));
     }
+
     let has_tls = hub.tls.as_deref().is_some_and(|it| it != "off");
     if has_tls && invitee.hosts.is_empty() {
         return Err(Failure::usage(
             "this cluster serves clients over TLS, so the node needs a certificate for its hosts; name them with --host",
         ));
     }
+
     let Some(name) = invitee.name.as_deref() else {
         return Ok(());
     };
@@ -179,7 +185,7 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
     }
 }
 
-/// Returns advice on what the options of `hark node invite` lack.
+/// Returns advice on options of `hark node invite` that are probably missing or wrong.
 pub(super) fn advice(id: NodeId, invitee: &Invitee, cluster: &ClusterAnswer) -> Vec<String> {
     let mut advice = Vec::new();
     if invitee.is_edge || cluster.node(id.0).is_some() {
@@ -207,14 +213,14 @@ pub(super) fn has_host(peer: &str, host: &PeerAddress) -> bool {
         .is_ok_and(|it: PeerAddress| it.host() == host.host())
 }
 
-/// Returns the peer addresses of all hubs other than `id`, or the own one of the only hub.
+/// Returns the peer addresses of all hubs other than `id`. If `id` is the only hub, returns its own address.
 pub(super) fn hubs(cluster: &ClusterAnswer, id: NodeId) -> Vec<PeerAddress> {
     let hubs = || cluster.nodes.iter().filter(|it| it.edge.is_none());
     let others = hubs().filter(|it| it.id != id.0 || hubs().count() == 1);
     others.filter_map(|it| it.peer.parse().ok()).collect()
 }
 
-/// Returns only the certificates of a PEM file. The server has named the file, which may hold anything.
+/// Returns only the certificates of a PEM file. The path comes from the server, so the file may contain anything.
 fn certificates(path: &Path) -> Option<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";

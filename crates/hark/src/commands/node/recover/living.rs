@@ -12,7 +12,7 @@ use terminal::output;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-enum State {
+enum ProbeResult {
     /// Unreachable, or a member of another cluster.
     Absent,
     Running,
@@ -28,16 +28,19 @@ enum State {
 pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
     let member = survivor.member();
     let cluster = member.cluster.to_string();
-    let others = survivor.catalog().hubs();
-    let others = others.filter(|node| node.id != member.raft_id.node());
+    let others = survivor
+        .catalog()
+        .hubs()
+        .filter(|node| node.id != member.raft_id.node());
+
     for (node, state) in join_all(others.map(|node| probe(node, &cluster, access))).await {
         let there = &node.addresses.http;
         let proof = match state {
-            State::Absent => continue,
-            State::Controller => Some("is the controller"),
-            State::Ready => Some("is ready"),
-            State::Running => None,
-            State::Closed => {
+            ProbeResult::Absent => continue,
+            ProbeResult::Controller => Some("is the controller"),
+            ProbeResult::Ready => Some("is ready"),
+            ProbeResult::Running => None,
+            ProbeResult::Closed => {
                 let why = format!(
                     "node {} at {there} is still running, and checking it for a majority requires TLS: stop it, or \
                      give --ca FILE",
@@ -46,6 +49,7 @@ pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
                 return Err(Failure::refused(why));
             }
         };
+
         if let Some(proof) = proof {
             let why = format!(
                 "node {} at {there} {proof}: a majority of the voters is alive, and the cluster \
@@ -54,36 +58,40 @@ pub(super) async fn check(survivor: &StoppedNode, access: &Access) -> Outcome {
             );
             return Err(Failure::refused(why));
         }
+
         output::note(&format!(
             "node {} at {there} still runs; stop it before the recovery",
             node.id
         ));
     }
+
     Ok(())
 }
 
-async fn probe<'a>(node: &'a Node, cluster: &str, access: &Access) -> (&'a Node, State) {
+async fn probe<'a>(node: &'a Node, cluster: &str, access: &Access) -> (&'a Node, ProbeResult) {
     let Ok(client) = Client::with_access(&node.addresses.http.as_str().into(), access.clone())
     else {
-        return (node, State::Absent);
+        return (node, ProbeResult::Absent);
     };
     let state = tokio::time::timeout(PROBE_TIMEOUT, state(&client, cluster)).await;
-    (node, state.unwrap_or(State::Absent))
+    (node, state.unwrap_or(ProbeResult::Absent))
 }
 
-async fn state(client: &Client, cluster: &str) -> State {
+async fn state(client: &Client, cluster: &str) -> ProbeResult {
     match client.ask::<StatusAnswer>(&Request::get(&["status"])).await {
         Ok(StatusAnswer { cluster: it, .. }) if it.cluster.as_deref() != Some(cluster) => {
-            State::Absent
+            ProbeResult::Absent
         }
-        Ok(StatusAnswer { cluster: it, .. }) if it.controller == Some(it.id) => State::Controller,
-        Ok(_) => State::Running,
+        Ok(StatusAnswer { cluster: it, .. }) if it.controller == Some(it.id) => {
+            ProbeResult::Controller
+        }
+        Ok(_) => ProbeResult::Running,
         Err(error) if error.is_about_login() => {
             let ready = client.ask::<HealthAnswer>(&Request::get(&["readyz"])).await;
-            ready.map_or(State::Running, |_| State::Ready)
+            ready.map_or(ProbeResult::Running, |_| ProbeResult::Ready)
         }
-        Err(error) if error.code() == Some(model::ErrorCode::TlsRequired) => State::Closed,
-        Err(CallError::Insecure(_)) => State::Closed,
-        Err(_) => State::Absent,
+        Err(error) if error.code() == Some(model::ErrorCode::TlsRequired) => ProbeResult::Closed,
+        Err(CallError::Insecure(_)) => ProbeResult::Closed,
+        Err(_) => ProbeResult::Absent,
     }
 }

@@ -10,7 +10,7 @@ use terminal::output::Table;
 use terminal::text::{ID_DIGITS_MIN, counted, yes_or_no};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum RecoveryAction {
     /// Restart the cluster with this node as the only voter.
     Recover,
     /// Join the cluster that was recovered from another node.
@@ -66,6 +66,7 @@ impl RecoverAnswer {
             peer: node.addresses.peer.clone(),
             http: node.addresses.http.clone(),
         });
+
         Self {
             id: member.raft_id.node().0,
             data: data.display().to_string(),
@@ -83,13 +84,13 @@ impl RecoverAnswer {
         }
     }
 
-    pub(super) fn text(&self, action: Action) -> String {
+    pub(super) fn text(&self, action: RecoveryAction) -> String {
         let about = self.summary_table().text();
         let nodes = self.nodes_table().text();
         let loss = match action {
-            Action::Recover => RECOVER_LOSS,
-            Action::Rejoin(_) => REJOIN_LOSS,
-            Action::JoinRestored(_) => JOIN_RESTORED_LOSS,
+            RecoveryAction::Recover => RECOVER_LOSS,
+            RecoveryAction::Rejoin(_) => REJOIN_LOSS,
+            RecoveryAction::JoinRestored(_) => JOIN_RESTORED_LOSS,
         };
         format!("{about}\n\n{nodes}\n\n{loss}")
     }
@@ -133,16 +134,16 @@ impl RecoverAnswer {
     }
 
     /// Returns the operator's next steps, after a dry run or after the change.
-    pub(super) fn next_steps(&self, action: Action) -> String {
+    pub(super) fn next_steps(&self, action: RecoveryAction) -> String {
         match (&self.becomes, action) {
-            (None, Action::Recover) => RECOVER_STEPS.to_owned(),
-            (None, Action::Rejoin(_) | Action::JoinRestored(_)) => {
+            (None, RecoveryAction::Recover) => RECOVER_STEPS.to_owned(),
+            (None, RecoveryAction::Rejoin(_) | RecoveryAction::JoinRestored(_)) => {
                 "Nothing is changed yet. Repeat it with --yes.".to_owned()
             }
-            (Some(_), Action::Rejoin(_) | Action::JoinRestored(_)) => {
+            (Some(_), RecoveryAction::Rejoin(_) | RecoveryAction::JoinRestored(_)) => {
                 "Done. Start this node with `hark serve` as usual.".to_owned()
             }
-            (Some(cluster), Action::Recover) => format!(
+            (Some(cluster), RecoveryAction::Recover) => format!(
                 "Done. The cluster is {cluster} from now on, and this node its only voter.\n\
                  1. Start this node with `hark serve` as usual.\n\
                  2. Stop every other survivor, run this on it, and start it as usual:\n   \
@@ -194,7 +195,7 @@ mod tests {
             nodes: Vec::new(),
             becomes: Some("new".to_owned()),
         };
-        let steps = answer.next_steps(Action::Recover);
+        let steps = answer.next_steps(RecoveryAction::Recover);
         let page = include_str!("../../../../../../docs/recovery.md");
         for text in [steps.as_str(), page] {
             let given_up = text.matches("ID --lose-partitions").count();
