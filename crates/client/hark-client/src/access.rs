@@ -95,8 +95,8 @@ pub fn plain_http() -> ClientBuilder {
 fn builder() -> ClientBuilder {
     // Ignores proxy environment variables, because a forward proxy would delay long polls.
     let builder = reqwest::Client::builder().no_proxy();
-    // Without `/etc/hosts`, the system would ask DNS, and secrets for `localhost` could leave the machine. The error of the last
-    // address is the one reported, and IPv6 may be off.
+    // Resolve `localhost` here. Without `/etc/hosts`, the system would ask DNS, and secrets could leave the machine. IPv4 comes
+    // last, because the error of the last address is the one reported, and IPv6 may be disabled.
     let loopback: [IpAddr; 2] = [Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
     builder.resolve_to_addrs("localhost", &loopback.map(|ip| (ip, 0).into()))
 }

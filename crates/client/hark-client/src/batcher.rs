@@ -60,7 +60,7 @@ pub enum RecordError {
     /// No encryption key could be generated for the batch.
     #[error("cannot seal it: {0}")]
     Unsealed(#[from] RecipientsError),
-    /// Sealing gives other bytes each time, so the server could not recognise a repeat.
+    /// A sealed message cannot have an id: sealing yields different bytes each time, so the server could not recognise a retry.
     #[error("a sealed message cannot have an id [{code}]", code = ErrorCode::InvalidRequest)]
     SealedWithId,
 }
@@ -90,7 +90,7 @@ struct PartitionQueue {
     /// Whether a batch was acknowledged. Until then nothing is pipelined, because the server accepts any sequence
     /// number from a new producer.
     is_known: bool,
-    /// Whether the batch in flight has a message id, and so no sequence number that keeps its order.
+    /// Whether the batch in flight has a message id. It has no sequence number to keep its order, so it must be sent alone.
     is_exclusive: bool,
     /// The size of the last batch, used to preallocate the next one.
     last_bytes: usize,
@@ -163,7 +163,7 @@ impl Batcher {
     /// `all`. The caller must report each acknowledgement to [`Self::done`].
     pub fn next(&mut self, all: bool) -> Option<ClosedBatch> {
         if let Some(partitions) = self.grown_to {
-            // A key that moves must not overtake its records in the old partition.
+            // A key that moves to a new partition must not overtake its own records that are still in flight to the old one.
             if self.queues.values().any(|it| it.in_flight > 0) {
                 return None;
             }

@@ -368,6 +368,7 @@ fn parse_ambiguous(list: &str, shown: &str, scheme: &str) -> Result<Vec<ServerUr
 fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, InvalidServer> {
     let wrong = |why: &str| InvalidServer(format!("server '{shown}': {why}"));
     redact::check_login(name).map_err(wrong)?;
+
     let text = if name.contains("://") {
         name.to_owned()
     } else {
@@ -378,15 +379,17 @@ fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, Inva
         return Err(wrong("write HOST:PORT, as in 127.0.0.1:7070"));
     }
     let mut url = Url::parse(&text).map_err(|error| wrong(&error.to_string()))?;
+
     let implied = match url.scheme() {
         "http" => ":80",
         "https" => ":443",
         _ => return Err(wrong("write http://HOST:PORT or https://HOST:PORT")),
     };
-    if !name.contains("://")
+    // The URL parser drops a port that is the default of its scheme, so the text must be checked too.
+    let needs_default_port = !name.contains("://")
         && !name.trim_end_matches('/').ends_with(implied)
-        && url.port().is_none()
-    {
+        && url.port().is_none();
+    if needs_default_port {
         url.set_port(Some(PORT_DEFAULT))
             .map_err(|()| wrong("it has no host"))?;
     }

@@ -22,7 +22,7 @@ use crate::{Access, CallError, Client, ErrorCode, InvalidServer, Login, Request}
 pub(crate) struct Credentials {
     access: Access,
     uses_tls: bool,
-    current: Mutex<Current>,
+    current: Mutex<CurrentCredentials>,
     /// Locked during a call, so that requests which were refused together share one new token.
     token_function: OnceLock<tokio::sync::Mutex<TokenFunction>>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct TokenFunction(pub(crate) Arc<dyn Fn() -> TokenFuture + Send + 
 pub(crate) type TokenFuture = BoxFuture<'static, Result<String, String>>;
 
 #[derive(Debug)]
-struct Current {
+struct CurrentCredentials {
     /// Rebuilt when the certificates change, because its pooled connections use the old ones.
     http: reqwest::Client,
     certificates: Fingerprint,
@@ -48,7 +48,7 @@ struct Generation(u64);
 
 impl Credentials {
     pub(crate) fn new(access: Access, uses_tls: bool) -> Result<Self, InvalidServer> {
-        let current = Mutex::new(Current {
+        let current = Mutex::new(CurrentCredentials {
             certificates: access.fingerprint(),
             http: http(&access, uses_tls)?,
             login: access.login.clone(),
@@ -142,7 +142,7 @@ impl Credentials {
 }
 
 impl TokenFunction {
-    /// Calls the function. Its failure counts as an outage, so that readers outlast one of the token's issuer.
+    /// Calls the function. Its failure is reported as a transient error, so that readers survive an outage of the token's issuer.
     pub(crate) async fn login(&self) -> Result<Login, CallError> {
         let token = tokio::time::timeout(RESPONSE_TIMEOUT, (self.0)()).await;
         match token.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {

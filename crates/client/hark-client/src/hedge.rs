@@ -1,8 +1,8 @@
 //! Hedged requests (Dean and Barroso, "The Tail at Scale").
 //!
 //! A node that is partitioned from the cluster accepts requests and fails them only after ten seconds. So after one
-//! second an idempotent request is also sent to the next server, and the first response wins. A large one is
-//! not, while it may still be crossing a slow link.
+//! second an idempotent request is also sent to the next server, and the first response wins. A large request is not hedged
+//! while it may still be crossing a slow link.
 
 use std::time::Duration;
 
@@ -38,6 +38,7 @@ impl Client {
         answers.push(self.call_in_order(request, turn));
         let mut failure = None;
         let mut permit = None;
+
         loop {
             tokio::select! {
                 biased;
@@ -61,6 +62,7 @@ impl Client {
                         // serve it.
                         self.learn().await;
                     }
+
                     let turn = self.servers.lock().in_order();
                     // If another request has already switched the current server, try that server without a hedging
                     // permit.
@@ -68,6 +70,7 @@ impl Client {
                     if !has_failed_over && permit.is_none() {
                         permit = self.hedging.try_lock().ok();
                     }
+
                     let next: Vec<Server> = turn
                         .into_iter()
                         .filter(|server| !asked.contains(&Some(server.url.clone())))

@@ -1,4 +1,4 @@
-//! Tells a hung server, whose connections stay open but never respond, from a slow link.
+//! Distinguishes a hung server, whose connections stay open but never respond, from a slow link.
 
 use std::future::Future;
 use std::time::Duration;
@@ -17,13 +17,13 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(24);
-/// The multiple of a probe's latency that the next one may take. It allows for lost packets.
+/// The factor by which a probe may take longer than the previous one. It allows for lost packets.
 const LATENCIES: u32 = 4;
-/// The other servers that are probed to measure the link.
+/// The maximum number of other servers that are probed to measure the link's latency.
 const WITNESSES_MAX: usize = 8;
-/// A link that an upload fills delays a probe for longer than this.
+/// The highest probe latency at which the link counts as idle. An upload that saturates the link causes a longer delay.
 const IDLE_LINK_LATENCY: Duration = Duration::from_millis(80);
-/// The slowest link, of 64 kbit/s, moves this much in a second.
+/// The bytes per second of the slowest supported link, which has 64 kbit/s.
 const SLOW_LINK_BYTES: usize = 8_000;
 /// The number of requests that may share the link: as many as a producer sends at once.
 const UPLOADS_AT_ONCE: u32 = 16;
@@ -92,7 +92,8 @@ impl Client {
         while !self.is_alive(server, PROBE_TIMEOUT_MAX).await {}
     }
 
-    /// Waits for `timeout`, and then until other servers show that the link does not explain the silence of `server`.
+    /// Waits for `timeout`, and then for a multiple of the latency of the other servers. If `server` is still silent after
+    /// that, a slow link is not the cause.
     async fn until_outpaced(&self, server: &ServerUrl, timeout: Duration) {
         sleep(timeout).await;
         let others = self.servers.lock().others(server);

@@ -135,6 +135,7 @@ impl ReceivedMessage {
         let bytes = |text: Option<&str>, encoding| {
             Ok::<_, CallError>(decode_field(text, encoding)?.map(|it| Bytes::from(it.into_owned())))
         };
+
         let mut headers = Vec::new();
         for (name, values) in record.headers.0 {
             let name = Bytes::from(name);
@@ -150,6 +151,7 @@ impl ReceivedMessage {
                 });
             }
         }
+
         Ok(Self {
             partition: record.partition,
             offset: record.offset,

@@ -37,6 +37,7 @@ impl Client {
             self.read_body(self.send(server, &request).await?, &request)
                 .await
         };
+
         // Tries `/status` first, because earlier releases lack `/whoami`. Not every user may read `/status`.
         let overview = match ask("status").await {
             Ok(body) => decode::<StatusAnswer>(&body).map(|status| Overview {
@@ -54,6 +55,7 @@ impl Client {
             }
             Err(error) => Err(error),
         };
+
         overview.map_err(|error| match error {
             error @ (CallError::Unreachable(_) | CallError::Insecure(_)) => error,
             error => CallError::Unreachable(format!("{server}: {error}").into()),

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 pub use self::sender::{Acks, BatchSender, DeliveryError, Notice, Retry};
-use self::task::{Queued, Reply};
+use self::task::{QueuedMessage, Reply};
 use crate::batcher::Batcher;
 use crate::error::topic_name;
 use crate::{Client, Error, Message, Receipt};
@@ -51,7 +51,7 @@ pub struct ProducerBuilder {
 /// [`flush`](Self::flush) before the program exits.
 #[derive(Debug, Clone)]
 pub struct Producer {
-    queue: mpsc::UnboundedSender<Queued>,
+    queue: mpsc::UnboundedSender<QueuedMessage>,
     /// One permit for each free byte of the buffer.
     buffer: Arc<Semaphore>,
     first_error: Arc<Mutex<Option<Error>>>,
@@ -161,7 +161,7 @@ impl Producer {
             first_error: Arc::clone(&self.first_error),
             _permit: permit.ok(),
         };
-        if let Err(unsent) = self.queue.send(Queued { record, id, reply }) {
+        if let Err(unsent) = self.queue.send(QueuedMessage { record, id, reply }) {
             unsent.0.reply.send(Err(Error::Stopped));
         }
         PendingReceipt(pending)

@@ -11,7 +11,7 @@ impl Client {
         Ok(answer.quotas)
     }
 
-    /// Sets and removes quotas of one user, or with `*` the defaults. Returns those that the user then has of its own.
+    /// Sets and removes quotas of one user, or with `*` the defaults. Returns the user's own quotas after the change.
     pub async fn change_quotas(&self, change: &QuotaChange) -> Result<UserQuotas, Error> {
         let request = Request::post(&["admin", "quotas"]).json(change);
         Ok(self.call(&request).await?)

@@ -15,7 +15,8 @@ use crate::url::ServerUrl;
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
-/// Ends a response that keeps arriving, or whose body the caller of `Client::open` reads without a timeout.
+/// The limit on the total time of a transfer. It ends a response that never stops arriving, and one whose body the caller of
+/// `Client::open` reads without a timeout.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The query parameters that become JSON numbers when the query is sent as a body.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];

@@ -10,7 +10,7 @@ use crate::{Backoff, Client, Error, Lease, Message, Request, Transacted};
 
 /// The default retry period, which covers a failover.
 const RETRY_FOR: Duration = Duration::from_secs(60);
-/// A repeat is recognized for five minutes.
+/// The longest retry period. It stays below the five minutes for which the server recognizes a retry.
 const RETRY_FOR_MAX: Duration = Duration::from_secs(240);
 
 /// Up to 10,000 messages for topics in leader mode. Readers get all of them, or none.

@@ -17,11 +17,11 @@ pub struct UrlText(String);
 #[derive(Clone)]
 pub struct ServerUrl {
     url: Url,
-    /// The text to show instead of a URL that may be a part of a password with commas.
+    /// The text to show instead of the URL, if the URL may really be a fragment of a password that contains commas.
     alias: Option<Arc<str>>,
 }
 
-/// The alias of a server whose host may be a part of a password too.
+/// The alias of a server whose host name may itself be a fragment of a password.
 pub(crate) const HIDDEN_SERVER: &str =
     "*** (a server, or a part of a password: write its commas as %2C)";
 

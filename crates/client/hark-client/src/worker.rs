@@ -23,7 +23,7 @@ use crate::{
     Transaction,
 };
 
-/// The number of extensions within the duration of a lease. A lease survives one that fails.
+/// The number of extensions within the duration of a lease, so that a lease survives one failed extension.
 const EXTENSIONS_PER_LEASE: u32 = 3;
 const FIRST_ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
@@ -59,7 +59,7 @@ pub struct Lease {
     pub duration: Duration,
 }
 
-/// A worker's answer for leased messages. A reason is for operators, and loses its middle above 512 bytes.
+/// A worker's answer for leased messages. A reason is meant for operators. Above 512 bytes, its middle is cut out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The messages are done.
@@ -302,6 +302,7 @@ impl Verdict {
                 .split_at(rest.floor_char_boundary(rest.len().saturating_sub(REASON_BYTES_MAX)));
             (!start.is_empty()).then(|| [start, end].concat())
         };
+
         match self {
             Self::Ack => Request::post(&["ack"]).json(&AckRequest { group, leases }),
             Self::Nack { delay, reason } => Request::post(&["nack"]).json(&NackRequest {

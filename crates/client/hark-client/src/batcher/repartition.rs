@@ -11,7 +11,7 @@ use wire::Batch;
 use super::{BatchSettings, Batcher, ClosedBatch, PartitionQueue, RecordError};
 
 /// A record that no server has stored.
-enum Unsent {
+enum UnsentRecord {
     /// Already sealed, if the producer seals.
     Record(Record),
     WithId(ClosedBatch),
@@ -64,6 +64,7 @@ impl Batcher {
             unsent.extend(records_of(batch)?);
         }
         unsent.order_by_key(|(line, _)| *line);
+
         let fixed = self
             .fixed
             .map(|it| PartitionIndex(it.0 % settings.partitions.max(1)));
@@ -77,12 +78,14 @@ impl Batcher {
             fixed,
         );
         next.queues = queues;
+
         for (line, record) in unsent {
             match record {
-                Unsent::Record(record) => next.push(line, &record)?,
-                Unsent::WithId(batch) => next.requeue_with_id(batch),
+                UnsentRecord::Record(record) => next.push(line, &record)?,
+                UnsentRecord::WithId(batch) => next.requeue_with_id(batch),
             }
         }
+
         next.settings = settings;
         if let Some(recipients) = self.recipients.take() {
             next.seal_for(recipients);
@@ -118,14 +121,14 @@ impl PartitionQueue {
 }
 
 /// Returns the records of a batch with the numbers that the caller gave them.
-fn records_of(closed: ClosedBatch) -> Result<Vec<(u64, Unsent)>, RecordError> {
+fn records_of(closed: ClosedBatch) -> Result<Vec<(u64, UnsentRecord)>, RecordError> {
     if closed.has_id {
-        return Ok(vec![(closed.lines.first(), Unsent::WithId(closed))]);
+        return Ok(vec![(closed.lines.first(), UnsentRecord::WithId(closed))]);
     }
     let batch = Batch::parse(closed.bytes)?;
     let lines = closed.lines.runs().flat_map(|(first, last)| first..=last);
     let records = lines.zip(batch.records_in(batch.payload()));
     records
-        .map(|(line, record)| Ok((line, Unsent::Record(record?.1))))
+        .map(|(line, record)| Ok((line, UnsentRecord::Record(record?.1))))
         .collect()
 }

@@ -157,6 +157,7 @@ impl FetchedBatches {
                 self.part = Some((part, self.unread.split_to(size)));
                 continue;
             };
+
             let Some((records, last)) = &mut self.batch else {
                 if batches.is_empty() {
                     self.part = None;
@@ -169,6 +170,7 @@ impl FetchedBatches {
                 self.batch = Some((records, last));
                 continue;
             };
+
             match records.next() {
                 // The server sends whole batches, so the first one may begin before the cursor.
                 Some(Ok((offset, _))) if offset.get() < part.from => {}

@@ -19,7 +19,7 @@ pub struct KeyFilter {
     bytes: Bytes,
 }
 
-/// A start that the server resolves by looking back.
+/// A start position that the server resolves by searching backwards from the end of the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LastMessages {
     Count(u32),
@@ -107,7 +107,7 @@ impl FilteredConsumer {
             polls,
             unread: VecDeque::new(),
         };
-        // The first response has a cursor only once its messages are taken.
+        // If the first response has messages, its cursor becomes available only once they are taken.
         if consumer.polls.cursor().is_none() {
             consumer.fill().await?;
         }

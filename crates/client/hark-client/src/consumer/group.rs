@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::membership::parse_cursor;
-use super::received::Received;
+use super::received::ReceivedOffsets;
 use super::{
     ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Selection,
     Start, record_gaps,
@@ -59,8 +59,9 @@ struct State {
     error: Option<CallError>,
     /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
     lost: Option<CallError>,
-    received: Received,
-    /// The number of failed transactions. A poll that began before one continues at the wrong position.
+    received: ReceivedOffsets,
+    /// The number of failed transactions. A poll that began before such a failure has read from the wrong position, so its
+    /// response is discarded.
     restarts: u64,
 }
 
@@ -70,6 +71,7 @@ impl ConsumerBuilder {
     pub async fn join(self, group: &str) -> Result<GroupConsumer, Error> {
         self.check_for_group()?;
         let mut end_probe = (self.start == Some(Start::Latest)).then(|| self.clone());
+
         let membership = Membership {
             from: self.start.unwrap_or(Start::Earliest).to_query(),
             session_timeout: self.session_timeout,
@@ -83,7 +85,7 @@ impl ConsumerBuilder {
             gaps: Vec::new(),
             error: None,
             lost: None,
-            received: Received::default(),
+            received: ReceivedOffsets::default(),
             restarts: 0,
         };
         let driver = Arc::new(Driver {
@@ -94,12 +96,14 @@ impl ConsumerBuilder {
             filled: Notify::new(),
             drained: Notify::new(),
         });
+
         // Created before the first poll, so that a cancelled join leaves the group.
         let mut consumer = GroupConsumer {
             driver: Arc::clone(&driver),
             task: None,
             is_closed: false,
         };
+
         while driver.state.lock().member.progress.fetched.is_none() {
             let lacks_position = driver.fetch().await?;
             // The coordinator skips a new partition whose leader is down, and would later start it at a newer end.
@@ -108,6 +112,7 @@ impl ConsumerBuilder {
                 driver.state.lock().member.rewind();
             }
         }
+
         driver.client.discover_servers().await;
         consumer.task = Some(tasks::spawn(async move { driver.run().await }));
         Ok(consumer)
@@ -133,7 +138,7 @@ impl GroupConsumer {
     /// Marks all received messages as processed. The background task commits them, usually within a second.
     pub fn mark_processed(&mut self) {
         let mut state = self.driver.state.lock();
-        state.received = Received::default();
+        state.received = ReceivedOffsets::default();
         state.member.progress.finish();
     }
 
@@ -154,8 +159,8 @@ impl GroupConsumer {
     /// and continue to receive.
     pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
         let driver = &self.driver;
-        let mut restart = Restart(Some(&self.driver));
-        // The transaction's commit must continue the stored one.
+        let mut restart = RewindGuard(Some(&self.driver));
+        // Commit the finished messages first, because the transaction's commit must begin at the group's stored position.
         driver.commit_with_retries().await?;
         let commit = driver
             .state
@@ -168,8 +173,9 @@ impl GroupConsumer {
             .await?;
         restart.0 = None;
         let mut state = driver.state.lock();
-        state.received = Received::default();
-        // A plain commit of the same positions could arrive after the next transaction, and undo its commit.
+        state.received = ReceivedOffsets::default();
+        // Mark the positions as committed, so that no plain commit is sent for them. It could arrive after the next transaction,
+        // and undo that transaction's commit.
         let progress = &mut state.member.progress;
         progress.finish();
         progress.committed(progress.uncommitted().cloned());
@@ -201,15 +207,15 @@ impl Drop for GroupConsumer {
     }
 }
 
-/// Makes a consumer continue at the group's commits when it is dropped.
-struct Restart<'a>(Option<&'a Driver>);
+/// A guard that rewinds the consumer to the group's committed offsets when it is dropped, unless it was emptied.
+struct RewindGuard<'a>(Option<&'a Driver>);
 
-impl Drop for Restart<'_> {
+impl Drop for RewindGuard<'_> {
     fn drop(&mut self) {
         if let Some(driver) = self.0 {
             let mut state = driver.state.lock();
             state.member.rewind();
-            state.received = Received::default();
+            state.received = ReceivedOffsets::default();
             state.restarts += 1;
             driver.drained.notify_one();
         }
@@ -259,6 +265,7 @@ impl Driver {
                     *restarts,
                 )
             };
+
             let error = match self.client.ask::<PollAnswer<'static>>(&request).await {
                 Ok(mut response) => {
                     let has_only_duplicates = {
@@ -272,12 +279,18 @@ impl Driver {
                     if has_only_duplicates {
                         sleep(POLL_WAIT_BRIEF).await;
                     }
-                    let assigned = response.assignment.into_iter().flatten();
-                    let assigned: usize = assigned.map(|(_, partitions)| partitions.len()).sum();
+
+                    let assigned: usize = response
+                        .assignment
+                        .into_iter()
+                        .flatten()
+                        .map(|(_, partitions)| partitions.len())
+                        .sum();
                     return Ok(parse_cursor(&response.cursor)?.positions().len() < assigned);
                 }
                 Err(error) => error,
             };
+
             if self.state.lock().recover(&sent, &error) {
                 continue;
             }

@@ -102,11 +102,13 @@ impl GroupMember {
             // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(false);
         }
+
         let topics = Topics::parse(&self.topics.selection, response)?;
         let after = sent.after.as_ref();
         let fetched = self.revocations.owned(&topics, response.generation, after);
         let obsolete = self.topics.update(topics).into_iter().collect();
         self.progress.fetch(fetched, after, &obsolete);
+
         let has_records = !response.records.is_empty();
         self.buffered = std::mem::take(&mut response.records).into();
         if let Some(after) = after {
@@ -119,6 +121,7 @@ impl GroupMember {
                 next.is_none_or(|next| record.offset >= next.get())
             });
         }
+
         if self.buffered.is_empty() {
             self.progress.skip_fetched();
         }

@@ -223,16 +223,19 @@ impl MultiTopicConsumer {
                 Ok(answer) => break answer,
                 Err(error) => error,
             };
-            let is_void = error.is_membership_lost() || error.is_stale_cursor();
-            // A member then continues at the group's commits.
-            if is_void && self.membership.is_some() && self.cursor.take().is_some() {
+
+            // If its membership or its cursor is no longer valid, a member continues at the group's committed offsets.
+            let is_invalid = error.is_membership_lost() || error.is_stale_cursor();
+            if is_invalid && self.membership.is_some() && self.cursor.take().is_some() {
                 continue;
             }
+
             wait = wait.min(POLL_WAIT_BRIEF);
             if !(error.is_transient() && backoff.pause(&error).await) {
                 return Err(error);
             }
         };
+
         record_gaps(&mut self.gaps, std::mem::take(&mut answer.gaps));
         self.unavailable = std::mem::take(&mut answer.unavailable);
         let generation = answer.generation;

@@ -32,8 +32,8 @@ pub struct Progress {
     finished: Option<Positions>,
     /// The positions of the last commit.
     pub committed: Option<Positions>,
-    /// The offset after the last offered record of each partition, until it is committed. A revoked partition is held
-    /// that long.
+    /// The offset after the last offered record of each partition, until it is committed. The member holds on to a revoked
+    /// partition for as long as it has an entry here.
     pending: SortedMap<PartitionId, Offset>,
     burst: usize,
     /// The time at which the reader last took a burst.

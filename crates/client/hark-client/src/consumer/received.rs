@@ -11,16 +11,17 @@ use wire::Cursor;
 use crate::{CallError, ErrorCode};
 
 #[derive(Debug, Default)]
-pub(super) struct Received {
+pub(super) struct ReceivedOffsets {
     offsets: SortedMap<PartitionId, Range<Offset>>,
-    /// True if the consumer has started again, so that the application has processed a message twice.
+    /// True if the consumer was rewound, so that the application has processed a message twice.
     has_repeats: bool,
 }
 
-impl Received {
+impl ReceivedOffsets {
     pub(super) fn add(&mut self, id: PartitionId, offset: u64) {
         let at = Offset::new(offset).unwrap_or_default();
-        // A successor is read only after the group has committed the whole topic.
+        // A successor topic is read only after the group has committed all of its predecessor. So if the topic changes, the
+        // messages received so far are committed already, and count as repeats.
         self.has_repeats |= self
             .offsets
             .keys()

@@ -69,6 +69,9 @@ impl ConsumerBuilder {
             position,
             wait: Duration::ZERO,
         };
+
+        // The first fetch does not wait for records. It resolves the start position, so that messages published after this call
+        // returns are not missed.
         let mut backoff = Backoff::lasting(retry_for);
         let mut current = loop {
             let mut fetch = request.clone().start(&client, retry_for, None);
@@ -79,6 +82,7 @@ impl ConsumerBuilder {
             }
         };
         client.discover_servers().await;
+
         request.position = Position::After(current.head.cursor.clone());
         request.wait = POLL_WAIT;
         let consumer = BatchConsumer {

@@ -91,11 +91,13 @@ impl Topics {
             }
             all.topics.values_mut().for_each(Vec::clear);
             topics.blank = Some(all);
+
             let mut records = answer.records.iter();
             if records.any(|it| topics.partition_of(it).is_none()) {
                 return Err(broken_cursor("the topic of a record has no id"));
             }
         }
+
         for (name, partitions) in answer.assignment.iter().flatten() {
             if let Some(topic) = topics.cursor(name).map(Cursor::topic) {
                 let indexes = partitions.iter().copied().map(PartitionIndex);
@@ -103,6 +105,7 @@ impl Topics {
                 topics.assigned.extend(ids);
             }
         }
+
         Ok(topics)
     }
 

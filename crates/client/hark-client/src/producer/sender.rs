@@ -218,6 +218,7 @@ impl BatchSender {
         let mut is_outcome_unknown = false;
         let in_flight = InFlightGuard::new(self, batch);
         let mut permit = self.window.admit(batch.bytes.len()).await;
+
         loop {
             let tried = Instant::now();
             // A predecessor may complete between the rejection of this attempt and the arrival of that response.
@@ -234,6 +235,7 @@ impl BatchSender {
                     decode::<BatchReceipt>(&body)
                 }
             });
+
             let error = match answer {
                 Ok(receipt) => {
                     // The topic's mode may have changed since the producer connected.
@@ -246,6 +248,7 @@ impl BatchSender {
                 }
                 Err(error) => error,
             };
+
             let is_early = error.code() == Some(ErrorCode::OutOfOrderSequence)
                 && (had_predecessor || in_flight.has_predecessor());
             if is_early && !self.stopped.load(Relaxed) {
@@ -255,15 +258,18 @@ impl BatchSender {
                 permit = self.window.admit(batch.bytes.len()).await;
                 continue;
             }
+
             if error.code().is_some() {
-                // The link has carried the batch, and other partitions may work.
+                // The node has responded, so the link works. Lift the limit, because other partitions may still succeed.
                 self.window.open();
             }
             is_outcome_unknown |= error.may_have_executed();
-            // A gossip node that has missed a change may have the batch. It can recognise the retry only under the same id.
+            // A gossip node that has missed a change of the topic may have stored the batch. It can recognise the retry only
+            // under the same producer id.
             if is_outcome_unknown && !self.may_hedge.load(Relaxed) {
                 request = self.request(batch, true);
             }
+
             // The duration of the first failed attempt counts towards the retry period.
             let backoff =
                 backoff.get_or_insert_with(|| Backoff::lasting(self.retry.time).since(tried));
@@ -383,16 +389,19 @@ fn register<'a>(
         Backoff::brief()
     };
     let mut is_reported = false;
+
     Box::pin(async move {
         loop {
             let error = match client.call_hedged(request).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+
             if !has_reached && !matches!(error, CallError::Unreachable(_)) {
                 has_reached = true;
                 backoff = lasting();
             }
+
             let is_worth_a_notice = retry.is_explicit
                 || matches!(error, CallError::Proxy(_) | CallError::Lost(_))
                 || error.code() == Some(ErrorCode::NotRegistered);
@@ -402,6 +411,7 @@ fn register<'a>(
             {
                 notify(Notice::Retrying(&error));
             }
+
             if !(error.is_retryable() && backoff.pause(&error).await) {
                 return Err(error);
             }

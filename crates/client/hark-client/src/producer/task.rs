@@ -16,7 +16,7 @@ use crate::{Error, ErrorCode, Receipt};
 const IN_FLIGHT_MAX: usize = 16;
 
 #[derive(Debug)]
-pub(super) struct Queued {
+pub(super) struct QueuedMessage {
     pub record: Record,
     pub id: Option<String>,
     pub reply: Reply,
@@ -36,7 +36,7 @@ struct Session {
     batcher: Batcher,
     replies: SortedMap<u64, Reply>,
     last_number: u64,
-    /// The batches that wait for the others in flight, because the topic has changed.
+    /// The batches that were refused because the topic has changed. They are queued again once no other batch is in flight.
     refused: Vec<ClosedBatch>,
     /// The messages of failed batches. No batch is sent after the first failure.
     failed: Vec<(Reply, Error)>,
@@ -46,7 +46,7 @@ struct Session {
 pub(super) async fn run(
     options: ProducerBuilder,
     parts: (Batcher, BatchSender),
-    mut queue: mpsc::UnboundedReceiver<Queued>,
+    mut queue: mpsc::UnboundedReceiver<QueuedMessage>,
 ) {
     let mut parts = Some(parts);
     while let Some(first) = queue.recv().await {
@@ -55,6 +55,7 @@ pub(super) async fn run(
             // A failed batch leaves a gap in the sequence numbers, so the next message needs a new producer id.
             None => options.connect_parts().await,
         };
+
         let (mut failed, mut unsent) = match connected {
             Ok((batcher, sender)) => {
                 let mut session = Session {
@@ -73,14 +74,17 @@ pub(super) async fn run(
             }
             Err(error) => (vec![(first.reply, not_sent(&error))], Vec::new()),
         };
+
         let Some(cause) = failed.first().map(|(_, error)| not_sent(error)) else {
             return;
         };
+
         // The queue is drained before any error is reported, so that a message sent in reaction to one is not failed too.
         while let Ok(queued) = queue.try_recv() {
             unsent.push(queued.reply);
         }
         failed.extend(unsent.into_iter().map(|reply| (reply, cause.clone())));
+
         for (reply, error) in failed {
             reply.send(Err(error));
         }
@@ -106,14 +110,22 @@ fn is_about_id(failure: &DeliveryError) -> bool {
 
 impl Session {
     /// Sends batches until one fails or the queue is closed and empty.
-    async fn run(&mut self, sender: &BatchSender, queue: &mut mpsc::UnboundedReceiver<Queued>) {
+    async fn run(
+        &mut self,
+        sender: &BatchSender,
+        queue: &mut mpsc::UnboundedReceiver<QueuedMessage>,
+    ) {
         let mut in_flight = FuturesUnordered::new();
         let mut is_open = true;
         let mut received = Vec::new();
+
         loop {
-            if self.failed.is_empty() && !self.refused.is_empty() && in_flight.is_empty() {
+            let must_follow_change =
+                self.failed.is_empty() && !self.refused.is_empty() && in_flight.is_empty();
+            if must_follow_change {
                 self.follow_change(sender).await;
             }
+
             while self.failed.is_empty()
                 && self.refused.is_empty()
                 && in_flight.len() < IN_FLIGHT_MAX
@@ -121,6 +133,7 @@ impl Session {
             {
                 in_flight.push(async move { (sender.deliver(&batch).await, batch) });
             }
+
             tokio::select! {
                 biased;
                 Some((result, batch)) = in_flight.next() => match result {
@@ -133,6 +146,7 @@ impl Session {
                 }
                 else => return,
             }
+
             if !self.failed.is_empty() {
                 sender.stop();
             }
@@ -149,7 +163,7 @@ impl Session {
         }
     }
 
-    fn push(&mut self, Queued { record, id, reply }: Queued) {
+    fn push(&mut self, QueuedMessage { record, id, reply }: QueuedMessage) {
         self.last_number += 1;
         let pushed = match id {
             Some(id) => self.batcher.push_with_id(self.last_number, &record, &id),
@@ -165,6 +179,7 @@ impl Session {
         self.batcher.done(batch);
         let numbers = batch.lines.runs().flat_map(|(first, last)| first..=last);
         let replies = numbers.filter_map(|number| self.replies.remove(&number));
+
         match result {
             Ok(acknowledged) => {
                 self.batcher.follow_growth(&acknowledged);

@@ -13,9 +13,10 @@ use tokio::time::timeout;
 use super::{Lease, LeasedMessage, Verdict, Worker};
 use crate::Error;
 
-/// The duration of a take. A worker that stops awaits its take, because messages in a dropped response use an attempt.
+/// The long poll duration of a take. A stopping worker waits for its take to end, because each message in a dropped response
+/// would use up an attempt.
 const TAKE_WAIT: Duration = Duration::from_secs(2);
-/// The limit of that wait, which is reached during an outage.
+/// The longest time that a stopping worker waits for its last take. It is reached during an outage.
 const LAST_TAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error of a handler of [`Worker::run`]. `?` converts any error to it.
@@ -98,6 +99,7 @@ impl Worker {
                 }
                 () = std::future::ready(()), if room > 0 => {}
             }
+
             let mut take = pin!(self.take_within(room.min(TAKE_RECORDS_MAX), TAKE_WAIT));
             let taken = tokio::select! {
                 taken = &mut take => taken?,
@@ -106,6 +108,7 @@ impl Worker {
                     return Ok(());
                 }
             };
+
             for job in taken {
                 let lease = job.lease.clone();
                 jobs.spawn(self.clone().supervise(lease, handler(job)));
@@ -122,14 +125,15 @@ impl Worker {
         Ok(())
     }
 
-    /// Runs a job and answers for it. The job has a task of its own, which contains a panic and cannot delay the renewals.
+    /// Runs a job and sends its answer. The job runs in its own task, so that a panic is contained and the job cannot delay the
+    /// lease renewals.
     async fn supervise(self, lease: Lease, job: Job) -> Result<(), Error> {
         let leases = slice::from_ref(&lease);
         let mut task = JoinSet::new();
         task.spawn(job);
         let ended = tokio::select! {
             ended = task.join_next() => ended,
-            // A late ack counts until the message is delivered again.
+            // Let the job finish even if its lease is lost: a late ack still counts until the message is delivered again.
             _lost = self.keep_alive(leases) => task.join_next().await,
         };
         let ended = ended.ok_or(Error::Stopped)?;

@@ -1,4 +1,4 @@
-//! Limits the bytes that a producer has in flight to what its link moves in a short time.
+//! Limits the bytes that a producer has in flight to the amount that its link can transfer in a short time.
 //!
 //! On a slow link, concurrent uploads starve new connections and overtake each other, and a batch that arrives before
 //! its predecessor must be sent again.
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const INITIAL_BYTES: usize = 64 * 1024;
-/// The time that the bytes in flight should take.
+/// The target time for transferring all bytes in flight.
 const TARGET: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Window {
         }
     }
 
-    /// Waits until a batch fits. One that exceeds the limit goes alone.
+    /// Waits until a batch fits into the window. A batch that is larger than the limit is admitted once nothing is in flight.
     pub(super) async fn admit(&self, bytes: usize) -> Permit<'_> {
         let _turn = self.queue.lock().await;
         loop {
