@@ -1,7 +1,7 @@
 //! The output buffer of a decompressor.
 //!
-//! The allocator retains freed memory for a second or longer, and a few 64 MiB batches in that time would get a small
-//! node killed. So a large buffer is an anonymous mapping, which returns to the kernel as soon as it is dropped.
+//! The allocator retains freed memory for a second or longer. A few 64 MiB batches within that time would make a small node run
+//! out of memory. So a large buffer is an anonymous mapping, which returns to the kernel as soon as it is dropped.
 
 use bytes::Bytes;
 use memmap2::MmapMut;

@@ -10,7 +10,7 @@ use crate::MemoryPlan;
 use crate::pool::{Pool, PoolRegistry, Reservation};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The attempts in five seconds. A reader then exceeds the pool's limit instead of stalling.
+/// The number of reservation attempts in five seconds. After that, a reader exceeds the pool's limit instead of stalling.
 const ATTEMPTS_MAX: u32 = 2_500;
 
 static POOL: OnceLock<Pool> = OnceLock::new();

@@ -1,7 +1,7 @@
 //! A budget for state that cannot wait for memory, such as the tables of partitions or the open messages of queues.
 //!
-//! Any holder may grow until only the reserve is left, by default a quarter. What is left of the reserve is divided equally, so a
-//! holder that needs little is not stopped by those that need much. A holder gains nothing by having many shares.
+//! Any holder may grow until only the reserve is left, which is a quarter of the pool by default. The free part of the reserve is
+//! divided equally among the holders, so large holders cannot starve a small one. The division is per holder, not per share.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -45,7 +45,7 @@ impl FairPool {
         Self::with_reserve(capacity - reserve, reserve)
     }
 
-    /// Returns a pool of which any holder may take `open`, and small ones `reserve` more.
+    /// Creates a pool in which any holder may take `open` bytes. A further `reserve` bytes are kept for small holders.
     pub fn with_reserve(open: usize, reserve: usize) -> Arc<Self> {
         Arc::new(Self {
             capacity: open + reserve,
@@ -57,12 +57,12 @@ impl FairPool {
         })
     }
 
-    /// Returns a share that is its own holder.
+    /// Returns a share that belongs to a new, unnamed holder.
     pub fn share(self: &Arc<Self>) -> PoolShare {
         self.new_holder(None).share()
     }
 
-    /// Returns the one holder of this name.
+    /// Returns the holder with this name, and creates it if necessary.
     pub fn holder(self: &Arc<Self>, name: &str) -> Arc<PoolHolder> {
         let mut named = self.named.lock();
         named.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -74,7 +74,7 @@ impl FairPool {
 
     /// Returns the name and the size of the largest named holder.
     pub fn largest(&self) -> Option<(Box<str>, usize)> {
-        // Dropping a holder takes the lock.
+        // The holders are collected so that they are dropped after the lock is released: dropping a holder takes the lock.
         let all = Vec::from_iter(self.named.lock().values().filter_map(Weak::upgrade));
         let largest = all.iter().max_by_key(|it| it.bytes())?;
         Some((largest.name.clone()?, largest.bytes()))
@@ -114,7 +114,7 @@ impl PoolHolder {
         self.bytes.load(Relaxed)
     }
 
-    /// Returns an equal part of `bytes` among the holders, including this one.
+    /// Divides `bytes` equally among the non-empty holders. This holder is counted even if it is empty.
     fn part_of(&self, bytes: usize) -> usize {
         let holders = self.pool.holders.load(Relaxed);
         bytes / holders.wrapping_add((self.bytes() == 0).into()).max(1)
@@ -138,7 +138,7 @@ impl PoolShare {
         self.bytes
     }
 
-    /// Records the object's size. Never fails: it asks for [`Self::room`] before it grows.
+    /// Records the object's size. Never fails, because the caller checks [`Self::room`] before the object grows.
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {
@@ -156,7 +156,8 @@ impl PoolShare {
         let pool = &self.holder.pool;
         let held = self.holder.bytes();
         let free = pool.capacity.saturating_sub(pool.used());
-        // Parts of the whole reserve would use it up, if the holders came one after the other.
+        // Only the free part of the reserve is divided. If holders arrived one after the other and each took an equal part of
+        // the whole reserve, they would exhaust it.
         let part = self.holder.part_of(pool.reserve.min(free + held));
         pool.unreserved().max(part.saturating_sub(held))
     }
@@ -178,7 +179,8 @@ impl PoolShare {
         pool.used() > pool.capacity / 2 && !self.has_small_holder()
     }
 
-    /// Returns true if the pool is over its capacity, and this object of a large holder has more than an equal part of it.
+    /// Returns true if the pool is over its capacity, this share exceeds an equal part of that capacity, and its holder is not
+    /// small.
     pub fn is_overdrawn(&self) -> bool {
         let pool = &self.holder.pool;
         pool.used() > pool.capacity

@@ -2,7 +2,7 @@
 //!
 //! [`MemoryLimit`] detects the memory limit of the process. [`MemoryPlan`] divides it among the node's subsystems. A [`Pool`]
 //! accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it. A
-//! [`FairPool`] does so for state that stays.
+//! [`FairPool`] accounts for long-lived state, which cannot wait for memory.
 
 mod evictable;
 mod expanded;

@@ -6,7 +6,7 @@ use crate::{LimitSource, MemoryLimit, Pool, expanded, pressure};
 
 const MIB: usize = 1 << 20;
 
-/// From this limit on, every subsystem but the topics gets its maximum budget.
+/// The memory limit at and above which every subsystem except the topics gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
 /// The MQTT connections of a node with ample memory.
@@ -88,6 +88,7 @@ impl MemoryPlan {
             usize::try_from(share).unwrap_or(usize::MAX)
         };
         let part = |all: usize, least: usize| scaled(all).min(all).max(least);
+
         Self {
             limit,
             requests: part(limits::HTTP_BYTES_IN_FLIGHT_MAX, 64 * MIB),

@@ -1,9 +1,9 @@
 //! A memory budget that counts reservations. When it runs out, it evicts *holders*: the cached values and uploads whose
 //! memory can be reclaimed.
 //!
-//! Each user reserves through a [handle](Pool::for_user) of its own. The first bytes that it holds are its *allowance*. They
-//! come from a reserve beside the pool, so a user who needs little does not notice the others. Beyond its allowance, the user
-//! who holds least is served first, and the one who holds most is evicted first.
+//! Each user reserves through a [handle](Pool::for_user) of its own. The first bytes that a user holds are its *allowance*.
+//! Allowances come from a separate reserve, so a user who needs little memory is not affected by the others. Beyond the
+//! allowance, the user who holds the least memory is served first, and the user who holds the most is evicted first.
 
 mod holders;
 mod reservation;
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use self::holders::Reclaimable;
 use self::holders::{Holders, Victim};
 pub use self::reservation::Reservation;
-use self::waiters::{Place, Waiters};
+use self::waiters::{WaitQueueEntry, Waiters};
 use crate::pressure;
 
 /// Reservations up to this size skip their user's queue, and may exceed the limit.
@@ -46,10 +46,11 @@ struct Account {
     pool: Arc<PoolState>,
     /// The bytes that the user holds. `None` without a user.
     held: Option<AtomicUsize>,
-    /// The FIFO queue of this user's waiters. The first one holds the permit, and has a place among the pool's [`Waiters`].
-    /// Unlike a mutex, it can be tested without taking it, which would look like a waiter to another thread.
+    /// The FIFO queue of this user's waiters. The first one holds the permit, and represents the user in the pool's [`Waiters`].
+    /// This is a semaphore because it can be tested without acquiring it. Testing a mutex would lock it, and another thread
+    /// would mistake that for a waiter.
     queue: Semaphore,
-    /// Wakes the first one.
+    /// Wakes this user's first waiter.
     wake: Notify,
 }
 
@@ -101,7 +102,7 @@ impl Pool {
         self.0.pool.bytes.load(Relaxed)
     }
 
-    /// Returns a size that a user who holds little can reserve without a wait. It is unlimited while no user holds anything.
+    /// Returns the bytes that a user who holds little can reserve without waiting. Unlimited while no user holds anything.
     pub fn prompt_bytes(&self) -> usize {
         match self.reserve_used() {
             0 => usize::MAX,
@@ -177,10 +178,10 @@ impl Pool {
         taken.await.map_err(|_| PoolFull)
     }
 
-    /// Waits behind the user's earlier reservations, and those of smaller users. Never evicts the holder `own`.
+    /// Waits for memory, behind this user's earlier reservations and behind users who hold less. Never evicts the holder `own`.
     pub(crate) async fn wait_for(&self, bytes: usize, own: Option<u64>) -> Reservation {
         let _first_of_user = self.0.queue.acquire().await;
-        let mut place = Place::new(self);
+        let mut place = WaitQueueEntry::new(self);
         loop {
             if self.is_allowed(bytes) {
                 return self.take_anyway(bytes);
@@ -292,7 +293,7 @@ impl Pool {
         self.0.held.as_ref().map_or(0, |it| it.load(Relaxed))
     }
 
-    /// Changes the bytes that the user holds. Wraps, so that the difference can be negative.
+    /// Adds `difference` to the bytes that the user holds. The addition wraps, so the difference can be negative.
     fn add_held(&self, difference: usize) {
         let Some(held) = &self.0.held else { return };
         let before = held.fetch_add(difference, Relaxed);

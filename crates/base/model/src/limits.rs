@@ -276,10 +276,10 @@ pub const PEER_CONNECTIONS_MAX: usize = 4_096;
 pub const PEER_HANDSHAKES_MAX: usize = 256;
 /// Maximum unauthenticated connections from one address at which no node has authenticated before.
 pub const PEER_HANDSHAKES_PER_ADDRESS_MAX: usize = 64;
-/// The gossip batches that a node receives in fragments at one time. Further ones are sent whole.
+/// Maximum bytes of gossip batches that a node receives in fragments at one time. Further batches are sent whole.
 pub const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for an address at which a node has authenticated before. It allows for a full, lossy link.
+/// The handshake timeout for an address at which a node has authenticated before. It allows for a saturated, lossy link.
 pub const PEER_HANDSHAKE_TIMEOUT_MAX: Duration = Duration::from_secs(20);
 /// Maximum remembered addresses at which a node has authenticated.
 pub const PEER_ADDRESSES_KNOWN_MAX: usize = 1_024;

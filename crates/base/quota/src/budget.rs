@@ -1,13 +1,13 @@
-//! The rule that keeps the last part of a budget from its largest users.
+//! The rule that stops the largest users from taking the last part of a shared budget.
 //!
-//! The more a user would hold, the more it must leave free. This is a dynamic threshold (Choudhury and Hahne, 1998), with a
-//! square root so that a second and a third flood still leave a useful part.
+//! The more a user would hold, the more it must leave free. This is a dynamic threshold (Choudhury and Hahne, 1998). It uses a
+//! square root, so that a useful part remains even if a second and a third user take all they can.
 
 use crate::{Quota, Tenant, TenantRegistry};
 
 /// A user who would hold the whole budget must leave this fraction of it.
 const RESERVE_DIVISOR: u128 = 32;
-/// Up to this fraction of a budget, a user can also take from the part that is not [open](Budget::open).
+/// A user who holds less than this fraction of a budget may also take from the part that is not [open](Budget::open).
 const SMALL_USER_DIVISOR: usize = 16;
 /// A budget counts as full when its largest user has less than this fraction of it left.
 const FULL_DIVISOR: usize = 100;

@@ -61,7 +61,7 @@ impl Holding {
         self.set(self.count as usize, self.bytes + bytes);
     }
 
-    /// Passes the amounts to another tenant. The default tenant takes nothing from a user.
+    /// Moves the amounts to another tenant. Does nothing if that is the default tenant.
     pub fn assign(&mut self, tenant: &Tenant) {
         if tenant.name().is_some() && *tenant != self.tenant {
             let mut assigned = Self::new(tenant.clone(), self.quota);

@@ -83,7 +83,7 @@ impl Quota {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
-    /// Returns the smallest valid value. A count can be zero, but no quota locks an administrator out.
+    /// Returns the smallest valid value. Most counts may be zero, but no value may lock an administrator out.
     pub const fn minimum(self) -> u64 {
         match self {
             Self::BytesInPerSecond | Self::BytesOutPerSecond => 1024,
@@ -92,7 +92,7 @@ impl Quota {
         }
     }
 
-    /// Returns this quota's element of an array with one for each.
+    /// Returns this quota's element of an array that has one element per quota.
     #[expect(
         clippy::indexing_slicing,
         reason = "the array has an element for each variant"

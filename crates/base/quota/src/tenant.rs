@@ -10,11 +10,11 @@ use model::Instant;
 
 use crate::{Budget, Quota, Quotas, Shortage, UNLIMITED};
 
-/// A user who has been idle can transfer the bytes of this time at once.
+/// The burst allowance: a user who has been idle may at once transfer what its rate allows in this time.
 const BURST: Duration = Duration::from_secs(1);
-/// The memory of a tenant and its entry in a registry, which both have its name too.
+/// The memory of a tenant and of its registry entry, without the copy of the name that each of them has.
 const TENANT_BYTES: usize = 420;
-/// The memory of tenants that a pool does not pay for.
+/// The amount of [`TenantMemory`] that is not charged to a pool.
 const UNCOUNTED_BYTES: isize = 512 << 10;
 
 /// A user as the holder of resources. Cheap to clone.
@@ -29,22 +29,23 @@ struct Totals {
     counts: [AtomicUsize; Quota::COUNT],
     bytes: [AtomicUsize; Quota::COUNT],
     limits: [AtomicU64; Quota::COUNT],
-    /// The times until which the bytes received and sent so far use up their rates (GCRA), in nanoseconds.
+    /// The state of the inbound and the outbound rate limit (GCRA): the time, in nanoseconds, at which the bytes transferred
+    /// so far are within the rate.
     busy_until: [AtomicU64; 2],
     memory: TenantMemory,
 }
 
-/// The memory of a node's tenants themselves, for each pool in which they hold anything. It lowers the room in that pool,
-/// because an issuer of JWTs can name a new user for each object. Cheap to clone.
+/// The memory that the [`Tenant`] objects themselves use, counted for each pool in which they hold anything. It reduces the
+/// room in that pool, because an issuer of JWTs can name a new user for each object. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct TenantMemory(Arc<[AtomicIsize; Quota::COUNT]>);
 
 /// The tenants of a node.
 pub trait TenantRegistry: fmt::Debug + Send + Sync {
-    /// Returns the tenant of a user, or with `None` that of the clients without a login. An empty name has the default one.
+    /// Returns the tenant of a user. `None` selects the tenant of anonymous clients, and an empty name the default tenant.
     fn of(&self, user: Option<&str>) -> Tenant;
 
-    /// Returns the tenant with the largest amount, or the default one if all have none.
+    /// Returns the tenant with the largest amount, or the default tenant if every amount is zero.
     fn largest(&self, amount: &dyn Fn(&Tenant) -> usize) -> Tenant;
 }
 
@@ -123,7 +124,7 @@ impl Tenant {
         self.room(self.without_tenants(quota, budget), self.bytes(quota))
     }
 
-    /// Takes the [`TenantMemory`] of a pool from its budget.
+    /// Subtracts the [`TenantMemory`] of a pool from its budget.
     pub(crate) fn without_tenants(&self, quota: Quota, budget: Budget) -> Budget {
         let all = (self.0.as_ref()).map_or(0, |it| pool_of(quota).of(&it.memory.0).load(Relaxed));
         let counted = usize::try_from(all - UNCOUNTED_BYTES).unwrap_or(0);
@@ -158,7 +159,7 @@ impl Tenant {
         }
     }
 
-    /// Returns the pause after which the bytes so far are within a rate.
+    /// Returns how long the tenant must pause until the bytes transferred so far are within its rate limit.
     pub fn delay(&self, rate: Quota, now: Instant) -> Duration {
         self.delay_after(rate, 0, now)
     }
@@ -172,14 +173,14 @@ impl Tenant {
             })
     }
 
-    /// Returns the state of a rate, and the nanoseconds that `bytes` take at it.
+    /// Returns the state of a rate limit, and the nanoseconds that a transfer of `bytes` takes at that rate.
     fn cost(&self, rate: Quota, bytes: u64) -> Option<(&AtomicU64, u64)> {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.limit(rate)?.max(1));
         let until = self.0.as_ref()?.busy_until(rate)?;
         Some((until, u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
-    /// Returns the amount that the tenant may add to the `held` part of a budget.
+    /// Returns the amount that the tenant may add in a budget of which it already holds `held`.
     pub fn room(&self, budget: Budget, held: usize) -> usize {
         match self.0 {
             Some(_) => budget.room(held),
@@ -187,7 +188,7 @@ impl Tenant {
         }
     }
 
-    /// Adds to the totals, with wrapping so that a difference can be negative. Returns the count before.
+    /// Adds to the totals, and returns the previous count. The additions wrap, so a difference can be negative.
     pub(crate) fn add(&self, quota: Quota, count: usize, bytes: usize) -> usize {
         self.0.as_ref().map_or(0, |it| {
             let before = pool_of(quota).of(&it.bytes).fetch_add(bytes, Relaxed);
@@ -226,7 +227,7 @@ impl fmt::Debug for Tenant {
     }
 }
 
-/// Sessions and retained names share their memory.
+/// Returns the quota under which memory is counted. Sessions and retained names share one pool.
 const fn pool_of(quota: Quota) -> Quota {
     match quota {
         Quota::RetainedNames => Quota::Sessions,

@@ -3,7 +3,7 @@
 //! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape: they
 //! are recognised by their context, such as a URL, or because the process has [registered](register) them.
 //!
-//! [`escape`] and [`mentions`] prepare the same texts for their reader.
+//! [`escape`] makes such texts safe to print to a terminal, and [`mentions`] adds node names to them.
 //!
 //! Data, such as messages and new tokens, never passes through this crate.
 

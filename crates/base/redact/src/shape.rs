@@ -1,4 +1,4 @@
-//! Recognises tokens and keys: long hexadecimal numbers, base64 that reads like no words, and PEM.
+//! Recognises tokens and keys by their shape: long hexadecimal numbers, base64 that does not resemble words, and PEM.
 
 use std::ops::Range;
 
@@ -37,8 +37,8 @@ fn contains_jwt(text: &str) -> bool {
     })
 }
 
-/// Like [`contains_credential`], for the name of a group or consumer. Those may have the shape of a storage key, as a
-/// process id and a container id with a colon between them do.
+/// Like [`contains_credential`], for the name of a group or consumer. A valid name such as `PID:CONTAINER_ID` has the shape of
+/// a storage key, so the parts between colons are checked separately.
 pub fn group_name_contains_credential(name: &str) -> bool {
     name.len() >= CREDENTIAL_MIN && name.split(':').any(contains_credential)
 }

@@ -7,7 +7,7 @@ use crate::mask;
 
 pub const ESCAPING_ADVICE: &str =
     r"in a password, write , / ? # \ as %2C %2F %3F %23 %5C; in a path, write @ as %40";
-/// Any other word before `://` may be the name of a user whose password starts with `//`.
+/// The recognised URL schemes. Any other word before `://` may be the name of a user whose password starts with `//`.
 const SCHEMES: [&str; 12] = [
     "", "http", "https", "ws", "wss", "ftp", "grpc", "grpcs", "tcp", "ssh", "socks5", "kafka",
 ];
@@ -74,10 +74,12 @@ fn addresses(urls: &str) -> Vec<Range<usize>> {
     for entry in urls.split(',') {
         let range = start..start + entry.len();
         start = range.end + 1;
+
         let earlier = open.and_then(|at: usize| urls.get(found.get(at)?.clone()));
         if earlier.is_some_and(|earlier| starts_address(earlier, entry)) {
             open = None;
         }
+
         match open {
             Some(at) if entry.contains('@') => {
                 let first = found.drain(at..).next().unwrap_or_default();
@@ -91,6 +93,7 @@ fn addresses(urls: &str) -> Vec<Range<usize>> {
             }
         }
     }
+
     found
 }
 
@@ -106,7 +109,7 @@ fn starts_address(earlier: &str, entry: &str) -> bool {
     user.is_some_and(|user| user.len() > 1 && entry.starts_with(user)) && earlier.contains('@')
 }
 
-/// Finds the password of an address, or else its whole login, which is then a token.
+/// Finds the password of an address. A login without a password is a token, so the whole login is returned then.
 fn secret_in(address: &str) -> Option<Range<usize>> {
     let login = login_in(address)?;
     let text = address.get(login.clone())?;

@@ -14,8 +14,8 @@ use crate::iter::{Borrowed, Items, Mutable, Owned};
 
 /// The size at which a chunk of a small sequence splits.
 const CHUNK_BYTES: usize = 2048;
-/// In a long sequence, a chunk holds one item for this many chunks. That balances the cost of moving items within a
-/// chunk against the cost of moving chunks.
+/// In a long sequence, the length of a full chunk is the number of chunks divided by this. That balances the cost of moving
+/// items within a chunk against the cost of moving chunks.
 const CHUNKS_PER_ITEM: usize = 64;
 
 /// A sequence of items. No chunk is empty.
@@ -167,6 +167,7 @@ impl<T> Chunks<T> {
     fn make_room(&mut self, at: Position) -> Position {
         let Position { chunk, index } = at;
         let full = items_max(size_of::<T>(), self.chunks.len());
+
         if chunk == self.chunks.len() {
             match self.chunks.last() {
                 Some(last) if last.len() < full => {
@@ -190,6 +191,7 @@ impl<T> Chunks<T> {
                 };
             }
         }
+
         at
     }
 
@@ -261,6 +263,8 @@ impl<K, V> Chunks<(K, V)> {
         if chunks.is_empty() {
             return Err(Position::START);
         }
+
+        // Find the last chunk whose first key is not greater than `key`, and then search within that chunk.
         let mut chunk = 0;
         let mut end = chunks.len();
         while end - chunk > 1 {
@@ -270,6 +274,7 @@ impl<K, V> Chunks<(K, V)> {
                 Ordering::Equal | Ordering::Greater => chunk = middle,
             }
         }
+
         let entries = chunks[chunk].as_slice();
         let mut start = 0;
         let mut end = entries.len();

@@ -22,14 +22,14 @@ pin_project_lite::pin_project! {
     // The destructors of a cancelled request belong to it too.
     impl<F> PinnedDrop for Contained<F> {
         fn drop(this: Pin<&mut Self>) {
-            let _restore = Restore::after_marking(true);
+            let _restore = ContainmentGuard::after_marking(true);
             this.project().future.set(None);
         }
     }
 }
 
 /// Restores the thread's previous mark, also while unwinding.
-struct Restore(bool);
+struct ContainmentGuard(bool);
 
 /// Marks a task that serves only requests, so that a panic in it leaves the node running.
 pub const fn contain<F: Future>(future: F) -> Contained<F> {
@@ -43,11 +43,11 @@ pub fn is_contained() -> bool {
     IS_CONTAINED.get()
 }
 
-/// Gives blocking work the mark of the caller, for when it runs on another thread.
+/// Wraps blocking work that runs on another thread, so that its panics are contained if the caller's are.
 pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let is_contained = is_contained();
     move || {
-        let _restore = Restore::after_marking(is_contained);
+        let _restore = ContainmentGuard::after_marking(is_contained);
         work()
     }
 }
@@ -56,20 +56,20 @@ impl<F: Future> Future for Contained<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let _restore = Restore::after_marking(true);
+        let _restore = ContainmentGuard::after_marking(true);
         let future = self.project().future.as_pin_mut();
         future.map_or(Poll::Pending, |future| future.poll(context))
     }
 }
 
-impl Restore {
+impl ContainmentGuard {
     #[inline]
     fn after_marking(is_contained: bool) -> Self {
         Self(IS_CONTAINED.replace(is_contained))
     }
 }
 
-impl Drop for Restore {
+impl Drop for ContainmentGuard {
     #[inline]
     fn drop(&mut self) {
         IS_CONTAINED.set(self.0);

@@ -1,7 +1,7 @@
 //! Spawns and joins futures through one compiled copy of each algorithm, and paces their retries and log lines.
 //!
-//! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
-//! pass their outputs aside, so that the schedulers see one type. That costs an allocation for each future.
+//! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and store
+//! their outputs outside of them, so that the schedulers see only one type. That costs an allocation for each future.
 
 mod backoff;
 mod join;

@@ -56,7 +56,7 @@ fn run<'a, T: Send + 'a>(
     }))
 }
 
-/// Removes an output from those that wait for their turn, which are at most as many as may run at once.
+/// Removes the output with this number. The list is short: it has at most one output for each future that may run at once.
 fn take<T>(outputs: &mut Vec<(u64, T)>, number: u64) -> Option<T> {
     let index = outputs.iter().position(|it| it.0 == number)?;
     Some(outputs.swap_remove(index).1)

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::certificate::Certificate;
-use crate::contents::{Other, PemContents};
+use crate::contents::{PemContents, UnusableObject};
 use crate::files::Identity;
 use crate::key::{PrivateKey, Unsupported};
 
@@ -26,26 +26,31 @@ pub(crate) fn missing(path: &Path, contents: &PemContents, wanted: ExpectedObjec
         ExpectedObject::Certificate | ExpectedObject::Authority => "certificate",
     };
     let instead = |found: &str| format!("there is no {noun} in it, only {found}");
+
     match wanted {
-        _ if has(Other::Pkcs12) => pkcs12(&file, wanted),
-        _ if has(Other::JavaKeyStore) => java_key_store(&file, wanted),
-        ExpectedObject::Key if has(Other::EncryptedKey) => format!(
+        _ if has(UnusableObject::Pkcs12) => pkcs12(&file, wanted),
+        _ if has(UnusableObject::JavaKeyStore) => java_key_store(&file, wanted),
+        ExpectedObject::Key if has(UnusableObject::EncryptedKey) => format!(
             "the key has a passphrase; remove it with `openssl pkey -in {file} -out new.key`, and use new.key"
         ),
-        ExpectedObject::Key if has(Other::SshKey) => format!("it is an OpenSSH key; {NEW_KEY}"),
+        ExpectedObject::Key if has(UnusableObject::SshKey) => {
+            format!("it is an OpenSSH key; {NEW_KEY}")
+        }
         ExpectedObject::Key if !contents.certificates.is_empty() => {
             instead("a certificate; name the file with its key")
         }
-        ExpectedObject::Certificate | ExpectedObject::Authority if has(Other::Pkcs7) => format!(
-            "it is a PKCS#7 bundle in BER; convert it with `openssl pkcs7 -inform der -in {file} -print_certs -out new.crt` \
+        ExpectedObject::Certificate | ExpectedObject::Authority if has(UnusableObject::Pkcs7) => {
+            format!(
+                "it is a PKCS#7 bundle in BER; convert it with `openssl pkcs7 -inform der -in {file} -print_certs -out new.crt` \
              (without -inform der if it is text), and use new.crt"
-        ),
-        _ if has(Other::Request) => instead("a certificate signing request (CSR)"),
-        _ if contents.key.is_some() || has(Other::EncryptedKey) => {
+            )
+        }
+        _ if has(UnusableObject::Request) => instead("a certificate signing request (CSR)"),
+        _ if contents.key.is_some() || has(UnusableObject::EncryptedKey) => {
             instead("a private key; are the certificate and the key swapped?")
         }
-        _ if has(Other::PublicKey) => instead("a public key"),
-        _ if has(Other::RevocationList) => instead("a certificate revocation list (CRL)"),
+        _ if has(UnusableObject::PublicKey) => instead("a public key"),
+        _ if has(UnusableObject::RevocationList) => instead("a certificate revocation list (CRL)"),
         _ => format!("there is no {noun} in it, in PEM or DER"),
     }
 }

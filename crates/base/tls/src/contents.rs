@@ -23,14 +23,14 @@ pub struct PemContents {
     pub certificates: Vec<Certificate>,
     pub(crate) key: Option<PrivateKey>,
     /// Recognized objects that cannot be used.
-    pub(crate) others: Vec<Other>,
+    pub(crate) others: Vec<UnusableObject>,
     /// The first line with a damaged PEM block.
     pub(crate) damaged_line: Option<usize>,
 }
 
 /// A format or object that is neither a readable certificate nor a readable private key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Other {
+pub(crate) enum UnusableObject {
     EncryptedKey,
     Pkcs12,
     /// A PKCS#7 bundle that is not in strict DER.
@@ -65,12 +65,12 @@ impl PemContents {
             .iter()
             .any(|end| block.label.ends_with(end));
         match block.label {
-            "OPENSSH PRIVATE KEY" => self.others.push(Other::SshKey),
-            "X509 CRL" => self.others.push(Other::RevocationList),
-            label if label.ends_with("REQUEST") => self.others.push(Other::Request),
-            label if label.ends_with("PUBLIC KEY") => self.others.push(Other::PublicKey),
+            "OPENSSH PRIVATE KEY" => self.others.push(UnusableObject::SshKey),
+            "X509 CRL" => self.others.push(UnusableObject::RevocationList),
+            label if label.ends_with("REQUEST") => self.others.push(UnusableObject::Request),
+            label if label.ends_with("PUBLIC KEY") => self.others.push(UnusableObject::PublicKey),
             _ if block.body.contains("Proc-Type: 4,ENCRYPTED") => {
-                self.others.push(Other::EncryptedKey);
+                self.others.push(UnusableObject::EncryptedKey);
             }
             // Ignore unrelated blocks, such as curve or Diffie-Hellman parameters.
             _ if !is_needed => {}
@@ -93,7 +93,7 @@ impl PemContents {
         let mut rest = der;
         while !rest.trim_ascii().is_empty() {
             let Ok((object, after)) = AnyRef::from_der_partial(rest) else {
-                return is_pkcs7(der).then(|| self.others.push(Other::Pkcs7));
+                return is_pkcs7(der).then(|| self.others.push(UnusableObject::Pkcs7));
             };
             found.add_object(object, rest.get(..rest.len() - after.len())?)?;
             rest = after;
@@ -112,12 +112,14 @@ impl PemContents {
                 Some(certificate) => self.certificates.push(certificate),
                 None => self.others.push(other_signed(*fields.first()?)?),
             },
-            [Sequence, OctetString] => self.others.push(Other::EncryptedKey),
-            [Sequence, BitString] | [Integer, Integer] => self.others.push(Other::PublicKey),
+            [Sequence, OctetString] => self.others.push(UnusableObject::EncryptedKey),
+            [Sequence, BitString] | [Integer, Integer] => {
+                self.others.push(UnusableObject::PublicKey);
+            }
             [Integer, ..] => _ = self.key.get_or_insert(PrivateKey::parse(der, &fields)?),
             [ObjectIdentifier, FIELD_0] if is_pkcs7(der) => match bundled(*fields.last()?) {
                 Some(mut certificates) => self.certificates.append(&mut certificates),
-                None => self.others.push(Other::Pkcs7),
+                None => self.others.push(UnusableObject::Pkcs7),
             },
             _ => self.certificates.last_mut()?.distrusted_for = distrusted_for(&fields),
         }
@@ -135,13 +137,15 @@ impl fmt::Debug for PemContents {
 }
 
 /// Recognizes key stores by their first bytes, because they need not be valid DER.
-fn key_store(bytes: &[u8]) -> Option<Other> {
+fn key_store(bytes: &[u8]) -> Option<UnusableObject> {
     match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Some(Other::JavaKeyStore),
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+            Some(UnusableObject::JavaKeyStore)
+        }
         // A PKCS#12 store is an ASN.1 sequence that begins with the version 3.
         _ => after_header(bytes)?
             .starts_with(&[2, 1, 3])
-            .then_some(Other::Pkcs12),
+            .then_some(UnusableObject::Pkcs12),
     }
 }
 
@@ -170,12 +174,12 @@ fn bundled(content: AnyRef<'_>) -> Option<Vec<Certificate>> {
 }
 
 /// Distinguishes signing requests and revocation lists, which are signed like certificates.
-fn other_signed(body: AnyRef<'_>) -> Option<Other> {
+fn other_signed(body: AnyRef<'_>) -> Option<UnusableObject> {
     let fields = elements(body.value()).ok()?;
     let is_time = |it: &AnyRef<'_>| matches!(it.tag(), Tag::UtcTime | Tag::GeneralizedTime);
     match fields.len() {
-        _ if fields.iter().any(is_time) => Some(Other::RevocationList),
-        3 | 4 => Some(Other::Request),
+        _ if fields.iter().any(is_time) => Some(UnusableObject::RevocationList),
+        3 | 4 => Some(UnusableObject::Request),
         _ => None,
     }
 }

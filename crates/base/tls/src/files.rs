@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::advice::{self, ExpectedObject};
 use crate::certificate::{Certificate, TlsRole};
 use crate::chain::Chain;
-use crate::contents::{Other, PemContents};
+use crate::contents::{PemContents, UnusableObject};
 use crate::key::PrivateKey;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -162,7 +162,7 @@ impl Fingerprint {
 fn certificates(path: &Path, wanted: ExpectedObject) -> Result<Vec<Certificate>, TlsError> {
     let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
     let contents = intact(path, &file.bytes)?;
-    if contents.certificates.is_empty() || contents.others.contains(&Other::Pkcs7) {
+    if contents.certificates.is_empty() || contents.others.contains(&UnusableObject::Pkcs7) {
         return Err(about(path)(advice::missing(path, &contents, wanted)));
     }
     Ok(contents.certificates)

@@ -36,8 +36,8 @@ const NAMES: [(&str, &str); 17] = [
 ];
 
 pub(crate) enum PrivateKey {
-    /// The secret number of an elliptic curve key. The certificate supplies the curve and the public point, so it does not
-    /// matter how the key file encodes them, or whether it does.
+    /// The private scalar of an elliptic curve key. The certificate supplies the curve and the public point, so it does not
+    /// matter how the key file encodes them, or whether it contains them at all.
     Elliptic(Zeroizing<Vec<u8>>),
     Pkcs1(Zeroizing<Vec<u8>>),
     Pkcs8(Zeroizing<Vec<u8>>),

@@ -126,6 +126,7 @@ impl ServerFiles {
         let own = self.identity.read()?;
         let mut report = CertificateReport::default();
         report.add_chain("--tls-cert", &own, &[TlsRole::Server], REMEDY);
+
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| TlsError(error.to_string()))?;
@@ -135,17 +136,21 @@ impl ServerFiles {
                 let authorities = Authorities::read(path, TlsRole::Client)?;
                 report.add_authorities("--tls-client-ca", &authorities);
                 let roots = Arc::new(authorities.roots()?);
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-                let verifier = verifier.allow_unauthenticated().build();
+                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
+                    .allow_unauthenticated()
+                    .build();
                 builder.with_client_cert_verifier(verifier.map_err(about(path))?)
             }
         };
-        let config = builder.with_single_cert(own.certificates(), own.key);
-        let mut config = config.map_err(about(&self.identity.certificate))?;
+
+        let mut config = builder
+            .with_single_cert(own.certificates(), own.key)
+            .map_err(about(&self.identity.certificate))?;
         // Firmware that was written for AWS IoT offers only the last name.
         config.alpn_protocols = ["h2", "http/1.1", "http/1.0", "mqtt", "x-amzn-mqtt-ca"]
             .map(Vec::from)
             .into();
+
         Ok(LoadedConfig {
             config: Arc::new(config),
             chain: own.chain,

@@ -65,7 +65,8 @@ pub struct Cursor {
     snapshot: Option<Box<Snapshot>>,
 }
 
-/// The state of a reader that began at the newest record of each key. An end has no snapshot of its own.
+/// The state of a reader that began at the newest record of each key. The cursor in a variant marks the end of the snapshot,
+/// and has no snapshot of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Snapshot {
     /// Superseded records below this end are left out.

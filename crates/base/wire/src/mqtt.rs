@@ -12,11 +12,11 @@ use thiserror::Error;
 
 const LEVELS_MAX: usize = 128;
 
-/// The topic with all names that no other claims.
+/// The topic that stores the messages of all MQTT names that no other topic claims.
 pub const DEFAULT_TOPIC: &str = "mqtt";
-/// Turns a topic's name into that of its companion, which has its retained messages.
+/// The suffix of a topic's companion topic, which stores its retained messages.
 pub const RETAINED_SUFFIX: &str = ".retained";
-/// Begins the filter of a shared subscription.
+/// The prefix of the filter of a shared subscription.
 pub const SHARE_PREFIX: &str = "$share/";
 /// The header with the time at which a message expires.
 pub const EXPIRES_HEADER: &[u8] = b"mqtt-expires";

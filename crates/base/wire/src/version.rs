@@ -4,12 +4,12 @@
 //! records that remain, the one with the highest [rank](RecordVersion::outranks) is the value.
 //!
 //! No comparison of two records can do both steps, because it would not be transitive. So a table of keys keeps the last record
-//! of each log: one that has lost becomes the value again if the winner is replaced by a record with an earlier timestamp.
+//! of each log. An outranked record becomes the value again if the winner is replaced by a record with an earlier timestamp.
 
 use model::{Delivered, Offset, PartitionIndex, Timestamp};
 
-/// Marks a key's value that a reader gets again, in the place of a record that has lost. It has the value's own partition and
-/// offset.
+/// The header that marks a key's current value when a reader receives it again, in place of an outranked record. The header
+/// holds the partition and offset of that value.
 pub const REPEAT_HEADER: &[u8] = b"hark-repeat-of";
 
 /// The place of a record among those with the same key.
@@ -36,7 +36,8 @@ impl RecordVersion {
         self.generation == other.generation && self.partition == other.partition
     }
 
-    /// Compares the last records of two logs. One from after a change wins, and otherwise the one with the later timestamp.
+    /// Compares the last records of two logs. The record of the later generation wins. Within a generation, the later timestamp
+    /// wins.
     pub fn outranks(&self, other: &Self) -> bool {
         self.rank() > other.rank()
     }

@@ -8,8 +8,8 @@ use memchr::{memchr_iter, memchr2, memrchr};
 /// The converter for one stream. The lines that it yields do not depend on how the stream is cut into pieces, except that
 /// a CRLF may stay or become a line feed.
 ///
-/// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only after a complete
-/// object or array, in a blank line, or if all earlier lines ended with one.
+/// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only in three cases:
+/// after a complete object or array, in a blank line, or if all earlier lines ended with a CR.
 #[derive(Debug, Default)]
 pub struct LineEnds {
     position: Position,
@@ -51,6 +51,7 @@ impl LineEnds {
 
     /// Converts the next piece of the stream. The result is never longer.
     pub fn convert<'a>(&mut self, mut piece: &'a [u8]) -> Cow<'a, [u8]> {
+        // If the previous piece ended in a converted CR, a leading LF completes that CRLF and must not end another line.
         if !piece.is_empty()
             && std::mem::take(&mut self.is_after_return)
             && let Some(rest) = piece.strip_prefix(b"\n")
@@ -58,15 +59,16 @@ impl LineEnds {
             piece = rest;
             self.has_line_feed = true;
         }
+
         let mut converted = Cow::Borrowed(piece);
         let mut from = 0;
         for at in memchr_iter(b'\r', piece).filter(|at| piece.get(at + 1) != Some(&b'\n')) {
             self.scan(piece.get(from..at).unwrap_or_default());
             from = at + 1;
+
             let is_between = matches!(self.position, Position::LineStart | Position::AfterValue);
-            if (is_between || self.has_return && !self.has_line_feed)
-                && let Some(byte) = converted.to_mut().get_mut(at)
-            {
+            let is_line_end = is_between || (self.has_return && !self.has_line_feed);
+            if is_line_end && let Some(byte) = converted.to_mut().get_mut(at) {
                 *byte = b'\n';
                 self.position = Position::LineStart;
                 self.depth = 0;
@@ -76,6 +78,7 @@ impl LineEnds {
                 self.step(b'\r');
             }
         }
+
         self.scan(piece.get(from..).unwrap_or_default());
         converted
     }

@@ -62,7 +62,7 @@ pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), ExposedFileE
         && let Some(entries) = acl.get(4..length)
     {
         let users = [0, metadata.uid(), geteuid().as_raw()];
-        return check_acl(entries, (mode, group), &users, is_own);
+        return check_acl(entries, mode, group, &users, is_own);
     }
     verdict
 }
@@ -70,7 +70,8 @@ pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), ExposedFileE
 /// Checks the entries of an ACL. With an ACL, the group bits of the mode are only a mask for its entries.
 fn check_acl(
     entries: &[u8],
-    (mode, group): (u32, u32),
+    mode: u32,
+    group: u32,
     users: &[u32],
     is_own: impl Fn(u32) -> bool,
 ) -> Result<(), ExposedFileError> {
@@ -144,7 +145,7 @@ mod tests {
         ];
         for (mode, tag, rights, id, advice) in rows {
             let entry = [&tag.to_le_bytes()[..], &[rights, 0], &id.to_le_bytes()].concat();
-            match (check_acl(&entry, (mode, 5), &[3], |it| it == 7), advice) {
+            match (check_acl(&entry, mode, 5, &[3], |it| it == 7), advice) {
                 (Ok(()), None) => {}
                 (Err(error), Some(advice)) if error.to_string().contains(advice) => {}
                 (verdict, _) => panic!("{entry:?}: {verdict:?}"),

@@ -34,15 +34,18 @@ impl<R: Read> Utf8Reader<R> {
         while let Some(room) = head.get_mut(filled..).filter(|room| !room.is_empty()) {
             let read = read_some(&mut input, room)?;
             filled += read;
-            let known = head.get(..filled).unwrap_or_default();
-            if read == 0 || !is_undecided(known) {
+            let prefix = head.get(..filled).unwrap_or_default();
+            if read == 0 || !is_undecided(prefix) {
                 break;
             }
         }
         head.truncate(filled);
+
+        // The byte order marks of UTF-32.
         if matches!(head.as_slice(), [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff]) {
             return Err(io::Error::other("it is UTF-32: save it as UTF-8"));
         }
+
         let utf_16 = Utf16::of(&head).map(|order| Decoder {
             order,
             block: vec![0; BLOCK_BYTES],
@@ -92,6 +95,7 @@ impl Decoder {
         let read = read_some(input, &mut self.block)?;
         let mut bytes = std::mem::take(&mut self.partial);
         bytes.extend_from_slice(self.block.get(..read).unwrap_or_default());
+
         let whole = bytes.len() - bytes.len() % 2;
         let (pairs, odd) = bytes.split_at(whole);
         let mut units: Vec<u16> = pairs
@@ -99,18 +103,19 @@ impl Decoder {
             .map(|it| self.order.unit(it))
             .collect();
         self.partial = odd.to_vec();
+
         // Keep a trailing high surrogate for the next read.
-        if read > 0
-            && units
-                .last()
-                .is_some_and(|unit| (0xd800..0xdc00).contains(unit))
-        {
+        let ends_in_high_surrogate = units
+            .last()
+            .is_some_and(|unit| (0xd800..0xdc00).contains(unit));
+        if read > 0 && ends_in_high_surrogate {
             units.pop();
             self.partial = bytes.split_off(whole - 2);
         }
         if read == 0 && !self.partial.is_empty() {
             return Err(broken());
         }
+
         let mut buffer = [0; 4];
         for character in char::decode_utf16(units) {
             let character = character.map_err(|_| broken())?;
@@ -119,6 +124,7 @@ impl Decoder {
                 text.extend_from_slice(character.encode_utf8(&mut buffer).as_bytes());
             }
         }
+
         Ok(read > 0 || !text.is_empty())
     }
 }

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use super::Pool;
 
-/// A tenure is divided by this for a user who would still hold less than the holder's user.
+/// The factor by which a holder's tenure (its minimum time before eviction) is shortened if the requesting user would still
+/// hold less memory than the holder's user.
 const TENURE_DIVISOR: u32 = 10;
 
 pub(crate) trait Reclaimable: Send + Sync {
@@ -24,7 +25,7 @@ pub(crate) trait Reclaimable: Send + Sync {
 #[derive(Default)]
 pub(super) struct Holders {
     next: u64,
-    /// By [`Pool::id`]. No entry is empty.
+    /// The holders of each user, keyed by [`Pool::id`]. No entry is empty.
     users: SortedMap<usize, UserHolders>,
     /// Holders that were asked to release their memory and have not done so yet.
     asked: SortedMap<u64, Arc<dyn Reclaimable>>,
@@ -90,7 +91,8 @@ impl Pool {
 }
 
 impl Holders {
-    /// Selects a holder to make room for `bytes` of `taker`: of those whose tenure has passed, the oldest of the largest user.
+    /// Selects a holder to evict, so that `taker` can reserve `bytes`. Among the holders whose tenure has passed, it chooses the
+    /// oldest one of the user who holds the most memory.
     /// Returns `None` if pending releases already make room.
     pub(super) fn select_for(
         &mut self,
@@ -104,7 +106,7 @@ impl Holders {
         }
         let now = Instant::now();
         let held = taker.held();
-        // A user evicts smaller ones only if it has no holders of its own to wait for.
+        // A user may evict the holders of smaller users only if it has no holders of its own that it could wait for.
         let has_holders = (self.users.get(&taker.id()))
             .is_some_and(|it| it.all.keys().any(|number| Some(*number) != own));
         let candidates = self.users.iter().filter_map(|(id, it)| {
@@ -149,7 +151,7 @@ impl Holders {
 }
 
 impl UserHolders {
-    /// Returns the oldest holder other than `spared` that has had its tenure, divided by `divisor`.
+    /// Returns the oldest holder, other than `spared`, whose age is at least its tenure divided by `divisor`.
     fn oldest(&self, now: Instant, divisor: u32, spared: Option<u64>) -> Option<u64> {
         let is_over = |(number, it): &(&u64, &Holder)| {
             Some(**number) != spared && now - it.since >= it.tenure / divisor

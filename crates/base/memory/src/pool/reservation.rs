@@ -12,7 +12,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Assigns bytes that the pool's total includes already.
+    /// Creates a reservation of bytes that are already counted in the pool's total, and charges them to the handle's user.
     pub(super) fn new(pool: &Pool, bytes: usize) -> Self {
         pool.add_held(bytes);
         Self {

@@ -1,4 +1,4 @@
-//! The users who wait for a pool. The one who holds least is first, and only the first one may reserve or evict.
+//! The queue of users who wait for a pool. The user who holds the least memory is first, and only that user may reserve or evict.
 
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
@@ -9,30 +9,31 @@ use sorted::SortedMap;
 
 use super::Pool;
 
-/// The bytes that a user holds, and the number of its arrival.
+/// A waiting user's sort key: the bytes that it holds, and then its arrival number.
 type Rank = (usize, u64);
 
 #[derive(Default)]
 pub(super) struct Waiters {
-    /// The number of places. While it is zero, nothing takes the lock.
+    /// The number of waiting users. While it is zero, the lock is not taken.
     count: AtomicUsize,
-    line: Mutex<Line>,
+    line: Mutex<WaitQueue>,
 }
 
 #[derive(Default)]
-struct Line {
+struct WaitQueue {
     arrivals: u64,
     users: SortedMap<Rank, Pool>,
 }
 
-/// A user's place in the line, until it is dropped.
-pub(super) struct Place<'a> {
+/// A user's entry in the queue. Dropping it leaves the queue.
+pub(super) struct WaitQueueEntry<'a> {
     user: &'a Pool,
     rank: Rank,
 }
 
 impl Pool {
-    /// Returns true if another user waits who holds less. A large reservation yields to an equal user too.
+    /// Returns true if another user who holds less memory is waiting. A large reservation also yields to a user who holds the
+    /// same amount.
     pub(super) fn must_yield(&self, is_large: bool) -> bool {
         let waiters = &self.0.pool.waiters;
         let has_priority = |(&(held, _), first): (&Rank, &Self)| {
@@ -52,7 +53,7 @@ impl Pool {
     }
 }
 
-impl Line {
+impl WaitQueue {
     fn wake_first(&self) {
         if let Some((_, first)) = self.users.first_key_value() {
             first.0.wake.notify_one();
@@ -60,7 +61,7 @@ impl Line {
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> WaitQueueEntry<'a> {
     pub(super) fn new(user: &'a Pool) -> Self {
         let waiters = &user.0.pool.waiters;
         waiters.count.fetch_add(1, Relaxed);
@@ -71,7 +72,7 @@ impl<'a> Place<'a> {
         Self { user, rank }
     }
 
-    /// Ranks the user by what it holds now. If it is not first, the caller must wait to be woken.
+    /// Ranks the user again by what it holds now, and returns whether it is first. If not, the caller must wait to be woken.
     pub(super) fn is_first(&mut self) -> bool {
         let mut line = self.user.0.pool.waiters.line.lock();
         line.users.remove(&self.rank);
@@ -85,7 +86,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaitQueueEntry<'_> {
     fn drop(&mut self) {
         let waiters = &self.user.0.pool.waiters;
         waiters.count.fetch_sub(1, Relaxed);

@@ -17,7 +17,7 @@ struct Issued {
 /// A directory that is updated as Kubernetes updates a secret: by swapping the link `..data`.
 struct Mount(TempDir);
 
-fn issue(name: &str, (from, until): (i32, i32), issuer: Option<&Issued>) -> Issued {
+fn issue(name: &str, from: i32, until: i32, issuer: Option<&Issued>) -> Issued {
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = date_time_ymd(from, 1, 1);
@@ -73,7 +73,7 @@ impl Mount {
 
 #[test]
 fn a_new_certificate_is_used_once_its_key_is_there() {
-    let [old, new] = [2040, 2041].map(|until| issue("node", (2020, until), None));
+    let [old, new] = [2040, 2041].map(|until| issue("node", 2020, until, None));
     let (mount, tls) = Mount::serve(&[&old], &[]);
     let now = year(2030);
     assert_eq!(tls.reload(now), Ok(false));
@@ -90,11 +90,11 @@ fn a_new_certificate_is_used_once_its_key_is_there() {
 
 #[test]
 fn a_valid_chain_is_not_replaced_by_an_invalid_one() {
-    let root = issue("root", (2020, 2060), None);
-    let stale = issue("middle", (2020, 2025), Some(&root));
-    let [old, expired, early] =
-        [(2020, 2040), (2020, 2021), (2035, 2050)].map(|it| issue("node", it, Some(&root)));
-    let under_stale = issue("node", (2020, 2050), Some(&stale));
+    let root = issue("root", 2020, 2060, None);
+    let stale = issue("middle", 2020, 2025, Some(&root));
+    let [old, expired, early] = [(2020, 2040), (2020, 2021), (2035, 2050)]
+        .map(|(from, until)| issue("node", from, until, Some(&root)));
+    let under_stale = issue("node", 2020, 2050, Some(&stale));
     let (mount, tls) = Mount::serve(&[&old], &[]);
     let now = year(2030);
     let rows = [
@@ -125,10 +125,10 @@ fn a_valid_chain_is_not_replaced_by_an_invalid_one() {
 
 #[test]
 fn the_expiry_is_the_earliest_of_the_chain_and_the_authorities() {
-    let root = issue("root", (2020, 2060), None);
-    let [middle, renewed] = [2035, 2055].map(|until| issue("middle", (2020, until), Some(&root)));
-    let leaf = issue("node", (2020, 2050), Some(&middle));
-    let users = issue("users", (2020, 2033), None);
+    let root = issue("root", 2020, 2060, None);
+    let [middle, renewed] = [2035, 2055].map(|until| issue("middle", 2020, until, Some(&root)));
+    let leaf = issue("node", 2020, 2050, Some(&middle));
+    let users = issue("users", 2020, 2033, None);
     let rows = [
         (
             &[&leaf, &middle, &root][..],

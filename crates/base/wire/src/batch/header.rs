@@ -105,6 +105,8 @@ pub fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     else {
         return Err(short);
     };
+
+    // The base offset (8 bytes) precedes the length, and the leader epoch (4 bytes) precedes the magic byte.
     front.advance(8);
     let length = front.get_i32();
     front.advance(4);
@@ -112,14 +114,15 @@ pub fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
         MAGIC => {}
         other => return Err(BatchError::BadMagic(other)),
     }
+
     let size = usize::try_from(length).map_err(|_| BatchError::BadLength(length))? + PREFIX_BYTES;
     if size < HEADER_BYTES {
-        Err(BatchError::BadLength(length))
-    } else if size > BATCH_BYTES_MAX {
-        Err(BatchError::TooLarge { bytes: size })
-    } else {
-        Ok(size)
+        return Err(BatchError::BadLength(length));
     }
+    if size > BATCH_BYTES_MAX {
+        return Err(BatchError::TooLarge { bytes: size });
+    }
+    Ok(size)
 }
 
 pub(super) fn head_of(bytes: &[u8]) -> Result<&[u8; HEADER_BYTES], BatchError> {
@@ -210,6 +213,7 @@ impl Fields {
         if self.has(SIGNED_BIT) && size < HEADER_BYTES + SIGNATURE_BYTES {
             return Err(BatchError::BadLength(self.length));
         }
+
         let record_count = self.checked_count()?;
         let bad_offset = BatchError::Offset(self.base_offset);
         let Some(base_offset) = Offset::from_wire(self.base_offset) else {
@@ -219,6 +223,7 @@ impl Fields {
         let last_offset = base_offset
             .checked_add(u64::from(self.last_offset_delta.unsigned_abs()))
             .ok_or(bad_offset)?;
+
         Ok(BatchHeader {
             base_offset,
             last_offset,

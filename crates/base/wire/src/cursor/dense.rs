@@ -19,6 +19,7 @@ use crate::varint;
 const RUN_BYTES_MIN: usize = 2;
 
 pub(super) fn put(out: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
+    // The partitions are written as runs of consecutive indexes.
     let is_next = |(a, _): &(PartitionIndex, Offset), (b, _): &(PartitionIndex, Offset)| {
         u64::from(b.0) == u64::from(a.0) + 1
     };
@@ -30,6 +31,8 @@ pub(super) fn put(out: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
         varint::put(out, run.len() as u64 - 1);
         expected = first + run.len() as u64;
     }
+
+    // Each offset is written as the difference from the previous one. A difference of 0 is followed by a repeat count.
     let mut before = 0;
     for same in positions.chunk_by(|(_, a), (_, b)| a == b) {
         let mut more = same.len() as u64 - 1;

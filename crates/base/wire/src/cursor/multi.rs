@@ -149,6 +149,7 @@ impl MultiCursor {
             3 => StartAt::Time(from.get()?),
             tag => return Err(from.unknown("start", tag)),
         };
+
         let count = from.count()?;
         from.check(count <= FOLLOWED_TOPICS_MAX, "topic count")?;
         let mut topics = SortedMap::new();
@@ -161,6 +162,7 @@ impl MultiCursor {
             room -= positions.len();
             topics.insert(key, positions);
         }
+
         from.finish()?;
         Ok(Self {
             revision,

@@ -1,4 +1,5 @@
-//! The highest offsets, which stand for a position that only a partition's leader can tell. No record has one of them.
+//! Reserved offsets that stand for a position which only the partition's leader can resolve. They are the highest offsets, and
+//! no record has one of them.
 
 use model::{Offset, Timestamp};
 
