@@ -13,7 +13,7 @@ use super::{Isolation, ReadAllowance};
 /// The topic for which a publisher has built a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedTopic {
-    /// Whichever has the name. A missing one may be created.
+    /// The topic that currently has the name. If there is none, it may be created.
     Any,
     /// This topic, or after a change of mode or partitions its successor. Never a recreated topic of the same name.
     OrSuccessor(TopicId),

@@ -52,7 +52,7 @@ pub struct TopicConfiguration {
 #[derive(Debug, Clone)]
 pub struct TopicDefinition {
     pub name: TopicName,
-    /// `None` uses the node's default. A gossip topic has one for each node, and accepts any number up to that.
+    /// `None` uses the node's default. A gossip topic has one partition per node, and accepts any count up to that number.
     pub partitions: Option<u32>,
     /// `None` uses the node's default.
     pub replication_factor: Option<u16>,

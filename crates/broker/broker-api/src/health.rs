@@ -56,7 +56,8 @@ impl NodeHealth {
     }
 
     /// Returns true if the disk counts as full only because of its [headroom](headroom_of), so that the node still
-    /// replicates the internal topics. With more free space than that, a quota must have stopped all its writes.
+    /// replicates the internal topics. If a full disk has much more free space than the headroom, the cause must be a disk
+    /// quota, which stops all writes.
     pub fn is_in_headroom(&self) -> bool {
         let has_some =
             |it: DiskSpace| (headroom_of(it) / 8..headroom_of(it) * 2).contains(&it.free_bytes);

@@ -19,8 +19,8 @@ pub const GENERATED_ID_PREFIX: &str = "hark-";
 
 /// Sets the id of a client's record to `id`, if that is given, and validates it. Fails if the record has another id.
 ///
-/// A header with an id that a node has generated is removed. The client has copied it from a delivered message, and does not
-/// know that it would make the new message a repeat.
+/// An id header that a node has generated is removed. The client has copied it from a delivered message, and keeping it would
+/// make the new message count as a duplicate.
 pub fn set_id(record: &mut Record, id: Option<Bytes>) -> Result<(), PublishError> {
     let is_copied = |it: &Header| is_id(it) && it.value.as_deref().is_some_and(is_generated_id);
     record.headers.retain(|it| !is_copied(it));
@@ -65,7 +65,8 @@ pub fn is_trace_context(header: &Header) -> bool {
     matches!(&*header.name, b"traceparent" | b"tracestate")
 }
 
-/// Returns true if the id alone identifies a message. A webhook's sender signs each attempt anew, and may change its body.
+/// Returns true if the id was taken from an HTTP header. Such an id alone identifies the message, whatever its content,
+/// because a webhook's sender signs each attempt anew and may change its body.
 pub fn has_foreign_id(record: &Record) -> bool {
     record.headers.iter().any(|it| it.name == ID_SOURCE_HEADER)
 }

@@ -16,7 +16,7 @@ use super::{
 
 /// Maximum patterns and exclusions in one request. Each may be compared with the name of every topic.
 const PATTERNS_MAX: usize = 100;
-/// The prefix of a name or pattern that the patterns do not match.
+/// The prefix that excludes a name or pattern from the matches of the other patterns.
 const EXCLUDE: char = '!';
 
 /// The topics that a request asks for.
@@ -154,25 +154,29 @@ impl TopicSet {
         for (count, whole) in texts.into_iter().enumerate() {
             let text = whole.strip_prefix(EXCLUDE).unwrap_or(whole);
             if text.len() > TOPIC_NAME_BYTES_MAX {
-                // Fails without the copy that parsing a pattern makes.
+                // Reject an overlong text here, because parsing it as a pattern would copy it.
                 name(text)?;
             }
+
             match text.parse().map_err(SelectionError::Name)? {
                 selector if whole.starts_with(EXCLUDE) => excluded.insert(selector),
                 TopicSelector::Name(name) => names.insert(name),
                 pattern @ TopicSelector::Pattern(_) => patterns.insert(pattern),
             };
-            if names.len() > FOLLOWED_TOPICS_MAX
+
+            let is_too_many = names.len() > FOLLOWED_TOPICS_MAX
                 || patterns.len() + excluded.len() > PATTERNS_MAX
-                || count > TOPICS_MAX
-            {
+                || count > TOPICS_MAX;
+            if is_too_many {
                 return Err(SelectionError::TooMany);
             }
         }
+
         if patterns.is_empty() && !excluded.is_empty() {
             let why = "'!' excludes topics from a pattern, and the request has no pattern";
             return Err(SelectionError::Name(why.to_owned()));
         }
+
         Ok(Self {
             excluded: excluded.into_iter().collect(),
             names: Arc::new(names),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::NodeId;
 
-/// The most ids that fit into the space that the shared form needs anyway.
+/// The maximum number of ids that are stored inline. They fit into the space that the heap-allocated variant needs anyway.
 const INLINE_MAX: usize = 11;
 
 /// Node ids in ascending order. A set of up to eleven ids needs no allocation.

@@ -16,7 +16,8 @@ pub enum DeletionReason {
 }
 
 impl TopicDescription {
-    /// Returns what a change would delete that the present settings keep. The partitions must have their extents.
+    /// Returns the reasons for which a change would delete messages that the current settings keep. The description must
+    /// include the extents of the partitions.
     pub fn deletions(
         &self,
         change: &Reconfiguration,
@@ -26,11 +27,13 @@ impl TopicDescription {
         if extents().all(|it| it.is_some_and(|it| it.start == it.end)) {
             return Vec::new();
         }
+
         let before = self.effective;
         let after = effective(&self.settings.with(&change.settings), defaults);
         let compacts = change.is_compacted == Some(true) && !self.is_compacted;
+
         if change.deletes_consumed.unwrap_or(self.deletes_consumed) {
-            // Above half of the size limit, finished messages do not stay for the retention time.
+            // Once a partition exceeds half of its size limit, consumed messages are deleted before the retention time ends.
             let is_short = |max: &u64| extents().any(|it| it.is_none_or(|it| it.bytes > max / 2));
             let is_sooner = before.retention > after.retention
                 || before.retention_bytes != after.retention_bytes
@@ -39,7 +42,9 @@ impl TopicDescription {
                 (!self.deletes_consumed || is_sooner).then_some(DeletionReason::Consumed),
             );
         }
-        // Under the policy that is given up, neither limit has deleted an unfinished message.
+
+        // If the change turns off the `consumed` policy, both limits count as stricter: under that policy, neither of them has
+        // deleted an unfinished message.
         let is_stricter =
             |old: Option<u128>, new: u128| self.deletes_consumed || old.is_none_or(|old| new < old);
         let by_age = after
@@ -49,6 +54,7 @@ impl TopicDescription {
             is_stricter(before.retention_bytes.map(u128::from), (*bytes).into())
                 && extents().any(|it| it.is_none_or(|it| it.bytes > *bytes))
         });
+
         let all = [
             by_age.and(Some(DeletionReason::Expired)),
             by_size.and(Some(DeletionReason::Excess)),

@@ -159,7 +159,7 @@ pub const fn lease_error_code(error: LeaseError) -> model::ErrorCode {
     }
 }
 
-/// Longer than any lease. A longer text is replaced before it is forwarded.
+/// An upper bound on the length of a lease. A longer text is emptied before it is forwarded.
 const LEASE_BYTES_MAX: usize = 64;
 
 impl LeaseRequest {

@@ -25,8 +25,8 @@ pub struct ReadRequest {
     pub max_bytes: ReadAllowance,
     pub wait: Duration,
     pub order: ReadOrder,
-    /// True to let the first partition fill a poll in [`ReadOrder::Partition`]. Otherwise each gets a share. The first
-    /// one is chosen at random.
+    /// True to let one partition fill a whole poll in [`ReadOrder::Partition`]. Otherwise each partition gets a share. The
+    /// first partition is chosen at random.
     pub prefers_runs: bool,
     /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
     /// leaders. Only polls with [`ReadPositions::Start`] are forwarded to another node, and they fall back to the
@@ -49,8 +49,8 @@ pub enum DuplicatePolicy {
     FirstReached,
     /// Delivers the primary copy, on which all nodes agree. Another copy is delivered too if its node lacks the primary.
     ///
-    /// For a reader whose positions advance separately, such as a group, a queue or an MQTT session. Its position in one log may
-    /// have passed a skipped copy while it has not finished the other.
+    /// This is for a reader whose positions advance separately, such as a group, a queue or an MQTT session. Such a reader may
+    /// have skipped the copy in one log while it has not yet finished the copy in the other log.
     Primary,
     /// Delivers every copy. For a lookup by position, and for an index that must be the same on all nodes.
     All,

@@ -33,7 +33,7 @@ pub struct TopicRoute {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRoute {
-    /// The node that clients should use. This node stands in for a leader across an edge link.
+    /// The node that clients should use. If the leader is across an edge link, this node is reported in its place.
     pub leader: Option<NodeId>,
     /// The epoch within the current topic. It starts again in a successor.
     pub leader_epoch: LeaderEpoch,

@@ -12,17 +12,19 @@ use super::{
 };
 use crate::error::{InvalidSetting, TopicError};
 
-/// Validates a new topic, except that its name is free. Returns its partition count.
+/// Validates a new topic, and returns its partition count. Does not check that the name is free.
 pub fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, TopicError> {
-    let partitions = topic.partitions.unwrap_or(default_partitions);
     if topic.name.is_internal() {
         return Err(TopicError::Reserved);
     }
     login::check_no_credential(topic.name.as_str())
         .map_err(|why| TopicError::Setting(InvalidSetting::Name(Box::new(why))))?;
+
+    let partitions = topic.partitions.unwrap_or(default_partitions);
     if partitions == 0 || partitions > PARTITIONS_PER_TOPIC_MAX {
         return Err(TopicError::Partitions(partitions));
     }
+
     let is_possible = |copies: u16| (1..=REPLICAS_MAX).contains(&usize::from(copies));
     if let Some(copies) = topic.replication_factor.filter(|it| !is_possible(*it)) {
         return Err(TopicError::Replication(copies));
@@ -35,12 +37,14 @@ pub fn check_new(topic: &NewTopic, default_partitions: u32) -> Result<u32, Topic
         let max = topic.replication_factor.map_or(REPLICAS_MAX, usize::from);
         return Err(TopicError::Setting(InvalidSetting::MinIsr { max }));
     }
+
     if topic.mode == Mode::Gossip && topic.partitions.is_some() {
         return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
     }
     if topic.mode == Mode::Gossip && copies.in_sync_min.is_some() {
         return Err(TopicError::Setting(InvalidSetting::MinIsrWithGossip));
     }
+
     check_settings(&topic.settings)?;
     Ok(partitions)
 }

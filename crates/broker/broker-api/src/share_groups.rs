@@ -28,9 +28,9 @@ pub struct ShareFetch {
     pub group: String,
     pub member: String,
     pub topics: Vec<ShareFetchTopic>,
-    /// 0 only answers. Clamped to `TAKE_RECORDS_MAX`.
+    /// With 0, the request only answers for leases and takes no messages. Clamped to `TAKE_RECORDS_MAX`.
     pub max_records: usize,
-    /// The number of records up to which a fetch may exceed `max_records`, to get a whole stored batch. With 0 it gets no
+    /// The higher record limit that applies if it lets the fetch return a whole stored batch. With 0, the fetch returns no
     /// batches. Clamped to `POLL_RECORDS_MAX`.
     pub max_with_batch: usize,
     pub max_bytes: usize,

@@ -30,7 +30,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         self.catalog().is_edge(self.me())
     }
 
-    /// Returns how often this edge node has connected to a hub. Either may have lost state between two connections.
+    /// Returns how often this edge node has connected to a hub. Either side may have lost state between two connections.
     fn connection_count(&self, hub: NodeId) -> u64 {
         let _ = hub;
         0
@@ -42,7 +42,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the further silence that lost packets cause on a very long link to a node.
+    /// Returns the extra time that a node may stay silent because lost packets are retransmitted over a high-latency link.
     fn retransmission_time(&self, node: NodeId) -> Duration {
         let _ = node;
         Duration::ZERO
@@ -54,7 +54,8 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the time by which the failure timeout exceeds its default. Timeouts that give up on a silent node add it.
+    /// Returns the time by which the configured failure timeout exceeds its default. Other timeouts that give up on a silent
+    /// node are extended by this time.
     fn failure_grace(&self) -> Duration {
         Duration::ZERO
     }

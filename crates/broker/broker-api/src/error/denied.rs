@@ -70,7 +70,7 @@ pub enum LoginError {
 pub enum PermissionError {
     #[error("user '{}' lacks {}", .0.user, .0.right)]
     Missing(Box<MissingRight>),
-    /// A right that the rules for the resource itself allow.
+    /// A right that is denied although the rules for the resource itself allow it.
     #[error("the client lacks {}: {}", .0.right, .0.why)]
     Derived(Box<DerivedDenial>),
     #[error("topic '{0}' does not exist, and a rule denies this client the right 'create'")]
