@@ -32,7 +32,10 @@ const PROBE_MS = 2000;
 /** The slowest upload that does not time out: 64 KB a second. */
 const UPLOAD_BYTES_PER_MS = 64;
 
-/** The pause that each error's `retry-after` asks for. @type {WeakMap<HarkError, number>} */
+/**
+ * The pause that each error's `retry-after` asks for.
+ * @type {WeakMap<HarkError, number>}
+ */
 const retryAfterMs = new WeakMap();
 
 export class Connection {
@@ -41,33 +44,45 @@ export class Connection {
 	#hasResponse = false;
 	#hasReachedHark = false;
 
-	/** @param {string | string[]} servers @param {ConnectionOptions & import("./login.js").LoginOptions} options */
+	/**
+	 * @param {string | string[]} servers
+	 * @param {ConnectionOptions & import("./login.js").LoginOptions} options
+	 */
 	constructor(servers, options) {
 		const addresses = [servers].flat().flatMap((it) => it.split(","));
 		this.servers = addresses.filter((it) => it.trim()).map(parseServer);
 		if (this.servers.length === 0) throw new TypeError("the list of servers is empty");
+
 		this.timeoutMs = Math.min(options.timeoutMs ?? 10_000, TIMER_MAX_MS / 2) | 0;
 		this.retryForMs = options.retryForMs ?? 60_000;
-		if (!(this.timeoutMs > 0 && this.retryForMs >= 0))
+		if (!(this.timeoutMs > 0 && this.retryForMs >= 0)) {
 			throw new TypeError("timeoutMs and retryForMs must be durations");
+		}
+
 		this.onError = options.onError ?? ((/** @type {unknown} */ error) => console.warn("hark:", error));
 		this.#login = new Login(options);
 	}
 
 	/**
 	 * Posts JSON or bytes, or sends a GET without `body`. Returns the response's JSON. The request must be safe to repeat.
-	 * @param {string} path @param {object} [body] @param {RequestOptions} [options] @returns {Promise<any>}
+	 * @param {string} path
+	 * @param {object} [body]
+	 * @param {RequestOptions} [options]
+	 * @returns {Promise<any>}
 	 */
 	request(path, body, options = {}) {
 		const content = body instanceof Uint8Array ? body : body && JSON.stringify(body);
 		const timeoutMs = (options.timeoutMs ?? this.timeoutMs) + (content?.length ?? 0) / UPLOAD_BYTES_PER_MS;
+
 		return this.retry(options, async (target) => {
 			const attempt = new AbortController();
 			const unlisten = onAbort(options.signal, () => attempt.abort());
 			const timer = setTimeout(() => attempt.abort(noResponse(target.server, timeoutMs)), timeoutMs);
+
 			try {
 				const response = await this.fetch(target, path, content, attempt.signal, options.headers);
 				const text = await response.text().catch((cause) => Promise.reject(unreachable(target.server, cause)));
+
 				const answer = parseJson(text);
 				if (!answer) throw errorOfResponse(response.status, text, target.server, this.#hasReachedHark);
 				this.#hasReachedHark = true;
@@ -80,8 +95,11 @@ export class Connection {
 	}
 
 	/**
-	 * Runs `attempt` until it succeeds, at one node after another.
-	 * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
+	 * Runs `attempt` until it succeeds, and fails over to the next node after each transient error.
+	 * @template T
+	 * @param {RequestOptions} options
+	 * @param {(target: Target) => Promise<T>} attempt
+	 * @returns {Promise<T>}
 	 */
 	async retry({ signal, until = signal, retryForMs = this.retryForMs, persistent, onRetry }, attempt) {
 		/** @type {Map<string, number>} */
@@ -90,8 +108,10 @@ export class Connection {
 		const refusals = [];
 		let deadline = performance.now() + retryForMs;
 		let server = this.#server();
+
 		for (let failures = 0; ; failures++) {
 			signal?.throwIfAborted();
+
 			let authorization = "";
 			try {
 				authorization = await unlessAborted(this.#login.authorization(), signal);
@@ -100,21 +120,27 @@ export class Connection {
 				return await attempt({ server, authorization });
 			} catch (error) {
 				signal?.throwIfAborted();
+
+				// A refused token may have expired, so retry at once with a renewed one.
 				if (hasCode(error, "not_authenticated") && error !== refusals.at(-1)?.error) {
 					refusals.push({ authorization, error });
 					this.#login.invalidate(authorization);
 					continue;
 				}
+
 				if (!(error instanceof UnavailableError) || until?.aborted) throw error;
 				if (IN_BROWSER && !this.#hasResponse) await this.#checkOrigin(server);
+
 				if (performance.now() >= deadline) {
 					if (!persistent) throw error;
 					this.onError(error);
 					deadline = performance.now() + Math.max(retryForMs, BACKOFF_MAX_MS);
 				}
+
 				onRetry?.();
 				notBefore.set(server, performance.now() + (retryAfterMs.get(error) ?? 0));
 				server = this.avoid(server);
+
 				const backoff = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, (notBefore.get(server) ?? 0) - performance.now()), until);
 				signal?.throwIfAborted();
@@ -125,29 +151,42 @@ export class Connection {
 
 	/**
 	 * Sends one request. Returns a successful response, and throws for any other.
-	 * @param {Target} target @param {string} path @param {string | Uint8Array | undefined} body @param {AbortSignal} signal
+	 * @param {Target} target
+	 * @param {string} path
+	 * @param {string | Uint8Array | undefined} body
+	 * @param {AbortSignal} signal
 	 * @param {Record<string, string>} [extraHeaders]
 	 */
 	async fetch({ server, authorization }, path, body, signal, extraHeaders) {
 		const type = typeof body === "string" ? "application/json" : "application/octet-stream";
 		const headers = { ...(authorization && { authorization }), ...(body && { "content-type": type }), ...extraHeaders };
 		const request = { method: body ? "POST" : "GET", headers, body: /** @type {BodyInit} */ (body), signal };
+
 		const response = await fetch(server + path, request).catch((cause) => Promise.reject(unreachable(server, cause)));
 		this.#hasResponse = true;
 		this.#hasReachedHark ||= response.headers.get("content-type") === "text/event-stream";
+
 		if (response.ok) return response;
 		const error = errorOfResponse(response.status, await response.text().catch(() => ""), server, this.#hasReachedHark);
 		retryAfterMs.set(error, Math.min(this.retryForMs, 1000 * Number(response.headers.get("retry-after")) || 0));
 		throw error;
 	}
 
-	/** Moves later requests away from a failed node. Returns the node to use instead. @param {string} server */
+	/**
+	 * Moves later requests away from a failed node. Returns the node to use instead.
+	 * @param {string} server
+	 */
 	avoid(server) {
 		if (this.#server() === server) this.#preferred = (this.#preferred + 1) % this.servers.length;
 		return this.#server();
 	}
 
-	/** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {"cors" | "no-cors"} [mode] */
+	/**
+	 * Returns whether a node responds at all.
+	 * @param {string} server
+	 * @param {number} timeoutMs
+	 * @param {"cors" | "no-cors"} [mode]
+	 */
 	async responds(server, timeoutMs, mode = "cors") {
 		try {
 			await (await fetch(`${server}/healthz`, { mode, signal: AbortSignal.timeout(timeoutMs) })).arrayBuffer();
@@ -161,10 +200,14 @@ export class Connection {
 		return /** @type {string} */ (this.servers[this.#preferred]);
 	}
 
-	/** Browsers report a refused origin like a node that is down. Only a request without CORS tells them apart. @param {string} server */
+	/**
+	 * Browsers report a refused origin like a node that is down. Only a request without CORS tells them apart.
+	 * @param {string} server
+	 */
 	async #checkOrigin(server) {
 		const probe = (/** @type {"cors" | "no-cors"} */ mode) => this.responds(server, PROBE_MS, mode);
-		if ((await probe("no-cors")) && !(await probe("cors")) && (await probe("no-cors"))) {
+		const refusesOrigin = (await probe("no-cors")) && !(await probe("cors")) && (await probe("no-cors"));
+		if (refusesOrigin) {
 			throw new AuthError(
 				"cross_origin",
 				`${server} refuses this page: start it with --allow-origin ${location.origin}`,
@@ -173,14 +216,22 @@ export class Connection {
 	}
 }
 
-/** @param {string} server @param {number} timeoutMs */
+/**
+ * @param {string} server
+ * @param {number} timeoutMs
+ */
 export const noResponse = (server, timeoutMs) =>
 	new UnavailableError("unreachable", `${server} did not respond within ${Math.round(timeoutMs)} ms`);
 
-/** Wraps an error of `fetch`, whose own message in Node is only "fetch failed". @param {string} server @param {any} cause */
+/**
+ * Wraps an error of `fetch`, whose own message in Node is only "fetch failed".
+ * @param {string} server
+ * @param {any} cause
+ */
 export function unreachable(server, cause) {
 	if (cause instanceof HarkError) return cause;
 	const detail = cause?.cause?.message || cause?.cause?.code || cause?.message;
+
 	if (/CERT|UNABLE_TO_VERIFY/.test(cause?.cause?.code)) {
 		const advice = "check the address and NODE_EXTRA_CA_CERTS";
 		return new AuthError("untrusted_certificate", `${server}: ${detail}; ${advice}`, { cause });
@@ -188,22 +239,32 @@ export function unreachable(server, cause) {
 	return new UnavailableError("unreachable", `the request to ${server} failed: ${detail}`, { cause });
 }
 
-/** Returns the base URL of `HOST`, `HOST:PORT` or a URL. Errors omit the text, which may contain a password. @param {string} address */
+/**
+ * Returns the base URL of `HOST`, `HOST:PORT` or a URL. Errors omit the text, which may contain a password.
+ * @param {string} address
+ */
 function parseServer(address) {
 	const text = address.trim();
 	if (text.includes("@")) throw new TypeError("a server's address cannot contain a login: pass `user` and `password`");
+
 	const scheme = IN_BROWSER && location.protocol === "https:" ? "https" : "http";
 	const full = text.includes("://") ? text : `${scheme}://${text.replace(/^(\[.*\]|[^:/]+)(?=\/|$)/, "$1:7070")}`;
+
 	try {
 		const url = new URL(full);
 		if (/^https?:$/.test(url.protocol)) return url.origin + url.pathname.replace(/\/+$/, "");
 	} catch {
-		// The error below says more.
+		// The error below explains the accepted forms.
 	}
 	throw new TypeError("a server's address must be HOST, HOST:PORT, or a URL with http or https");
 }
 
-/** Returns the path of a topic's route. @param {string} topic @param {string} route @param {Record<string, unknown>} [query] */
+/**
+ * Returns the path of a topic's route.
+ * @param {string} topic
+ * @param {string} route
+ * @param {Record<string, unknown>} [query]
+ */
 export function topicPath(topic, route, query = {}) {
 	const given = Object.entries(query).filter(([, value]) => value != null);
 	const search = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));

@@ -21,7 +21,10 @@ import { inputs } from "./transaction.js";
 const BATCH_MS = 1000;
 const BATCH_RECORDS_MAX = 500;
 
-/** Returns whether the group is no longer where the member assumed. @param {unknown} error */
+/**
+ * Returns whether the member's view of the group is stale: its membership, assignment or committed position.
+ * @param {unknown} error
+ */
 const isOutdated = (error) => hasCode(error, "rebalanced", "not_a_member", "commit_conflict");
 
 export class Consumer {
@@ -31,17 +34,28 @@ export class Consumer {
 	#member;
 	#session;
 	#max = 1;
-	/** The end of the handled messages, which the next poll commits. @type {string | undefined} */
+	/**
+	 * The end of the handled messages, which the next poll commits.
+	 * @type {string | undefined}
+	 */
 	#cursor;
-	/** The last handled message in each partition of an unfinished response. @type {Map<string, Message>} */
+	/**
+	 * The last handled message in each partition of an unfinished response.
+	 * @type {Map<string, Message>}
+	 */
 	#handled = new Map();
-	/** A transaction commits a whole response, so from then on each has one message. */
+	/** True once the handler has used a transaction. That commits a whole response, so later polls ask for one message. */
 	#usesTransactions = false;
 	/** True if the rest of the response must be read again, from the group's commits. */
 	#isLost = false;
 	#heartbeat = Promise.resolve();
 
-	/** @param {Connection} connection @param {string} topic @param {string} group @param {ConsumeOptions} options */
+	/**
+	 * @param {Connection} connection
+	 * @param {string} topic
+	 * @param {string} group
+	 * @param {ConsumeOptions} options
+	 */
 	constructor(connection, topic, group, options) {
 		this.#connection = connection;
 		this.#topic = topic;
@@ -54,6 +68,7 @@ export class Consumer {
 	async run(handler) {
 		const { signal, start } = this.#options;
 		let persistent = false;
+
 		try {
 			while (!signal?.aborted) {
 				try {
@@ -65,6 +80,7 @@ export class Consumer {
 					if (!isOutdated(error)) throw error;
 					this.#cursor = undefined;
 				}
+
 				await this.#commitHandled();
 			}
 		} finally {
@@ -75,7 +91,10 @@ export class Consumer {
 		}
 	}
 
-	/** @param {Page} page @param {(message: Message) => unknown} handler */
+	/**
+	 * @param {Page} page
+	 * @param {(message: Message) => unknown} handler
+	 */
 	async #handlePage(page, handler) {
 		const { signal, onGap } = this.#options;
 		const committed = page.from ?? this.#cursor;
@@ -83,12 +102,17 @@ export class Consumer {
 		this.#cursor = undefined;
 		this.#isLost = false;
 		let isCommitted = false;
+
 		const stopHeartbeats = repeat(this.#session.session_timeout_ms / 4, (cancelled) => {
-			return (this.#heartbeat = this.#sendHeartbeat(committed, cancelled));
+			this.#heartbeat = this.#sendHeartbeat(committed, cancelled);
+			return this.#heartbeat;
 		});
+
 		try {
-			for (const gap of page.gaps ?? [])
+			for (const gap of page.gaps ?? []) {
 				await reportGap(this.#connection, { ...gap, topic: gap.topic ?? this.#topic }, onGap);
+			}
+
 			for (const record of page.records) {
 				if (signal?.aborted || this.#isLost) return;
 				const message = new Message(this.#topic, record);
@@ -100,8 +124,11 @@ export class Consumer {
 		} finally {
 			await stopHeartbeats();
 		}
+
 		this.#handled.clear();
 		if (!isCommitted) this.#cursor = page.cursor;
+
+		// Size the next response to about `BATCH_MS` of work, and let it grow at most fourfold.
 		if (page.records.length === 0 || this.#usesTransactions) return;
 		const fitting = Math.ceil((page.records.length * BATCH_MS) / (performance.now() - began + 1));
 		this.#max = Math.min(fitting, 4 * this.#max, BATCH_RECORDS_MAX);
@@ -110,10 +137,13 @@ export class Consumer {
 	/**
 	 * Returns the outcome of the handler's transaction, if any. After a failed one the message is read again, whether or
 	 * not the handler has caught the error.
-	 * @param {Page} page @param {Message} message @param {(message: Message) => unknown} handler
+	 * @param {Page} page
+	 * @param {Message} message
+	 * @param {(message: Message) => unknown} handler
 	 */
 	async #handleMessage({ records, from, cursor }, message, handler) {
 		let outcome = /** @type {"committed" | "failed" | undefined} */ (undefined);
+
 		if (from) {
 			inputs.set(message, {
 				prepareCommit: async () => {
@@ -123,12 +153,15 @@ export class Consumer {
 					if (records.length > 1) throw new ConflictError("commit_conflict", "the message is delivered again, alone");
 					return { group: this.#member.group, from, cursor };
 				},
-				onCommitted: () => (outcome = "committed"),
+				onCommitted: () => {
+					outcome = "committed";
+				},
 				onFailed: (error) => {
 					if (isOutdated(error) || error instanceof UnavailableError) outcome = "failed";
 				},
 			});
 		}
+
 		try {
 			await handler(message);
 		} catch (error) {
@@ -141,19 +174,23 @@ export class Consumer {
 	/**
 	 * Repeats the last commit, which also keeps the partitions through a rebalance. That would undo a transaction's
 	 * commit, so a member with transactions only renews its session.
-	 * @param {string | undefined} cursor @param {AbortSignal} until
+	 * @param {string | undefined} cursor
+	 * @param {AbortSignal} until
 	 */
 	async #sendHeartbeat(cursor, until) {
 		const options = {
 			until,
 			timeoutMs: Math.min(this.#connection.timeoutMs, Math.max(1000, this.#session.session_timeout_ms / 4)),
 		};
+
 		try {
-			if (cursor && !this.#usesTransactions)
+			if (cursor && !this.#usesTransactions) {
 				await this.#connection.request("/commit", { ...this.#member, cursor }, options);
-			else await this.#connection.request("/subscribe", this.#session, options);
+			} else {
+				await this.#connection.request("/subscribe", this.#session, options);
+			}
 		} catch (error) {
-			// The next poll reports a cause that lasts.
+			// If the cause persists, the next poll reports it.
 			this.#isLost ||= isOutdated(error);
 		}
 	}
@@ -162,19 +199,27 @@ export class Consumer {
 	async #commitHandled() {
 		const handled = [...this.#handled.values()];
 		this.#handled.clear();
+
 		for (const { topic, partition, offset } of handled) {
 			const read = { topic, partition: `${partition}`, from: `${offset}`, max: 1, timeout_ms: 0 };
 			/** @type {Page | undefined} */
 			const page = await this.#tryRequest("/poll", read);
 			if (page?.records[0]?.offset !== offset) return;
+
 			if (!(await this.#tryRequest("/commit", { ...this.#member, cursor: page.cursor }))) return;
 		}
 	}
 
-	/** Sends a request whose failure only repeats messages. @param {string} path @param {object} body */
+	/**
+	 * Sends a request and reports its error instead of throwing it. A failure only causes redelivery.
+	 * @param {string} path
+	 * @param {object} body
+	 */
 	#tryRequest(path, body) {
 		const connection = this.#connection;
 		const options = { retryForMs: Math.min(connection.retryForMs, this.#session.session_timeout_ms) };
-		return connection.request(path, body, options).catch((error) => void connection.onError(error));
+		return connection.request(path, body, options).catch((error) => {
+			connection.onError(error);
+		});
 	}
 }

@@ -24,17 +24,24 @@
  * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap"} ErrorCode
  */
 
-/** A failure of Hark, or of the way to it. Compare `code`; the message is for people. */
+/** A failure of Hark, or of the connection to it. Compare `code`; the message is for people. */
 export class HarkError extends Error {
 	/** @override */
 	name = "HarkError";
 
-	/** @param {ErrorCode} code @param {string} message @param {{status?: number, cause?: unknown}} [details] */
+	/**
+	 * @param {ErrorCode} code
+	 * @param {string} message
+	 * @param {{status?: number, cause?: unknown}} [details]
+	 */
 	constructor(code, message, details = {}) {
 		super(`${message} (${code})`, details);
 		/** @readonly */
 		this.code = code;
-		/** The HTTP status, if there was a response. @readonly */
+		/**
+		 * The HTTP status, if there was a response.
+		 * @readonly
+		 */
 		this.status = details.status;
 	}
 }
@@ -76,16 +83,24 @@ export class TimeoutError extends HarkError {
 }
 
 /**
- * Converts a response's body to an error. A proxy's response has no code. Once the addresses are known to be right, its
- * page or its "not found" is a substitute for an absent node.
- * @param {number} status @param {string} text @param {string} server @param {boolean} hasReachedHark
+ * Converts a response's body to an error. A proxy's response has no error code. If Hark has responded before, the addresses
+ * are right, so a proxy's web page or status 404 means that the node is unavailable.
+ * @param {number} status
+ * @param {string} text
+ * @param {string} server
+ * @param {boolean} hasReachedHark
  */
 export function errorOfResponse(status, text, server, hasReachedHark) {
 	const error = parseJson(text)?.error;
-	if (error?.code) return new (classOf(status))(error.code, error.message, { status });
-	const kind = hasReachedHark && (status < 400 || status === 404) ? UnavailableError : classOf(status);
+	if (error?.code) {
+		const ErrorClass = classOf(status);
+		return new ErrorClass(error.code, error.message, { status });
+	}
+
+	const isNodeAbsent = hasReachedHark && (status < 400 || status === 404);
+	const ErrorClass = isNodeAbsent ? UnavailableError : classOf(status);
 	const foreign = `${server} responded with status ${status}, but not as Hark does: ${JSON.stringify(text.slice(0, 200))}`;
-	return new kind("invalid_response", foreign, { status });
+	return new ErrorClass("invalid_response", foreign, { status });
 }
 
 /** @param {string} text */
@@ -102,8 +117,12 @@ function classOf(status) {
 	if (status === 401 || status === 403) return AuthError;
 	if (status === 404) return NotFoundError;
 	if (status === 409) return ConflictError;
-	return status >= 500 || status === 408 || status === 429 ? UnavailableError : InvalidError;
+	const isTransient = status >= 500 || status === 408 || status === 429;
+	return isTransient ? UnavailableError : InvalidError;
 }
 
-/** @param {unknown} error @param {ErrorCode[]} codes */
+/**
+ * @param {unknown} error
+ * @param {ErrorCode[]} codes
+ */
 export const hasCode = (error, ...codes) => error instanceof HarkError && codes.includes(error.code);

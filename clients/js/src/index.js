@@ -54,16 +54,19 @@ export class Hark {
 	 * @param {HarkOptions} [options] `token` may be a function, which is called again when its token expires or is refused.
 	 */
 	constructor(servers, options = {}) {
-		if (servers != null && typeof servers !== "string" && !Array.isArray(servers)) {
+		const areServersValid = servers == null || typeof servers === "string" || Array.isArray(servers);
+		if (!areServersValid) {
 			throw new TypeError(
 				"the servers come first, as a string or a list: new Hark(undefined, options) keeps the default",
 			);
 		}
 		checkOptions(options, "token user password timeoutMs retryForMs onError");
+
 		const environment = Reflect.get(globalThis, "process")?.env ?? {};
 		const hasLogin = options.token !== undefined || options.user !== undefined;
 		const { HARK_SERVER, HARK_TOKEN, HARK_USER, HARK_PASSWORD } = environment;
 		const login = HARK_TOKEN ? { token: HARK_TOKEN } : HARK_USER && { user: HARK_USER, password: HARK_PASSWORD };
+
 		this.#connection = new Connection(servers ?? (HARK_SERVER || "localhost:7070"), {
 			...options,
 			...(!hasLogin && login),
@@ -84,14 +87,20 @@ export class Hark {
 		return this.#connection.request("/publish", body, { signal });
 	}
 
-	/** Returns a producer, which publishes many messages in batches. @param {string} topic @param {{signal?: AbortSignal}} [options] */
+	/**
+	 * Returns a producer, which publishes many messages in batches.
+	 * @param {string} topic
+	 * @param {{signal?: AbortSignal}} [options]
+	 */
 	producer(topic, { signal } = {}) {
 		return new Producer(new Writer(this.#connection, topic), signal);
 	}
 
 	/**
 	 * Follows topics or patterns. The subscription gets every message that is published after this call has returned.
-	 * @param {string | string[]} topics @param {SubscribeOptions} [options] @returns {Promise<Subscription>}
+	 * @param {string | string[]} topics
+	 * @param {SubscribeOptions} [options]
+	 * @returns {Promise<Subscription>}
 	 */
 	async subscribe(topics, options = {}) {
 		checkOptions(options, "start cursor key keyPrefix timeoutMs onGap signal");
@@ -101,7 +110,10 @@ export class Hark {
 	/**
 	 * Runs `handler` on this member's share of a group's messages, one at a time, and commits those for which it has
 	 * returned. An exception leaves the group, and is thrown again.
-	 * @param {string | string[]} topics @param {string} group @param {(message: Message) => unknown} handler @param {ConsumeOptions} [options]
+	 * @param {string | string[]} topics
+	 * @param {string} group
+	 * @param {(message: Message) => unknown} handler
+	 * @param {ConsumeOptions} [options]
 	 */
 	async consume(topics, group, handler, options = {}) {
 		checkHandler(handler);
@@ -111,7 +123,10 @@ export class Hark {
 
 	/**
 	 * Runs `handler` on the jobs of a queue. A job is done when the handler returns, and is retried if it throws anything but `Reject`.
-	 * @param {string} topic @param {string} queue @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+	 * @param {string} topic
+	 * @param {string} queue
+	 * @param {(job: Job) => unknown} handler
+	 * @param {WorkOptions} [options]
 	 */
 	async work(topic, queue, handler, options = {}) {
 		checkHandler(handler);
@@ -121,19 +136,25 @@ export class Hark {
 
 	/**
 	 * Sends a request to the programs that `respond` on the topic, and returns the reply, all within `timeoutMs` (30 seconds).
-	 * @param {string} topic @param {unknown} value
-	 * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options] @returns {Promise<Message>}
+	 * @param {string} topic
+	 * @param {unknown} value
+	 * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options]
+	 * @returns {Promise<Message>}
 	 */
 	async request(topic, value, options = {}) {
 		checkOptions(options, "headers timeoutMs signal");
 		const { headers, timeoutMs = 30_000, signal } = options;
+
 		const ended = childOf(signal);
 		const expire = () => ended.abort(new TimeoutError("timeout", `no reply arrived within ${timeoutMs} ms`));
 		const timer = setTimeout(expire, Math.min(timeoutMs, TIMER_MAX_MS));
+
 		try {
+			// Subscribe before publishing, so that a fast reply is not missed.
 			const inbox = { key: randomId(), signal: ended.signal };
 			const replies = await this.subscribe(`${topic}.replies`, inbox);
 			await this.publish(topic, value, { ...inbox, headers });
+
 			const reply = /** @type {Message} */ ((await replies.next()).value);
 			if (reply.headers.rejected) throw new InvalidError("rejected", reply.text);
 			return reply;
@@ -146,13 +167,17 @@ export class Hark {
 	/**
 	 * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
 	 * So does the error of a result that cannot be published.
-	 * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+	 * @param {string} topic
+	 * @param {(job: Job) => unknown} handler
+	 * @param {WorkOptions} [options]
 	 */
 	async respond(topic, handler, options = {}) {
 		checkHandler(handler);
+
 		const reply = async (/** @type {Job} */ job) => {
 			const rejected = { rejected: "true" };
-			let value, headers;
+			let value;
+			let headers;
 			try {
 				value = (await handler(job)) ?? null;
 			} catch (error) {
@@ -160,22 +185,27 @@ export class Hark {
 				value = error.message;
 				headers = rejected;
 			}
+
 			try {
 				await this.publish(`${topic}.replies`, value, { key: job.key, headers });
 			} catch (error) {
 				if (error instanceof HarkError && !(error instanceof InvalidError)) throw error;
+
 				// Another attempt would repeat the handler's effects, and fail in the same way.
 				this.#connection.onError(error);
 				const reason = `the reply cannot be published: ${error}`;
 				await this.publish(`${topic}.replies`, reason, { key: job.key, headers: rejected });
 			}
 		};
+
 		await this.work(topic, `${topic}.responders`, reply, options);
 	}
 
 	/**
 	 * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
-	 * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
+	 * @param {string} topic
+	 * @param {{key?: string, signal?: AbortSignal}} [options]
+	 * @returns {Promise<Message | null>}
 	 */
 	async last(topic, options = {}) {
 		checkOptions(options, "key signal");
@@ -186,7 +216,8 @@ export class Hark {
 
 	/**
 	 * Publishes the messages that `body` adds, and finishes their input, all or nothing. If `body` throws, nothing is sent.
-	 * @param {(transaction: Transaction) => unknown} body @param {{id?: string, signal?: AbortSignal}} [options]
+	 * @param {(transaction: Transaction) => unknown} body
+	 * @param {{id?: string, signal?: AbortSignal}} [options]
 	 * @returns {Promise<Receipt[]>}
 	 */
 	async transaction(body, options = {}) {
@@ -194,7 +225,10 @@ export class Hark {
 	}
 }
 
-/** A worker would otherwise use up the attempts of every job. @param {unknown} handler */
+/**
+ * Checks the handler up front, because a worker would otherwise use up the attempts of every job.
+ * @param {unknown} handler
+ */
 function checkHandler(handler) {
 	if (typeof handler !== "function") throw new TypeError("the handler must be a function, and precede the options");
 }

@@ -29,7 +29,10 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 export class Message {
 	#record;
 
-	/** @param {string} topic @param {WireRecord} record */
+	/**
+	 * @param {string} topic
+	 * @param {WireRecord} record
+	 */
 	constructor(topic, record) {
 		this.#record = record;
 		this.topic = record.topic ?? topic;
@@ -42,11 +45,17 @@ export class Message {
 		this.text = textOf(record.message ?? "", record.message_encoding);
 		/** True if the message deletes its key. Its data is then empty. */
 		this.isTombstone = record.message === null;
-		/** The last value of each header. @type {Record<string, string>} */
+		/**
+		 * The last value of each header.
+		 * @type {Record<string, string>}
+		 */
 		this.headers = Object.fromEntries(Object.entries(record.headers).map(([name, it]) => [name, headerText(it)]));
 	}
 
-	/** The exact bytes of the message. @returns {Uint8Array} */
+	/**
+	 * The exact bytes of the message.
+	 * @returns {Uint8Array}
+	 */
 	get data() {
 		return this.#record.message_encoding === "base64" ? fromBase64(this.#record.message ?? "") : toBytes(this.text);
 	}
@@ -56,13 +65,19 @@ export class Message {
 		return this.#record;
 	}
 
-	/** Parses the text. A deletion is `null`. @returns {any} */
+	/**
+	 * Parses the text. A deletion is `null`.
+	 * @returns {any}
+	 */
 	json() {
 		return this.isTombstone ? null : JSON.parse(this.text.replace(/^\uFEFF/, ""));
 	}
 }
 
-/** @param {string} text @param {string} [encoding] */
+/**
+ * @param {string} text
+ * @param {string} [encoding]
+ */
 const textOf = (text, encoding) => (encoding === "base64" ? decoder.decode(fromBase64(text)) : text);
 
 /** @param {WireHeader | WireHeader[]} header */
@@ -71,16 +86,27 @@ function headerText(header) {
 	return typeof last === "string" ? last : textOf(last.base64, "base64");
 }
 
-/** Refuses a mistyped option, which would otherwise have no effect. @param {object} options @param {string} known */
+/**
+ * Refuses a mistyped option, which would otherwise have no effect.
+ * @param {object} options
+ * @param {string} known
+ */
 export function checkOptions(options, known) {
 	const names = known.split(" ");
-	if (typeof options !== "object")
+	if (typeof options !== "object") {
 		throw new TypeError(`the options must be an object with some of ${names.join(", ")}`);
+	}
+
 	const unknown = Object.entries(options).find(([name, value]) => value !== undefined && !names.includes(name));
 	if (unknown) throw new TypeError(`unknown option '${unknown[0]}': expected ${names.join(", ")}`);
 }
 
-/** Returns the fields of a message for `/publish` or `/transactions`. @param {string} topic @param {unknown} value @param {MessageOptions} options */
+/**
+ * Returns the fields of a message for `/publish` or `/transactions`.
+ * @param {string} topic
+ * @param {unknown} value
+ * @param {MessageOptions} options
+ */
 export function toWire(topic, value, options) {
 	const headers = headersOf(options).map(([name, it]) => [
 		name,
@@ -94,25 +120,37 @@ export function toWire(topic, value, options) {
 	};
 }
 
-/** @param {string} name @param {string | Uint8Array | null} value */
+/**
+ * @param {string} name
+ * @param {string | Uint8Array | null} value
+ */
 const wireField = (name, value) =>
 	value instanceof Uint8Array ? { [name]: toBase64(value), [`${name}_encoding`]: "base64" } : { [name]: value };
 
-/** Lists the headers to send. A forwarded message must not keep the id of the original. @param {MessageOptions} options */
+/**
+ * Lists the headers to send. A forwarded message must not keep the id of the original.
+ * @param {MessageOptions} options
+ */
 export const headersOf = ({ headers = {} }) =>
 	Object.entries(headers)
 		.filter(([name, value]) => name !== ID_HEADER && value != null)
 		.map(([name, value]) => /** @type {const} */ ([name, serialize(value) ?? ""]));
 
-/** Keeps bytes, strings and `null`, and converts other values to JSON. @param {unknown} value @returns {string | Uint8Array | null} */
+/**
+ * Keeps bytes, strings and `null`, and converts other values to JSON.
+ * @param {unknown} value
+ * @returns {string | Uint8Array | null}
+ */
 export function serialize(value) {
 	if (value === null) return null;
 	if (typeof value === "string") return value.toWellFormed();
 	if (value instanceof ArrayBuffer) return new Uint8Array(value);
 	if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+
 	// JSON would turn both into `{}`.
 	if (value instanceof Blob) throw new TypeError("a Blob cannot be published: pass `await blob.arrayBuffer()`");
 	if (value instanceof Promise) throw new TypeError("a Promise cannot be published: await it first");
+
 	const text = JSON.stringify(value, (_, it) => (typeof it === "bigint" ? `${BIGINT_MARKER}${it}` : it));
 	if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be published`);
 	return text.replace(MARKED_BIGINT, "$1");
@@ -126,13 +164,18 @@ export const randomId = () =>
 const BIGINT_MARKER = randomId();
 const MARKED_BIGINT = new RegExp(`"${BIGINT_MARKER}(-?\\d+)"`, "g");
 
-/** @param {string | Uint8Array} value @returns {Uint8Array} */
+/**
+ * @param {string | Uint8Array} value
+ * @returns {Uint8Array}
+ */
 export const toBytes = (value) => (typeof value === "string" ? encoder.encode(value) : value);
 
 /** @param {Uint8Array} bytes */
 export function toBase64(bytes) {
 	let text = "";
-	for (let at = 0; at < bytes.length; at += 8192) text += String.fromCharCode(...bytes.subarray(at, at + 8192));
+	for (let at = 0; at < bytes.length; at += 8192) {
+		text += String.fromCharCode(...bytes.subarray(at, at + 8192));
+	}
 	return btoa(text);
 }
 
@@ -140,6 +183,8 @@ export function toBase64(bytes) {
 function fromBase64(text) {
 	const binary = atob(text);
 	const bytes = new Uint8Array(binary.length);
-	for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
+	for (let at = 0; at < bytes.length; at++) {
+		bytes[at] = binary.charCodeAt(at);
+	}
 	return bytes;
 }

@@ -13,17 +13,26 @@ const MESSAGE_MEMORY_BYTES = 256;
 export class Producer {
 	#writer;
 	#signal;
-	/** The unconfirmed messages, oldest first. @type {EncodedMessage[]} */
+	/**
+	 * The unconfirmed messages, oldest first.
+	 * @type {EncodedMessage[]}
+	 */
 	#queue = [];
 	#bytes = 0;
 	#accepted = 0;
-	/** The round in progress. It never rejects. @type {Promise<void> | undefined} */
+	/**
+	 * The round in progress. It never rejects.
+	 * @type {Promise<void> | undefined}
+	 */
 	#round;
 	/** @type {{error: unknown} | undefined} */
 	#failure;
 	#isFailureReported = false;
 
-	/** @param {Writer} writer @param {AbortSignal} [signal] */
+	/**
+	 * @param {Writer} writer
+	 * @param {AbortSignal} [signal]
+	 */
 	constructor(writer, signal) {
 		this.#writer = writer;
 		this.#signal = signal;
@@ -36,13 +45,16 @@ export class Producer {
 	 */
 	async send(value, options = {}) {
 		checkOptions(options, "key headers");
+
 		if (this.#isFailureReported) this.#failure = undefined;
 		this.#isFailureReported = false;
 		if (this.#failure) throw this.#failure.error;
+
 		const message = encodeMessage(value, options);
 		this.#queue.push(message);
 		this.#bytes += memoryOf(message);
 		this.#accepted++;
+
 		this.#startRound();
 		await this.#waitWhile(() => this.#bytes > BUFFER_BYTES_MAX);
 	}
@@ -60,7 +72,9 @@ export class Producer {
 
 	/** @param {() => boolean} condition */
 	async #waitWhile(condition) {
-		while (this.#round && condition()) await this.#round;
+		while (this.#round && condition()) {
+			await this.#round;
+		}
 		if (this.#failure) throw this.#failure.error;
 	}
 
@@ -83,8 +97,11 @@ export class Producer {
 	async #sendRound() {
 		const round = await this.#writer.fitting(this.#queue, this.#signal);
 		await this.#writer.write(round, this.#signal);
+
 		this.#queue.splice(0, round.length);
-		for (const message of round) this.#bytes -= memoryOf(message);
+		for (const message of round) {
+			this.#bytes -= memoryOf(message);
+		}
 	}
 }
 

@@ -46,7 +46,12 @@ export class Subscription {
 	/** @type {Link | undefined} */
 	#link;
 
-	/** @private @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+	/**
+	 * @private
+	 * @param {Connection} connection
+	 * @param {string} topic
+	 * @param {SubscribeOptions} options
+	 */
 	constructor(connection, topic, options) {
 		this.#connection = connection;
 		this.#topic = topic;
@@ -55,7 +60,12 @@ export class Subscription {
 		this.#ended = childOf(options.signal);
 	}
 
-	/** Returns a subscription whose position is fixed. @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+	/**
+	 * Returns a subscription whose position is fixed.
+	 * @param {Connection} connection
+	 * @param {string} topic
+	 * @param {SubscribeOptions} options
+	 */
 	static async open(connection, topic, options) {
 		const subscription = new Subscription(connection, topic, options);
 		try {
@@ -84,9 +94,11 @@ export class Subscription {
 		this.#link?.controller.abort();
 		this.#link = undefined;
 		this.#messages = this.#read();
+
 		const messages = [];
 		const body = { ...this.#parameters(), topic: this.#topic, timeout_ms: 0, max: SNAPSHOT_RECORDS };
-		for (let cursor = this.#cursor; ;) {
+		let cursor = this.#cursor;
+		for (;;) {
 			const page = await this.#connection.request("/poll", { ...body, cursor }, { signal });
 			for (const gap of page.gaps ?? []) await this.#reportGap(gap);
 			for (const record of page.records) messages.push(new Message(this.#topic, record));
@@ -137,6 +149,7 @@ export class Subscription {
 		for (;;) {
 			const link = this.#link ?? (await this.#connect(true));
 			const first = this.#cursor;
+
 			// With many partitions, only the last frame of a burst has a cursor. The others wait for it, so that a
 			// reconnect repeats none.
 			/** @type {Frame[]} */
@@ -164,7 +177,10 @@ export class Subscription {
 		return reportGap(this.#connection, { ...gap, topic: gap.topic ?? this.#topic }, this.#options.onGap);
 	}
 
-	/** Yields the frames of a link until it fails. If the cause persists, the next connection throws it. @param {Link} link */
+	/**
+	 * Yields the frames of a link until it fails. If the cause persists, the next connection throws it.
+	 * @param {Link} link
+	 */
 	async *#watch({ server, frames, controller, isBrief }) {
 		const connection = this.#connection;
 		const canFailOver = connection.servers.length > 1;
@@ -172,22 +188,30 @@ export class Subscription {
 			connection.avoid(server);
 			controller.abort();
 		};
+
 		let waitingSince = Infinity;
 		const silentMs = () => performance.now() - waitingSince;
 		const intervalMs = isBrief ? PAUSE_MS : Math.min(PROBE_AFTER_MS, connection.timeoutMs);
 		const stopProbing = repeat(intervalMs, async () => {
 			if (silentMs() < intervalMs / 2) return;
-			if (isBrief || silentMs() > SILENCE_MAX_MS) return controller.abort();
+			if (isBrief || silentMs() > SILENCE_MAX_MS) {
+				controller.abort();
+				return;
+			}
+			if (!canFailOver) return;
+			// A frame may arrive during the probe, which shows that the node is alive.
 			const since = waitingSince;
-			if (canFailOver && !(await connection.responds(server, connection.timeoutMs)) && since === waitingSince)
-				failOver();
+			const responds = await connection.responds(server, connection.timeoutMs);
+			if (!responds && since === waitingSince) failOver();
 		});
+
 		/** @type {ReturnType<typeof setTimeout> | undefined} */
 		let isolation;
 		onAbort(controller.signal, () => {
 			void stopProbing();
 			clearTimeout(isolation);
 		});
+
 		try {
 			const began = performance.now();
 			waitingSince = began;
@@ -195,14 +219,18 @@ export class Subscription {
 				waitingSince = Infinity;
 				const unavailable = received.findLast((it) => it.unavailable)?.unavailable;
 				if (unavailable) clearTimeout(isolation);
-				if (unavailable?.length && canFailOver && !controller.signal.aborted) {
-					isolation = setTimeout(failOver, UNAVAILABLE_MAX_MS);
-				}
+				const suspectsIsolation = unavailable?.length && canFailOver && !controller.signal.aborted;
+				if (suspectsIsolation) isolation = setTimeout(failOver, UNAVAILABLE_MAX_MS);
+
 				yield received;
 				const error = received.find((it) => it.error)?.error;
-				if (error) return this.#onStreamError(server, error);
+				if (error) {
+					this.#onStreamError(server, error);
+					return;
+				}
 				waitingSince = performance.now();
-				if (isBrief && waitingSince - began > PAUSE_MS && received.at(-1)?.cursor) return;
+				const hasUsedItsTurn = isBrief && waitingSince - began > PAUSE_MS;
+				if (hasUsedItsTurn && received.at(-1)?.cursor) return;
 			}
 		} catch (error) {
 			if (!hasCode(error, "unreachable")) throw error;
@@ -212,8 +240,9 @@ export class Subscription {
 	}
 
 	/**
-	 * Handles the error that ends a stream. Another node may be able to read on, as with damage on a disk.
-	 * @param {string} server @param {NonNullable<Frame["error"]>} error
+	 * Handles the error that ends a stream. Another node may be able to continue it, for example if a disk is damaged.
+	 * @param {string} server
+	 * @param {NonNullable<Frame["error"]>} error
 	 */
 	#onStreamError(server, { code, message }) {
 		if (code === "not_authenticated" || code === "not_authorized") return;
@@ -229,7 +258,10 @@ export class Subscription {
 		const deadline = performance.now() + connection.retryForMs;
 		for (;;) {
 			const { cursor, unavailable = [] } = await connection.request("/poll", body, { signal });
-			if (unavailable.length === 0) return void (this.#cursor = cursor);
+			if (unavailable.length === 0) {
+				this.#cursor = cursor;
+				return;
+			}
 			if (performance.now() > deadline) throw new UnavailableError("leader_unavailable", unavailable[0].reason);
 			await sleep(PAUSE_MS, signal);
 		}
@@ -238,13 +270,15 @@ export class Subscription {
 	/** @param {boolean} persistent */
 	async #connect(persistent) {
 		const { signal } = this.#ended;
-		return (this.#link = await this.#connection.retry({ signal, persistent }, (target) => this.#openLink(target)));
+		this.#link = await this.#connection.retry({ signal, persistent }, (target) => this.#openLink(target));
+		return this.#link;
 	}
 
 	/**
 	 * Opens an event stream, which reports its errors and its start. A page then moves to a WebSocket, which is exempt
 	 * from the browser's limit of connections. If it cannot, and has no free slot, it reconnects at intervals.
-	 * @param {Target} target @returns {Promise<Link>}
+	 * @param {Target} target
+	 * @returns {Promise<Link>}
 	 */
 	async #openLink(target) {
 		const connection = this.#connection;
@@ -264,11 +298,13 @@ export class Subscription {
 			}
 			clearTimeout(timer);
 			this.#cursor = first[0].cursor;
+
 			const socketLink = IN_BROWSER && (await this.#openSocketLink(target));
 			if (socketLink) {
 				controller.abort();
 				return socketLink;
 			}
+
 			const release = reserveSlot();
 			if (release) onAbort(controller.signal, release);
 			return { server, frames: prepend(first, events), controller, isBrief: !release };
@@ -280,7 +316,10 @@ export class Subscription {
 		}
 	}
 
-	/** @param {Target} target @returns {Promise<Link | undefined>} */
+	/**
+	 * @param {Target} target
+	 * @returns {Promise<Link | undefined>}
+	 */
 	async #openSocketLink(target) {
 		const controller = childOf(this.#ended.signal);
 		const timer = setTimeout(() => controller.abort(), this.#connection.timeoutMs);
@@ -300,7 +339,11 @@ export class Subscription {
 /** @param {string | number | Date | undefined} start */
 export const startText = (start) => (start instanceof Date ? start.toISOString() : start?.toString());
 
-/** @param {Frame[]} first @param {Frames} rest @returns {Frames} */
+/**
+ * @param {Frame[]} first
+ * @param {Frames} rest
+ * @returns {Frames}
+ */
 async function* prepend(first, rest) {
 	yield first;
 	yield* rest;

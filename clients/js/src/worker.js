@@ -21,7 +21,7 @@ import { inputs } from "./transaction.js";
  */
 /** @typedef {WireRecord & {lease: string, lease_ms: number, attempt: number}} LeasedRecord */
 
-/** The characters that are sent of each end of a long reason. The node keeps fewer. */
+/** The number of characters that are sent from each end of a long reason. The node keeps fewer. */
 const REASON_END = 512;
 
 /** Thrown by a worker's handler to fail its job without further attempts. */
@@ -30,49 +30,78 @@ export class Reject extends Error {
 	name = "Reject";
 }
 
-/** @param {Connection} connection @param {string} topic @param {string} group @param {(job: Job) => unknown} handler @param {WorkOptions} options */
+/**
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {string} group
+ * @param {(job: Job) => unknown} handler
+ * @param {WorkOptions} options
+ */
 export async function work(connection, topic, group, handler, { concurrency = 1, leaseMs, onGap, signal }) {
 	if (!Number.isInteger(concurrency) || concurrency < 1) throw new TypeError("concurrency must be a positive integer");
+
 	const take = { topic, group, consumer: `js-${randomId().slice(0, 16)}`, lease_ms: leaseMs };
 	// The first take gives up if no node responds.
 	const polling = { until: signal, persistent: false };
 	/** @type {Set<Promise<unknown>>} */
 	const running = new Set();
 	let wake = () => {};
+
 	try {
 		while (!signal?.aborted) {
 			/** @type {{records: LeasedRecord[], gaps?: Gap[], awaits_topic?: boolean} | undefined} */
 			const page = await longPoll(connection, "/take", { ...take, max: concurrency - running.size }, polling);
-			if (page?.awaits_topic && !polling.persistent)
+			if (page?.awaits_topic && !polling.persistent) {
 				connection.onError(
 					new NotFoundError("unknown_topic", `the topic '${topic}' does not exist yet; waiting for it`),
 				);
+			}
 			polling.persistent = true;
+
 			const records = page?.records ?? [];
+			// The worker is stopping, so it releases the jobs without using up an attempt.
 			if (signal?.aborted && records.length > 0) {
 				const leases = records.splice(0).map((it) => it.lease);
 				await connection.request("/nack", { group, leases, count: false }).catch(connection.onError);
 			}
+
 			for (const record of records) {
 				const job = runJob(connection, topic, group, record, handler).catch(connection.onError);
 				running.add(job);
-				void job.finally(() => running.delete(job) && wake());
+				void job.finally(() => {
+					if (running.delete(job)) wake();
+				});
 			}
-			for (const gap of page?.gaps ?? []) await reportGap(connection, { ...gap, topic }, onGap);
-			if (running.size >= concurrency) await new Promise((resolve) => (wake = () => resolve(undefined)));
+
+			for (const gap of page?.gaps ?? []) {
+				await reportGap(connection, { ...gap, topic }, onGap);
+			}
+
+			if (running.size >= concurrency) {
+				await new Promise((resolve) => {
+					wake = () => resolve(undefined);
+				});
+			}
 		}
 	} finally {
 		await Promise.all(running);
 	}
 }
 
-/** @param {Connection} connection @param {string} topic @param {string} group @param {LeasedRecord} record @param {(job: Job) => unknown} handler */
+/**
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {string} group
+ * @param {LeasedRecord} record
+ * @param {(job: Job) => unknown} handler
+ */
 async function runJob(connection, topic, group, record, handler) {
 	const lost = new AbortController();
 	const job = Object.assign(new Message(topic, record), { attempt: record.attempt, signal: lost.signal });
 	const answer = { group, leases: [record.lease] };
 	// A hung node must leave time to try another before the lease ends.
 	const timeoutMs = Math.min(connection.timeoutMs, Math.max(1000, record.lease_ms / 4));
+
 	let isAnswering = false;
 	const stopRenewing = repeat(record.lease_ms / 4, async (cancelled) => {
 		if (lost.signal.aborted) return;
@@ -80,12 +109,14 @@ async function runJob(connection, topic, group, record, handler) {
 			if (hasCode(error, "lease_lost") && !isAnswering) lost.abort(error);
 		});
 	});
+
 	let isAcknowledged = false;
 	const onCommitted = () => {
 		isAcknowledged = true;
 		void stopRenewing();
 	};
 	inputs.set(job, { ack: { group, lease: record.lease }, onCommitted });
+
 	try {
 		let path = "/ack";
 		let reason;
@@ -96,6 +127,7 @@ async function runJob(connection, topic, group, record, handler) {
 			reason = reasonOf(error);
 			connection.onError(error);
 		}
+
 		isAnswering = true;
 		if (!isAcknowledged) await connection.request(path, { ...answer, reason }, { timeoutMs });
 	} finally {
@@ -103,7 +135,10 @@ async function runJob(connection, topic, group, record, handler) {
 	}
 }
 
-/** Describes an exception on its first line, followed by its cause and place. Of a long text, it keeps both ends. @param {unknown} error */
+/**
+ * Describes an exception on its first line, followed by its cause and place. Of a long text, it keeps both ends.
+ * @param {unknown} error
+ */
 function reasonOf(error) {
 	let text = describe(error);
 	if (error instanceof Error) {
@@ -111,6 +146,7 @@ function reasonOf(error) {
 		const place = error.stack?.match(/^\s+(at .*)$/m)?.[1];
 		if (place) text += `\n${place.slice(0, 150)}`;
 	}
+
 	return (text.length > 2 * REASON_END ? text.slice(0, REASON_END) + text.slice(-REASON_END) : text).toWellFormed();
 }
 

@@ -10,12 +10,15 @@ import { sleep } from "./signals.js";
 /** @typedef {{id: string, mode?: string, partitions: number, max_message_bytes: number}} TopicInfo */
 /** @typedef {{id: number, epoch: number, topic: TopicInfo, sequences: number[]}} Session */
 
-/** The batches in flight. A browser would queue more, and their timeouts would run meanwhile. */
+/** The maximum number of batches in flight. A browser would queue further requests while their timeouts run. */
 const REQUESTS_MAX = 4;
 const BATCH_BYTES_MAX = 512 << 10;
 const RESTART_PAUSE_MS = 100;
 
-/** Returns whether a batch is not stored, and a new producer id can send it. @param {unknown} error */
+/**
+ * Returns whether a batch is not stored, and a new producer id can send it.
+ * @param {unknown} error
+ */
 const isOutdated = (error) =>
 	hasCode(error, "topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced");
 
@@ -26,52 +29,81 @@ export class Writer {
 	#session;
 	#messagesMax = Infinity;
 
-	/** @param {Connection} connection @param {string} topic */
+	/**
+	 * @param {Connection} connection
+	 * @param {string} topic
+	 */
 	constructor(connection, topic) {
 		this.#connection = connection;
 		this.#topic = topic;
 	}
 
-	/** @param {AbortSignal} [signal] @returns {Promise<Session>} */
+	/**
+	 * @param {AbortSignal} [signal]
+	 * @returns {Promise<Session>}
+	 */
 	async register(signal) {
 		if (this.#session) return this.#session;
+
 		const path = `/producers?${new URLSearchParams({ topic: this.#topic })}`;
 		const { producer_id, epoch, topic } = await this.#connection.request(path, new Uint8Array(), { signal });
-		return (this.#session = { id: producer_id, epoch, topic, sequences: [] });
+		this.#session = { id: producer_id, epoch, topic, sequences: [] };
+		return this.#session;
 	}
 
-	/** Returns the first messages that fit one batch, and at least one. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+	/**
+	 * Returns the first messages that fit one batch, and at least one.
+	 * @param {EncodedMessage[]} messages
+	 * @param {AbortSignal} [signal]
+	 */
 	async fitting(messages, signal) {
 		const { topic } = await this.register(signal);
+
 		let room = Math.min(BATCH_BYTES_MAX, topic.max_message_bytes) - BATCH_HEADER_BYTES;
-		const end = messages.findIndex(({ body }) => (room -= body.length + RECORD_OVERHEAD_BYTES) < 0);
-		return messages.slice(0, Math.min(this.#messagesMax, end < 0 ? Infinity : Math.max(end, 1)));
+		const end = messages.findIndex(({ body }) => {
+			room -= body.length + RECORD_OVERHEAD_BYTES;
+			return room < 0;
+		});
+
+		const count = end < 0 ? Infinity : Math.max(end, 1);
+		return messages.slice(0, Math.min(this.#messagesMax, count));
 	}
 
 	/**
 	 * Stores the messages, and returns the last receipt. Calls must not overlap.
-	 * @param {EncodedMessage[]} messages @param {AbortSignal} [signal]
+	 * @param {EncodedMessage[]} messages
+	 * @param {AbortSignal} [signal]
 	 */
 	async write(messages, signal) {
 		const deadline = performance.now() + this.#connection.retryForMs;
-		for (let unsent = messages; ;) {
+		let unsent = messages;
+		for (;;) {
 			const round = await this.fitting(unsent, signal);
 			const { receipt, refused, errors } = await this.#sendRound(round, signal);
 			unsent = [...refused, ...unsent.slice(round.length)];
 			if (unsent.length === 0) return receipt;
 			if (errors.length === 0) continue;
-			// The next sequence numbers are unknown.
+
+			// The next sequence numbers are unknown, so the next round registers a new producer id.
 			this.#session = undefined;
 			for (const error of errors) {
-				// The topic's limit was lowered, or the node adds a header to each record.
-				if (hasCode(error, "message_too_large") && round.length > 1) this.#messagesMax = Math.floor(round.length / 2);
-				else if (!isOutdated(error) || performance.now() > deadline) throw error;
+				if (hasCode(error, "message_too_large") && round.length > 1) {
+					// The topic's limit was lowered, or the node adds a header to each record.
+					this.#messagesMax = Math.floor(round.length / 2);
+				} else if (!isOutdated(error) || performance.now() > deadline) {
+					throw error;
+				}
 			}
+
 			await sleep(RESTART_PAUSE_MS, signal);
 		}
 	}
 
-	/** Sends one batch to each partition, until the first error. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+	/**
+	 * Sends one batch to each partition, until the first error.
+	 * @param {EncodedMessage[]} messages
+	 * @param {AbortSignal} [signal]
+	 */
 	async #sendRound(messages, signal) {
 		const session = await this.register(signal);
 		const batches = byPartition(messages, session.topic.partitions);
@@ -80,6 +112,8 @@ export class Writer {
 		const errors = [];
 		/** @type {any} */
 		let receipt;
+
+		// The concurrent senders share one iterator, so each batch is sent by one of them.
 		const sendRemaining = async () => {
 			for (const [partition, batch] of remaining) {
 				if (errors.length > 0) return;
@@ -87,39 +121,61 @@ export class Writer {
 				batches.delete(partition);
 			}
 		};
+
 		await Promise.all(Array.from({ length: REQUESTS_MAX }, () => sendRemaining().catch((it) => errors.push(it))));
 		return { receipt, refused: [...batches.values()].flat(), errors };
 	}
 
-	/** @param {Session} session @param {number} partition @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+	/**
+	 * @param {Session} session
+	 * @param {number} partition
+	 * @param {EncodedMessage[]} messages
+	 * @param {AbortSignal} [signal]
+	 */
 	async #send(session, partition, messages, signal) {
 		const { topic, sequences } = session;
 		const sequence = sequences[partition] ?? 0;
 		const path = topicPath(this.#topic, "batches", { partition, topic_id: topic.id });
 		const batch = encodeBatch(messages, { ...session, sequence });
+
 		let isRetry = false;
-		const options = { signal, onRetry: () => (isRetry = true) };
+		const onRetry = () => {
+			isRetry = true;
+		};
+		const options = { signal, onRetry };
 		const receipt = await this.#connection
 			.request(path, batch, { ...options, headers: { "hark-no-redirect": "true" } })
 			.catch((error) => {
-				if (!(hasCode(error, "topic_changed") && isRetry && topic.mode === "gossip")) throw error;
+				const mayBeStored = hasCode(error, "topic_changed") && isRetry && topic.mode === "gossip";
+				if (!mayBeStored) throw error;
+
 				// A node that has missed the change may have the batch, and recognizes it only under the same producer id.
 				return this.#connection.request(path, batch, options);
 			});
+
 		sequences[partition] = (sequence + messages.length) % 2 ** 31;
 		topic.partitions = Math.max(topic.partitions, receipt.partition_count ?? 0);
 		return receipt;
 	}
 }
 
-/** Messages without a key stay together. @param {EncodedMessage[]} messages @param {number} partitions */
+/**
+ * Groups the messages by partition. All messages without a key go to one random partition.
+ * @param {EncodedMessage[]} messages
+ * @param {number} partitions
+ */
 function byPartition(messages, partitions) {
 	const keyless = Math.floor(Math.random() * partitions);
 	/** @type {Map<number, EncodedMessage[]>} */
 	const batches = new Map();
 	for (const message of messages) {
 		const partition = message.key ? partitionOf(message.key, partitions) : keyless;
-		if (!batches.get(partition)?.push(message)) batches.set(partition, [message]);
+		const batch = batches.get(partition);
+		if (batch) {
+			batch.push(message);
+		} else {
+			batches.set(partition, [message]);
+		}
 	}
 	return batches;
 }

@@ -1,6 +1,15 @@
-/** Wraps an error of `fetch`, whose own message in Node is only "fetch failed". @param {string} server @param {any} cause */
+/**
+ * Wraps an error of `fetch`, whose own message in Node is only "fetch failed".
+ * @param {string} server
+ * @param {any} cause
+ */
 export function unreachable(server: string, cause: any): HarkError;
-/** Returns the path of a topic's route. @param {string} topic @param {string} route @param {Record<string, unknown>} [query] */
+/**
+ * Returns the path of a topic's route.
+ * @param {string} topic
+ * @param {string} route
+ * @param {Record<string, unknown>} [query]
+ */
 export function topicPath(topic: string, route: string, query?: Record<string, unknown>): string;
 /**
  * @typedef {object} ConnectionOptions
@@ -23,7 +32,10 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
 /** True in pages and web workers. */
 export const IN_BROWSER: boolean;
 export class Connection {
-    /** @param {string | string[]} servers @param {ConnectionOptions & import("./login.js").LoginOptions} options */
+    /**
+     * @param {string | string[]} servers
+     * @param {ConnectionOptions & import("./login.js").LoginOptions} options
+     */
     constructor(servers: string | string[], options: ConnectionOptions & import("./login.js").LoginOptions);
     servers: string[];
     timeoutMs: number;
@@ -31,23 +43,40 @@ export class Connection {
     onError: (error: unknown) => void;
     /**
      * Posts JSON or bytes, or sends a GET without `body`. Returns the response's JSON. The request must be safe to repeat.
-     * @param {string} path @param {object} [body] @param {RequestOptions} [options] @returns {Promise<any>}
+     * @param {string} path
+     * @param {object} [body]
+     * @param {RequestOptions} [options]
+     * @returns {Promise<any>}
      */
     request(path: string, body?: object, options?: RequestOptions): Promise<any>;
     /**
-     * Runs `attempt` until it succeeds, at one node after another.
-     * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
+     * Runs `attempt` until it succeeds, and fails over to the next node after each transient error.
+     * @template T
+     * @param {RequestOptions} options
+     * @param {(target: Target) => Promise<T>} attempt
+     * @returns {Promise<T>}
      */
     retry<T>({ signal, until, retryForMs, persistent, onRetry }: RequestOptions, attempt: (target: Target) => Promise<T>): Promise<T>;
     /**
      * Sends one request. Returns a successful response, and throws for any other.
-     * @param {Target} target @param {string} path @param {string | Uint8Array | undefined} body @param {AbortSignal} signal
+     * @param {Target} target
+     * @param {string} path
+     * @param {string | Uint8Array | undefined} body
+     * @param {AbortSignal} signal
      * @param {Record<string, string>} [extraHeaders]
      */
     fetch({ server, authorization }: Target, path: string, body: string | Uint8Array | undefined, signal: AbortSignal, extraHeaders?: Record<string, string>): Promise<Response>;
-    /** Moves later requests away from a failed node. Returns the node to use instead. @param {string} server */
+    /**
+     * Moves later requests away from a failed node. Returns the node to use instead.
+     * @param {string} server
+     */
     avoid(server: string): string;
-    /** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {"cors" | "no-cors"} [mode] */
+    /**
+     * Returns whether a node responds at all.
+     * @param {string} server
+     * @param {number} timeoutMs
+     * @param {"cors" | "no-cors"} [mode]
+     */
     responds(server: string, timeoutMs: number, mode?: "cors" | "no-cors"): Promise<boolean>;
     #private;
 }

@@ -1,5 +1,10 @@
 export class Consumer {
-    /** @param {Connection} connection @param {string} topic @param {string} group @param {ConsumeOptions} options */
+    /**
+     * @param {Connection} connection
+     * @param {string} topic
+     * @param {string} group
+     * @param {ConsumeOptions} options
+     */
     constructor(connection: Connection, topic: string, group: string, options: ConsumeOptions);
     /** @param {(message: Message) => unknown} handler */
     run(handler: (message: Message) => unknown): Promise<void>;

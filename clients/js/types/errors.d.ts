@@ -1,7 +1,10 @@
 /**
- * Converts a response's body to an error. A proxy's response has no code. Once the addresses are known to be right, its
- * page or its "not found" is a substitute for an absent node.
- * @param {number} status @param {string} text @param {string} server @param {boolean} hasReachedHark
+ * Converts a response's body to an error. A proxy's response has no error code. If Hark has responded before, the addresses
+ * are right, so a proxy's web page or status 404 means that the node is unavailable.
+ * @param {number} status
+ * @param {string} text
+ * @param {string} server
+ * @param {boolean} hasReachedHark
  */
 export function errorOfResponse(status: number, text: string, server: string, hasReachedHark: boolean): AuthError;
 /** @param {string} text */
@@ -30,16 +33,23 @@ export function parseJson(text: string): any;
  * A code of the server, or one of the client itself.
  * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap"} ErrorCode
  */
-/** A failure of Hark, or of the way to it. Compare `code`; the message is for people. */
+/** A failure of Hark, or of the connection to it. Compare `code`; the message is for people. */
 export class HarkError extends Error {
-    /** @param {ErrorCode} code @param {string} message @param {{status?: number, cause?: unknown}} [details] */
+    /**
+     * @param {ErrorCode} code
+     * @param {string} message
+     * @param {{status?: number, cause?: unknown}} [details]
+     */
     constructor(code: ErrorCode, message: string, details?: {
         status?: number;
         cause?: unknown;
     });
     /** @readonly */
     readonly code: ErrorCode;
-    /** The HTTP status, if there was a response. @readonly */
+    /**
+     * The HTTP status, if there was a response.
+     * @readonly
+     */
     readonly status: number | undefined;
 }
 /** The login is missing or wrong, or lacks a right. */

@@ -35,30 +35,44 @@ export class Hark {
      * @returns {Promise<Receipt>}
      */
     publish(topic: string, value: unknown, options?: PublishOptions): Promise<Receipt>;
-    /** Returns a producer, which publishes many messages in batches. @param {string} topic @param {{signal?: AbortSignal}} [options] */
+    /**
+     * Returns a producer, which publishes many messages in batches.
+     * @param {string} topic
+     * @param {{signal?: AbortSignal}} [options]
+     */
     producer(topic: string, { signal }?: {
         signal?: AbortSignal;
     }): Producer;
     /**
      * Follows topics or patterns. The subscription gets every message that is published after this call has returned.
-     * @param {string | string[]} topics @param {SubscribeOptions} [options] @returns {Promise<Subscription>}
+     * @param {string | string[]} topics
+     * @param {SubscribeOptions} [options]
+     * @returns {Promise<Subscription>}
      */
     subscribe(topics: string | string[], options?: SubscribeOptions): Promise<Subscription>;
     /**
      * Runs `handler` on this member's share of a group's messages, one at a time, and commits those for which it has
      * returned. An exception leaves the group, and is thrown again.
-     * @param {string | string[]} topics @param {string} group @param {(message: Message) => unknown} handler @param {ConsumeOptions} [options]
+     * @param {string | string[]} topics
+     * @param {string} group
+     * @param {(message: Message) => unknown} handler
+     * @param {ConsumeOptions} [options]
      */
     consume(topics: string | string[], group: string, handler: (message: Message) => unknown, options?: ConsumeOptions): Promise<void>;
     /**
      * Runs `handler` on the jobs of a queue. A job is done when the handler returns, and is retried if it throws anything but `Reject`.
-     * @param {string} topic @param {string} queue @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+     * @param {string} topic
+     * @param {string} queue
+     * @param {(job: Job) => unknown} handler
+     * @param {WorkOptions} [options]
      */
     work(topic: string, queue: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
     /**
      * Sends a request to the programs that `respond` on the topic, and returns the reply, all within `timeoutMs` (30 seconds).
-     * @param {string} topic @param {unknown} value
-     * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options] @returns {Promise<Message>}
+     * @param {string} topic
+     * @param {unknown} value
+     * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options]
+     * @returns {Promise<Message>}
      */
     request(topic: string, value: unknown, options?: {
         headers?: MessageOptions["headers"];
@@ -68,12 +82,16 @@ export class Hark {
     /**
      * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
      * So does the error of a result that cannot be published.
-     * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+     * @param {string} topic
+     * @param {(job: Job) => unknown} handler
+     * @param {WorkOptions} [options]
      */
     respond(topic: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
     /**
      * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
-     * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
+     * @param {string} topic
+     * @param {{key?: string, signal?: AbortSignal}} [options]
+     * @returns {Promise<Message | null>}
      */
     last(topic: string, options?: {
         key?: string;
@@ -81,7 +99,8 @@ export class Hark {
     }): Promise<Message | null>;
     /**
      * Publishes the messages that `body` adds, and finishes their input, all or nothing. If `body` throws, nothing is sent.
-     * @param {(transaction: Transaction) => unknown} body @param {{id?: string, signal?: AbortSignal}} [options]
+     * @param {(transaction: Transaction) => unknown} body
+     * @param {{id?: string, signal?: AbortSignal}} [options]
      * @returns {Promise<Receipt[]>}
      */
     transaction(body: (transaction: Transaction) => unknown, options?: {

@@ -4,7 +4,10 @@ export class Login {
     constructor({ token, user, password }: LoginOptions);
     /** Returns the value of the header `authorization`, which is empty without a login. */
     authorization(): Promise<string>;
-    /** Makes the next request renew a token that a node has refused. @param {string} refused */
+    /**
+     * Makes the next request renew a token that a node has refused.
+     * @param {string} refused
+     */
     invalidate(refused: string): void;
     #private;
 }

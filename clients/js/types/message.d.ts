@@ -1,17 +1,33 @@
-/** Refuses a mistyped option, which would otherwise have no effect. @param {object} options @param {string} known */
+/**
+ * Refuses a mistyped option, which would otherwise have no effect.
+ * @param {object} options
+ * @param {string} known
+ */
 export function checkOptions(options: object, known: string): void;
-/** Returns the fields of a message for `/publish` or `/transactions`. @param {string} topic @param {unknown} value @param {MessageOptions} options */
+/**
+ * Returns the fields of a message for `/publish` or `/transactions`.
+ * @param {string} topic
+ * @param {unknown} value
+ * @param {MessageOptions} options
+ */
 export function toWire(topic: string, value: unknown, options: MessageOptions): {
     headers: any;
     topic: string;
 };
-/** Keeps bytes, strings and `null`, and converts other values to JSON. @param {unknown} value @returns {string | Uint8Array | null} */
+/**
+ * Keeps bytes, strings and `null`, and converts other values to JSON.
+ * @param {unknown} value
+ * @returns {string | Uint8Array | null}
+ */
 export function serialize(value: unknown): string | Uint8Array | null;
 /** @param {Uint8Array} bytes */
 export function toBase64(bytes: Uint8Array): string;
 /** A received message. In its texts, U+FFFD replaces bytes that are not UTF-8. */
 export class Message {
-    /** @param {string} topic @param {WireRecord} record */
+    /**
+     * @param {string} topic
+     * @param {WireRecord} record
+     */
     constructor(topic: string, record: WireRecord);
     topic: string;
     partition: number;
@@ -23,13 +39,22 @@ export class Message {
     text: string;
     /** True if the message deletes its key. Its data is then empty. */
     isTombstone: boolean;
-    /** The last value of each header. @type {Record<string, string>} */
+    /**
+     * The last value of each header.
+     * @type {Record<string, string>}
+     */
     headers: Record<string, string>;
-    /** The exact bytes of the message. @returns {Uint8Array} */
+    /**
+     * The exact bytes of the message.
+     * @returns {Uint8Array}
+     */
     get data(): Uint8Array;
     /** The record as the HTTP API returned it, with the exact bytes of the key and of all headers. */
     get record(): WireRecord;
-    /** Parses the text. A deletion is `null`. @returns {any} */
+    /**
+     * Parses the text. A deletion is `null`.
+     * @returns {any}
+     */
     json(): any;
     #private;
 }

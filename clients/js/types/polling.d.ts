@@ -1,15 +1,23 @@
 /** Reserves a connection for waiting. Returns a function that releases it, or nothing if none is free. */
-export function reserveSlot(): (() => undefined) | undefined;
+export function reserveSlot(): (() => void) | undefined;
 /**
  * Sends a poll or take. Returns nothing if `until` ends the retries.
- * @param {Connection} connection @param {string} path @param {object} body @param {{until?: AbortSignal, persistent: boolean}} options
+ * @param {Connection} connection
+ * @param {string} path
+ * @param {object} body
+ * @param {{until?: AbortSignal, persistent: boolean}} options
  */
 export function longPoll(connection: Connection, path: string, body: object, { until, persistent }: {
     until?: AbortSignal;
     persistent: boolean;
 }): Promise<any>;
-/** Passes a gap to `onGap`, or else to the client's `onError`. @param {Connection} connection @param {Gap} gap @param {(gap: Gap) => unknown} [onGap] */
-export function reportGap(connection: Connection, gap: Gap, onGap?: (gap: Gap) => unknown): Promise<undefined>;
+/**
+ * Passes a gap to `onGap`, or else to the client's `onError`.
+ * @param {Connection} connection
+ * @param {Gap} gap
+ * @param {(gap: Gap) => unknown} [onGap]
+ */
+export function reportGap(connection: Connection, gap: Gap, onGap?: (gap: Gap) => unknown): Promise<void>;
 export const PAUSE_MS: 500;
 import type { Connection } from "./connection.js";
 import type { Gap } from "./message.js";

@@ -1,6 +1,9 @@
 /** Publishes many messages to one topic. Messages with the same key, or in the same partition, keep their order. */
 export class Producer {
-    /** @param {Writer} writer @param {AbortSignal} [signal] */
+    /**
+     * @param {Writer} writer
+     * @param {AbortSignal} [signal]
+     */
     constructor(writer: Writer, signal?: AbortSignal);
     /**
      * Adds a message to the buffer, and waits while that is full. After a failure, it throws until `flush` has thrown too.

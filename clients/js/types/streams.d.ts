@@ -1,8 +1,16 @@
-/** Parses server-sent events, and yields those of each chunk. @param {Response} response @param {string} server @returns {Frames} */
+/**
+ * Parses server-sent events, and yields those of each chunk.
+ * @param {Response} response
+ * @param {string} server
+ * @returns {Frames}
+ */
 export function readEvents(response: Response, server: string): Frames;
 /**
  * Opens a WebSocket. Returns nothing if that fails, since browsers do not reveal the cause.
- * @param {Target} target @param {string} topic @param {Record<string, unknown>} query @param {AbortSignal} signal
+ * @param {Target} target
+ * @param {string} topic
+ * @param {Record<string, unknown>} query
+ * @param {AbortSignal} signal
  * @returns {Promise<Frames | undefined>}
  */
 export function openSocket({ server, authorization }: Target, topic: string, query: Record<string, unknown>, signal: AbortSignal): Promise<Frames | undefined>;

@@ -1,8 +1,18 @@
 /** An async iterator of messages. Leaving a `for await` loop closes it. */
 export class Subscription {
-    /** Returns a subscription whose position is fixed. @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+    /**
+     * Returns a subscription whose position is fixed.
+     * @param {Connection} connection
+     * @param {string} topic
+     * @param {SubscribeOptions} options
+     */
     static open(connection: Connection, topic: string, options: SubscribeOptions): Promise<Subscription>;
-    /** @private @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+    /**
+     * @private
+     * @param {Connection} connection
+     * @param {string} topic
+     * @param {SubscribeOptions} options
+     */
     private constructor();
     /** The position after the last message that was returned, or else the start. */
     get cursor(): string;

@@ -1,4 +1,10 @@
-/** @param {Connection} connection @param {string} topic @param {string} group @param {(job: Job) => unknown} handler @param {WorkOptions} options */
+/**
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {string} group
+ * @param {(job: Job) => unknown} handler
+ * @param {WorkOptions} options
+ */
 export function work(connection: Connection, topic: string, group: string, handler: (job: Job) => unknown, { concurrency, leaseMs, onGap, signal }: WorkOptions): Promise<void>;
 /** Thrown by a worker's handler to fail its job without further attempts. */
 export class Reject extends Error {

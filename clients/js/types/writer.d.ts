@@ -1,13 +1,24 @@
 export class Writer {
-    /** @param {Connection} connection @param {string} topic */
+    /**
+     * @param {Connection} connection
+     * @param {string} topic
+     */
     constructor(connection: Connection, topic: string);
-    /** @param {AbortSignal} [signal] @returns {Promise<Session>} */
+    /**
+     * @param {AbortSignal} [signal]
+     * @returns {Promise<Session>}
+     */
     register(signal?: AbortSignal): Promise<Session>;
-    /** Returns the first messages that fit one batch, and at least one. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+    /**
+     * Returns the first messages that fit one batch, and at least one.
+     * @param {EncodedMessage[]} messages
+     * @param {AbortSignal} [signal]
+     */
     fitting(messages: EncodedMessage[], signal?: AbortSignal): Promise<EncodedMessage[]>;
     /**
      * Stores the messages, and returns the last receipt. Calls must not overlap.
-     * @param {EncodedMessage[]} messages @param {AbortSignal} [signal]
+     * @param {EncodedMessage[]} messages
+     * @param {AbortSignal} [signal]
      */
     write(messages: EncodedMessage[], signal?: AbortSignal): Promise<any>;
     #private;

@@ -1,4 +1,4 @@
-"""The client of Hark: `Hark` for blocking code, and `AsyncHark` for asyncio. Begin to read at `_client`."""
+"""The client of Hark: `Hark` for blocking code, and `AsyncHark` for asyncio. The entry point of the source is `_client`."""
 
 import pkgutil
 

@@ -142,9 +142,11 @@ class AsyncHark(Client):
         """Sends a request to the programs that `respond` on the topic, and returns the reply, all within `timeout` seconds."""
         key = uuid.uuid4().hex
         with time_limit(timeout):
+            # Subscribe before publishing, so that a fast reply is not missed.
             replies = await AsyncHark.subscribe(self, f"{topic}.replies", key=key, timeout=timeout)
             await AsyncHark.publish(self, topic, value, key=key, headers=headers)
             reply = await anext(replies, None)
+
         if reply is None:
             raise UnavailableError("stopped", "the client was stopped before the reply")
         if "rejected" in reply.headers:
@@ -162,9 +164,12 @@ class AsyncHark(Client):
             send = functools.partial(AsyncHark.publish, self, f"{topic}.replies", key=job.key)
             rejected = {"rejected": "true"}
             try:
-                value, headers = await handle(job), None
+                value = await handle(job)
+                headers = None
             except Reject as error:
-                value, headers = str(error), rejected
+                value = str(error)
+                headers = rejected
+
             try:
                 await send(value, headers=headers)
             except (InvalidError, TypeError, ValueError, RecursionError) as error:

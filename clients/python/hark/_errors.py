@@ -1,4 +1,4 @@
-"""The exceptions, by what a caller can do about them."""
+"""The exceptions, classified by what a caller can do about them."""
 
 
 class HarkError(Exception):

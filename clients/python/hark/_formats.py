@@ -8,12 +8,16 @@ from functools import cache
 from itertools import islice
 
 BATCH_HEADER_BYTES = 61
-# The most that a record adds to its fields: length, attributes, timestamp delta and offset delta.
+# The maximum size that a record adds to its fields: length, attributes, timestamp delta and offset delta.
 RECORD_OVERHEAD_BYTES = 12
 # The position at the end of a partition whose leader has not responded yet.
 UNRESOLVED_END = 2**63 - 1
 
-_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SNAPSHOT, _SEVERAL_TOPICS = 1, 2, 3, 48
+# The versions of the cursor format. The version is the first byte of a cursor.
+_ONE_TOPIC = 1
+_ONE_TOPIC_IN_RUNS = 2
+_SNAPSHOT = 3
+_SEVERAL_TOPICS = 48
 
 
 def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes | None]]) -> bytes:
@@ -32,14 +36,18 @@ def partition_of(key: bytes, partitions: int) -> int:
     """Chooses a partition with murmur2, as Hark and Kafka do."""
     if partitions == 1:
         return 0
-    factor, mask = 0x5BD1E995, 0xFFFFFFFF
+
+    factor = 0x5BD1E995
+    mask = 0xFFFFFFFF
     whole = len(key) - len(key) % 4
     state = 0x9747B28C ^ len(key)
+
     for (word,) in struct.iter_unpack("<I", key[:whole]):
         mixed = word * factor & mask
         state = (state * factor ^ (mixed ^ mixed >> 24) * factor) & mask
     if whole < len(key):
         state = (state ^ int.from_bytes(key[whole:], "little")) * factor & mask
+
     state = (state ^ state >> 13) * factor & mask
     return ((state ^ state >> 15) & 0x7FFFFFFF) % partitions
 
@@ -50,7 +58,7 @@ class Cursor:
 
     # The bytes before the positions.
     head: bytes
-    # The next offset of each partition, by the start of the topic's id. That is empty in a cursor of one topic.
+    # The next offset of each partition, keyed by the prefix of the topic's id. In a cursor of one topic, that key is empty.
     topics: dict[bytes, dict[int, int]]
     # The bytes between the positions and the checksum, which only version 3 has. They are opaque, and stay unchanged.
     tail: bytes = b""
@@ -62,16 +70,22 @@ class Cursor:
         if data[0] in (_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SNAPSHOT):
             rest = iter(data[17:-4])
             positions = _read_positions(rest) if data[0] == _ONE_TOPIC else _read_runs(rest)
-            return Cursor(bytes([_SNAPSHOT if data[0] == _SNAPSHOT else _ONE_TOPIC]) + data[1:17], {b"": positions}, bytes(rest))
+            version = _SNAPSHOT if data[0] == _SNAPSHOT else _ONE_TOPIC
+            return Cursor(bytes([version]) + data[1:17], {b"": positions}, bytes(rest))
+
         if data[0] != _SEVERAL_TOPICS:
             return None
+
         rest = iter(data[1:])
+        # The revision, the origin's revision and time, and the kind of start. An offset or a time as the start has a value too.
         head = [_read_varint(rest) for _ in range(4)]
         if head[3] >= 2:
             head.append(_read_varint(rest))
+
         topics: dict[bytes, dict[int, int]] = {}
         for _ in range(_read_varint(rest)):
-            positions = topics[bytes(islice(rest, 8))] = {}
+            positions = {}
+            topics[bytes(islice(rest, 8))] = positions
             count, is_sparse = divmod(_read_varint(rest), 2)
             for n in range(count):
                 partition = _read_varint(rest) if is_sparse else n
@@ -88,6 +102,7 @@ class Cursor:
 
     def __str__(self) -> str:
         data = bytearray(self.head)
+
         if self.head[0] == _ONE_TOPIC:
             positions = self.topics.get(b"", {})
             data += _varint(len(positions))
@@ -104,6 +119,7 @@ class Cursor:
                 data += topic + _varint(2 * len(positions) + is_sparse)
                 for partition, offset in sorted(positions.items()):
                     data += (_varint(partition) if is_sparse else b"") + _varint(offset)
+
         return base64.urlsafe_b64encode(data + struct.pack(">I", _crc32c(data))).decode().rstrip("=")
 
 
@@ -121,22 +137,32 @@ def _read_runs(data: Iterator[int]) -> dict[int, int]:
     for _ in range(_read_varint(data)):
         first = (partitions[-1] + 1 if partitions else 0) + _read_varint(data)
         partitions += range(first, first + 1 + _read_varint(data))
+
     offsets = [0]
     while len(offsets) <= len(partitions):
         zigzag = _read_varint(data)
-        offsets += [offsets[-1] + (zigzag >> 1 ^ -(zigzag & 1))] * (1 if zigzag else 1 + _read_varint(data))
+        delta = zigzag >> 1 ^ -(zigzag & 1)
+        # A delta of 0 is followed by the number of further partitions with the same offset.
+        count = 1 if zigzag else 1 + _read_varint(data)
+        offsets += [offsets[-1] + delta] * count
+
     return dict(zip(partitions, offsets[1:], strict=True))
 
 
 def _runs(positions: dict[int, int]) -> bytes:
     """Encodes each partition as a run of its own."""
-    runs = offsets = b""
-    expected = previous = 0
+    runs = b""
+    offsets = b""
+    expected = 0
+    previous = 0
+
     for partition, offset in sorted(positions.items()):
         runs += _varint(partition - expected) + b"\0"
         delta = offset - previous
         offsets += _varint(delta << 1 ^ delta >> 63) if delta else b"\0\0"
-        expected, previous = partition + 1, offset
+        expected = partition + 1
+        previous = offset
+
     return _varint(len(positions)) + runs + offsets
 
 
@@ -155,7 +181,8 @@ def _varint(number: int) -> bytes:
 
 
 def _read_varint(data: Iterator[int]) -> int:
-    number = shift = 0
+    number = 0
+    shift = 0
     while (byte := next(data)) >= 0x80:
         number |= (byte & 0x7F) << shift
         shift += 7
@@ -164,14 +191,19 @@ def _read_varint(data: Iterator[int]) -> int:
 
 def _crc32c(data: bytes | bytearray) -> int:
     """Computes CRC-32C by folding, on one large integer. A loop over the bytes would take most of a producer's time."""
-    state, bits = int.from_bytes(data, "little") ^ 0xFFFFFFFF, 8 * len(data)
+    state = int.from_bytes(data, "little") ^ 0xFFFFFFFF
+    bits = 8 * len(data)
+
     while bits > 64:
         # The leading bits move by `distance`, multiplied by x^distance modulo the polynomial, which keeps the remainder.
         distance = 1 << (bits - 1).bit_length() - 1
         count = min(bits - distance, distance - 32)
-        leading, state, bits = state & (1 << count) - 1, state >> count, bits - count
+        leading = state & (1 << count) - 1
+        state >>= count
+        bits -= count
         for exponent in _power_of_x(distance):
             state ^= leading << distance - count - exponent
+
     for _ in range(bits):
         state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
     return state ^ 0xFFFFFFFF

@@ -17,7 +17,7 @@ from ._transport import WAIT, Json, Request, Transport
 
 # A rebalance waits until the member has processed the records of its last poll.
 POLL_RECORDS = 100
-# The seconds after which slow handlers have their progress committed, before the next poll.
+# The interval in seconds at which a slow handler's progress is committed between two polls.
 COMMIT_INTERVAL = 1.0
 
 
@@ -45,8 +45,9 @@ class Member:
         self._page: Page | None = None
 
     async def run(self) -> None:
-        # Unlike the later polls, this one gives up if no node responds.
+        # Unlike the later polls, this first one gives up if no node responds.
         self._topics.warn_of_missing(await self._transport.call(self._topics.poll({"max": 1}, 0)))
+
         try:
             while answer := await self._poll():
                 self._page = Page(answer, None, self._member["group"])
@@ -71,11 +72,14 @@ class Member:
     async def _process(self, page: Page, records: list[Json]) -> None:
         commit_at = time.monotonic() + COMMIT_INTERVAL
         for index, record in enumerate(records):
-            if index and time.monotonic() >= commit_at and not page.is_lost:
+            is_commit_due = index > 0 and time.monotonic() >= commit_at
+            if is_commit_due and not page.is_lost:
                 await self._commit_progress(page)
                 commit_at = time.monotonic() + COMMIT_INTERVAL
+
             if page.is_lost or self._transport.is_stopping:
                 return
+
             try:
                 await self._handler(Message(self._topics.text, record, page, index))
             except (ConflictError, UnavailableError) as error:
@@ -91,20 +95,25 @@ class Member:
         try:
             if cursor and cursor != page.committed:
                 await self._transport.call(Request("/commit", self._member | {"cursor": cursor}))
-                page.committed = page.committed and cursor
+                if page.committed:
+                    page.committed = cursor
         except (ConflictError, UnavailableError):
             page.is_lost = True
 
     async def _beat(self, page: Page, has_ended: Callable[[], bool]) -> None:
-        """Keeps the session and the partitions, with a poll whose record is discarded.
+        """Sends a heartbeat that keeps the session and the partitions. It is a poll whose record is discarded.
 
-        Its commit names no partition, so it shows that the handler is busy, but cannot undo the handler's transaction.
+        The poll commits a cursor without partitions. That shows that the handler is busy, but cannot undo its transaction.
         """
-        if nothing := Cursor.parse(page.cursor):
-            nothing.topics = {}
-        fields = {"cursor": nothing and str(nothing), "after": page.cursor, "max": 1}
+        empty_commit = None
+        if cursor := Cursor.parse(page.cursor):
+            cursor.topics = {}
+            empty_commit = str(cursor)
+
+        fields = {"cursor": empty_commit, "after": page.cursor, "max": 1}
         request = self._topics.poll(self._member | self._settings | fields, 0)
         request.timeout = max(1, self._interval)
+
         try:
             await self._transport.call(request, unless=has_ended)
         except ConflictError:
@@ -122,4 +131,6 @@ class Member:
 
     def _finished(self) -> str | None:
         """Returns the position to commit."""
-        return self._page.cursor_after(self._page.done) if self._page and not self._page.is_lost else None
+        if self._page is None or self._page.is_lost:
+            return None
+        return self._page.cursor_after(self._page.done)

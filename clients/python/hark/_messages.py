@@ -34,7 +34,7 @@ class Receipt:
 
 @dataclass(frozen=True)
 class Gap:
-    """Offsets that can no longer be read, from `start` up to but without `end`."""
+    """Offsets that can no longer be read, from `start` (inclusive) to `end` (exclusive)."""
 
     topic: str
     partition: int
@@ -84,7 +84,7 @@ class Job(Message):
         self.attempt: int = record["attempt"]
         self._lease = {"group": queue, "leases": [record["lease"]]}
         self._lease_seconds: float = record["lease_ms"] / 1000
-        # By a transaction.
+        # Whether a transaction has acknowledged the job.
         self._is_acknowledged = False
 
 
@@ -97,10 +97,11 @@ class Page:
         self.committed: str | None = answer.get("from")
         # Whether the group may have given the records to another member.
         self.is_lost = False
-        # The number of records that were delivered, or in a group processed.
+        # The number of records that were delivered or, in a group, processed.
         self.done = 0
         self.cursor: str = answer["cursor"]
         self._previous = previous
+
         ids = {name: bytes.fromhex(it[:16]) for name, it in answer.get("topic_ids", {}).items()}
         self._places = [(ids.get(it.get("topic"), b""), it["partition"], it["offset"]) for it in answer["records"]]
 
@@ -110,6 +111,8 @@ class Page:
             return self.cursor
         if (cursor := Cursor.parse(self.cursor)) is None:
             return self._previous
+
+        # Move each partition back to its first record that is not among the first `count`.
         for topic, partition, offset in reversed(self._places[count:]):
             if topic not in cursor.topics:
                 return self._previous
@@ -130,8 +133,9 @@ class Reporter:
         if unavailable and not self._unavailable:
             log.warning("%d partitions of %s are unavailable: %s", len(unavailable), self.topic, unavailable[0]["reason"])
         self._unavailable = unavailable
-        for it in answer.get("gaps", []):
-            gap = Gap(it.get("topic", self.topic), it["partition"], it["from"], it["to"], it["reason"])
+
+        for entry in answer.get("gaps", []):
+            gap = Gap(entry.get("topic", self.topic), entry["partition"], entry["from"], entry["to"], entry["reason"])
             if self.on_gap:
                 await self.runtime.call(self.on_gap, gap)
             else:
@@ -139,7 +143,7 @@ class Reporter:
 
 
 def to_bytes(value: object) -> bytes | None:
-    """Encodes text as UTF-8, and all but bytes and None as JSON."""
+    """Encodes text as UTF-8, keeps bytes and None, and encodes any other value as JSON."""
     if value is None:
         return None
     if isinstance(value, bytes | bytearray | memoryview):
@@ -150,7 +154,7 @@ def to_bytes(value: object) -> bytes | None:
 
 
 def header_pairs(headers: Headers) -> list[tuple[bytes, bytes | None]]:
-    """Accepts all that `Message.headers` holds, but drops the id, with which a copy would count as a retry."""
+    """Encodes headers in any form that `Message.headers` has. Drops `hark-id`, or a forwarded copy would count as a retry."""
     pairs = []
     for name, values in (headers or {}).items():
         for value in values if isinstance(values, list | tuple) else [values]:
@@ -166,9 +170,13 @@ def to_json(topic: str, value: object, key: Key, headers: Headers) -> Json:
     fields: Json = {"topic": topic, "headers": {}}
     for header, data in header_pairs(headers):
         fields["headers"].setdefault(header.decode(), []).append(None if data is None else _text(data))
+
     for name, data in ("key", to_bytes(key)), ("message", to_bytes(value)):
         text = None if data is None else _text(data)
-        fields |= {name: text["base64"], f"{name}_encoding": "base64"} if isinstance(text, dict) else {name: text}
+        if isinstance(text, dict):
+            fields |= {name: text["base64"], f"{name}_encoding": "base64"}
+        else:
+            fields[name] = text
     return present(fields)
 
 

@@ -15,9 +15,9 @@ from ._messages import Headers, Job, Key, Message, Receipt, header_pairs, to_byt
 from ._runtime import Task, log, run
 from ._transport import Json, Request, Transport
 
-# A producer's `send` waits while so much is unconfirmed.
+# A producer's `send` waits while this many bytes are unconfirmed.
 BUFFER_BYTES = 8 << 20
-# The checksum of a batch occupies an event loop, so batches are smaller than a topic allows.
+# Computing a batch's checksum blocks the event loop, so batches are smaller than a topic allows.
 BATCH_BYTES = 256 << 10
 # After these errors a batch is not stored, and a new producer id can send it.
 OUTDATED = ("topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced")
@@ -50,7 +50,7 @@ class Writer:
         self._batch_bytes = BATCH_BYTES
 
     async def register(self) -> Json:
-        # After a fork, two processes with one id would have their batches taken for each other's retries.
+        # After a fork, the node would mistake the batches of two processes with one producer id for each other's retries.
         if self._producer is None or self._process != os.getpid():
             self._producer = await self._transport.call(Request("/producers", b"", {"topic": self._topic}))
             self._sequences = {}
@@ -62,6 +62,7 @@ class Writer:
         while True:
             producer = await self.register()
             batches = deque(_batches(records, producer["topic"], self._batch_bytes))
+
             try:
                 while batches:
                     receipt = await self._send(producer, *batches[0])
@@ -69,14 +70,16 @@ class Writer:
                 producer["topic"]["partitions"] = receipt.get("partition_count", producer["topic"]["partitions"])
                 return receipt
             except BaseException as error:
-                # The next sequence number is unknown.
+                # The next sequence number is unknown, so the next attempt registers a new producer id.
                 self._producer = None
+
                 code = error.code if isinstance(error, HarkError) else None
                 if code == "message_too_large" and len(batches[0][1]) > 1:
                     # The topic's limit was lowered, or the node adds a header to each record.
                     self._batch_bytes = min(self._batch_bytes, producer["topic"]["max_message_bytes"]) // 2
                 elif code not in OUTDATED:
                     raise
+
             records = [record for _, rest in batches for record in rest]
             await self._transport.sleep(0.1)
 
@@ -84,17 +87,21 @@ class Writer:
         sequence = self._sequences.get(partition, 0)
         now = time.time_ns() // 1_000_000
         body = formats.batch([it.fields for it in records], now, producer["producer_id"], producer["epoch"], sequence)
+
         query = {"partition": partition, "topic_id": producer["topic"]["id"]}
         path = f"/topics/{quote(self._topic, safe='')}/batches"
         request = Request(path, body, query, {"hark-no-redirect": "true"})
+
         try:
             receipt = await self._transport.call(request)
         except ConflictError as error:
-            if not (error.code == "topic_changed" and request.is_uncertain and producer["topic"].get("mode") == "gossip"):
+            may_be_stored = error.code == "topic_changed" and request.is_uncertain and producer["topic"].get("mode") == "gossip"
+            if not may_be_stored:
                 raise
             # A node that has missed the change may have the batch, and recognizes it only under the same producer id.
             request.headers = {}
             receipt = await self._transport.call(request)
+
         self._sequences[partition] = (sequence + len(records)) % 2**31
         return receipt
 
@@ -105,14 +112,17 @@ def _batches(records: list[Record], topic: Json, batch_bytes: int) -> list[tuple
     batches: list[tuple[int, list[Record]]] = []
     filling: dict[int, list[Record]] = {}
     room: dict[int, int] = {}
+
     for record in records:
         partition = keyless if record.key is None else formats.partition_of(record.key, topic["partitions"])
         size = len(record.fields) + formats.RECORD_OVERHEAD_BYTES
         if room.get(partition, 0) < size:
-            filling[partition], room[partition] = [], limit
+            filling[partition] = []
+            room[partition] = limit
             batches.append((partition, filling[partition]))
         filling[partition].append(record)
         room[partition] -= size
+
     return batches
 
 
@@ -146,9 +156,11 @@ class AsyncProducer:
                     self._queued.append(record)
                     self._bytes += record.memory
                     self._accepted += 1
-                    self._sender = self._sender or self._transport.runtime.Task(self._drain())
+                    if self._sender is None:
+                        self._sender = self._transport.runtime.Task(self._drain())
                     return
                 progress = self._progress
+
             await progress.wait(None)
 
     async def flush(self) -> None:
@@ -163,14 +175,16 @@ class AsyncProducer:
                     return
                 self._check()
                 progress = self._progress
-            if not await progress.wait(deadline and max(0, deadline - time.monotonic())):
+
+            timeout = None if deadline is None else max(0, deadline - time.monotonic())
+            if not await progress.wait(timeout):
                 raise UnavailableError("unreachable", "the nodes did not confirm the messages in time")
 
     async def __aenter__(self) -> "AsyncProducer":  # noqa: PYI034 - Self needs Python 3.11
         return self
 
     async def __aexit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:
-        """Flushes. If the caller is leaving for `cause`, that stays its exception, and an interruption shortens the wait."""
+        """Flushes. If the block raised `cause`, a flush error does not replace it. After an interruption, the wait is limited."""
         is_interrupted = cause is not None and not isinstance(cause, Exception | SystemExit)
         try:
             await self._flush(time.monotonic() + self._transport.timeout if is_interrupted else None)
@@ -194,18 +208,22 @@ class AsyncProducer:
     async def _drain(self) -> None:
         while True:
             with self._lock:
-                records, self._queued = self._queued, []
+                records = self._queued
+                self._queued = []
                 if not records or self._failure:
                     self._sender = None
                     return
+
             failure = None
             try:
                 await self._writer.write(records)
             except Exception as error:  # noqa: BLE001 - raised by the next send or flush
                 failure = error
+
             with self._lock:
                 self._failure = self._failure or failure
-                self._confirmed += 0 if failure else len(records)
+                if not failure:
+                    self._confirmed += len(records)
                 self._bytes -= sum(it.memory for it in records)
                 self._progress.set()
                 self._progress = self._transport.runtime.Event()
@@ -236,7 +254,7 @@ class TransactionBuilder:
     """Messages and at most one input, which take effect together when the `with` block ends without an exception."""
 
     def __init__(self, transport: Transport, id: str | None) -> None:
-        # One for each message, after the block.
+        # One receipt for each message, available after the `with` block.
         self.receipts: list[Receipt] = []
         self._transport = transport
         self._fields: Json = {"id": uuid.uuid4().hex if id is None else id, "messages": []}
@@ -267,15 +285,17 @@ class TransactionBuilder:
     async def _run(self) -> None:
         if not (self._fields["messages"] or self._input):
             return
+
         page = self._input._page if self._input else None
         try:
             answer = await self._transport.call(Request("/transactions", self._fields))
         except BaseException as error:
             is_refusal = isinstance(error, InvalidError | AuthError | NotFoundError) or getattr(error, "code", "") == "id_reused"
             if page and not is_refusal:
-                # The group's position is unknown, and a commit of ours could skip or repeat this input.
+                # The group's position is unknown, so a commit by this member could skip or repeat this input.
                 page.is_lost = True
             raise
+
         self.receipts = [Receipt._parse(it | {"duplicate": answer.get("duplicate", False)}) for it in answer["receipts"]]
         if page and self._input:
             page.committed = self._fields["commit"]["cursor"]

@@ -10,7 +10,7 @@ from ._messages import Gap, Job, Reporter
 from ._runtime import Heartbeats, Task, log
 from ._transport import WAIT, Json, Request, Transport, milliseconds
 
-# The longest reason that a node keeps whole. A traceback ends with its exception.
+# The longest reason that a node keeps whole. Longer ones are cut at the start, because a traceback ends with its exception.
 REASON_BYTES = 512
 
 
@@ -30,15 +30,16 @@ class Worker:
         self._concurrency = concurrency
         self._take = take | {"consumer": consumer_name()}
         self._reporter = Reporter(transport.runtime, take["topic"], on_gap)
-        # The answer that each leased job is due. Until its handler has ended, that gives it back without using an attempt.
+        # The pending answer for each leased job. Until the handler has ended, it is a nack that does not use up an attempt.
         self._answers: dict[Job, Request] = {}
         self._running: dict[Job, Task] = {}
         self._ended: list[Job] = []
         self._has_room = transport.runtime.Event()
 
     async def run(self) -> None:
-        # Unlike the later takes, this one gives up if no node responds.
+        # Unlike the later takes, this first one gives up if no node responds.
         answer: Json | None = await self._transport.call(Request("/take", self._take | {"timeout_ms": 0}))
+
         try:
             if answer and answer.get("awaits_topic"):
                 log.warning("the topic %r does not exist yet; waiting for it", self._take["topic"])
@@ -46,6 +47,7 @@ class Worker:
                 jobs = [Job(self._take["topic"], it, self._take["group"]) for it in answer["records"]]
                 self._answers |= {job: _about(job, "/nack", {"count": False}) for job in jobs}
                 await self._reporter.report(answer)
+
                 if self._transport.is_stopping:
                     break
                 for job in jobs:
@@ -55,6 +57,7 @@ class Worker:
                     else:
                         self._running[job] = self._transport.runtime.Task(self._process_in_task(job))
                 answer = await self._take_jobs()
+
             while self._running:
                 await self._wait_for_room(1)
         finally:
@@ -62,6 +65,7 @@ class Worker:
                 task.cancel()
             for task in self._running.values():
                 await task.join()
+
             for job in list(self._answers):
                 if not await self._answer(job, self._transport.timeout):
                     break
@@ -77,6 +81,7 @@ class Worker:
             self._has_room = self._transport.runtime.Event()
             while self._ended:
                 await self._running.pop(self._ended.pop()).join()
+
             if len(self._running) < limit:
                 return
             await self._has_room.wait(None)
@@ -99,10 +104,11 @@ class Worker:
             except Exception:  # noqa: BLE001 - the queue retries the job
                 log.warning("attempt %d of %s/%d@%d failed", job.attempt, job.topic, job.partition, job.offset, exc_info=True)
                 self._answers[job] = _about(job, "/nack", {"reason": _end_of(traceback.format_exc().rstrip())})
+
             await self._answer(job)
 
     async def _answer(self, job: Job, retry_for: float | None = None) -> bool:
-        """Sends the job's answer, and returns whether a node responded. If this is interrupted, the answer stays due."""
+        """Sends the job's answer, and returns whether a node responded. If this is interrupted, the answer stays pending."""
         failure = None
         try:
             if not job._is_acknowledged:
@@ -110,12 +116,13 @@ class Worker:
         except HarkError as error:
             log.warning("%s/%d@%d may run again, because its answer failed: %s", job.topic, job.partition, job.offset, error)
             failure = error
+
         del self._answers[job]
         return not isinstance(failure, UnavailableError)
 
 
 def _about(job: Job, path: str, fields: Json) -> Request:
-    """Returns a request that reaches another node within the lease, if the first one hangs."""
+    """Returns a request about a job. Its timeout leaves time to reach another node before the lease ends."""
     return Request(path, job._lease | fields, timeout=max(1, job._lease_seconds / 4))
 
 

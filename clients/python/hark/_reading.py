@@ -34,6 +34,7 @@ class Selection:
         else:
             cursor = Cursor.parse(answer["cursor"])
             missing = [self.text] if cursor and cursor.awaits_topic else []
+
         for topic in missing:
             log.warning("the topic %r does not exist yet; waiting for it", topic)
 
@@ -69,16 +70,21 @@ class AsyncSubscription:
         """Returns the messages that complete the state of the start "last-per-key". Iterating continues after them."""
         page = (await self)._page
         assert page
-        answer, self._unreported = self._unreported, {}
+
+        answer = self._unreported
+        self._unreported = {}
         await self._reporter.report(answer)
         messages = list(self._messages)
+
         while not self._transport.is_stopping:
             previous = page.cursor
             request = self._topics.poll(self._filters | {"cursor": previous, "max": SNAPSHOT_RECORDS}, 0)
             answer = await self._transport.call(request)
             await self._reporter.report(answer)
+
             page = Page(answer, previous)
             messages += (Message(self._topics.text, it, page, n) for n, it in enumerate(answer["records"]))
+
             if not answer.get("snapshot"):
                 # The position moves only now, so that a failed or cancelled call loses nothing.
                 page.done = len(answer["records"])
@@ -108,7 +114,9 @@ class AsyncSubscription:
             request = self._topics.poll(self._filters | self._start | {"max": 1}, 0)
             answer = await self._transport.call(request, deadline - time.monotonic())
             cursor = Cursor.parse(answer["cursor"])
-            if "cursor" in self._start or cursor is None or cursor.is_resolved:
+
+            is_position_fixed = "cursor" in self._start or cursor is None or cursor.is_resolved
+            if is_position_fixed:
                 self._topics.warn_of_missing(answer)
                 self._accept(answer, self._start.get("cursor"))
             elif time.monotonic() < deadline:
@@ -123,17 +131,22 @@ class AsyncSubscription:
         assert page
         deadline = deadline_in(self._timeout)
         has_polled = False
+
         while not self._transport.is_stopping:
             if self._unreported:
                 # `on_gap` may raise, and the subscription then continues after the gap.
-                answer, self._unreported = self._unreported, {}
+                answer = self._unreported
+                self._unreported = {}
                 await self._reporter.report(answer)
+
             if self._messages:
                 page.done += 1
                 return self._messages.popleft()
+
             left = max(0, deadline - time.monotonic())
             if has_polled and not left:
                 raise TimedOutError("timeout", f"no message in {self._topics.text} for {self._timeout:g} s")
+
             has_polled = True
             request = self._topics.poll(self._filters | {"cursor": page.cursor}, min(WAIT, left))
             try:
@@ -144,7 +157,8 @@ class AsyncSubscription:
         raise StopAsyncIteration
 
     def _accept(self, answer: Json, previous: str | None) -> Page:
-        page = self._page = Page(answer, previous)
+        page = Page(answer, previous)
+        self._page = page
         self._messages.extend(Message(self._topics.text, it, page, n) for n, it in enumerate(answer["records"]))
         self._unreported = answer
         return page

@@ -59,7 +59,7 @@ class BlockingRuntime:
                 self._error = error
 
         def cancel(self) -> None:
-            """A thread runs to its end."""
+            """Does nothing, because a thread cannot be cancelled."""
 
         async def join(self) -> None:
             self._thread.join()
@@ -74,14 +74,15 @@ class BlockingRuntime:
     async def send(self, request: httpx.Request) -> httpx.Response:
         if self._process != os.getpid():
             # A forked process must not use its parent's connections.
-            self._http, self._process = httpx.Client(**self._options), os.getpid()
+            self._http = httpx.Client(**self._options)
+            self._process = os.getpid()
         return self._http.send(request)
 
     async def close(self) -> None:
         self._http.close()
 
     def handler(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
-        """Checks the function first, because a worker would use up the attempts of every job."""
+        """Wraps a handler. Checks it up front, because a worker would otherwise use up the attempts of every job."""
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise TypeError("the handler must be a plain function; for `async def`, use AsyncHark")
         return partial(self.call, function)
@@ -132,7 +133,7 @@ class AsyncRuntime:
         self._idle_max = IDLE_MAX
 
     async def send(self, request: httpx.Request) -> httpx.Response:
-        # A pool of httpx scans all its connections at each step, so each concurrent request has a pool of its own.
+        # An httpx pool scans all its connections at each step, so each concurrent request has a pool of its own.
         http = self._idle.pop() if self._idle else httpx.AsyncClient(**self._options)
         try:
             return await http.send(request)
@@ -188,5 +189,5 @@ class Heartbeats:
             try:
                 await self._beat(self._ended.is_set)
             except HarkError as error:
-                # The next poll or answer reports a cause that lasts.
+                # If the cause persists, the next poll or answer reports it.
                 log.debug("a heartbeat failed: %s", error)

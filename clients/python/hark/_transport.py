@@ -23,9 +23,9 @@ Authority = str | os.PathLike[str] | ssl.SSLContext
 
 # The longest wait of a poll or take, in seconds. It bounds the time to notice a hung node, or a call of `stop`.
 WAIT = 5.0
-# For so many seconds, a node that did not respond is passed over in favour of the others.
+# The number of seconds for which a node that did not respond is skipped in favour of the others.
 AVOIDANCE = 15.0
-# The renewals after consecutive refusals, which end the request if a function makes ever new, invalid tokens.
+# The maximum number of renewals after consecutive refusals. A token function may keep returning new, invalid tokens.
 RENEWALS_MAX = 2
 # These errors leave open whether the node has executed a request.
 UNCERTAIN = ("outcome_unknown", "cluster_unavailable", "internal_error", "invalid_response")
@@ -44,7 +44,7 @@ class Request:
     wait: float = 0
     # The seconds after which a node counts as hung, if that must be sooner than usual.
     timeout: float = math.inf
-    # Set once an attempt has failed that may have had its effect.
+    # Set once an attempt has failed that may still have taken effect.
     is_uncertain: bool = False
 
     def build(self, server: str, authorization: str | None, timeout: float) -> httpx.Request:
@@ -54,6 +54,7 @@ class Request:
             headers["content-type"] = "application/octet-stream" if isinstance(body, bytes) else "application/json"
         if isinstance(body, dict):
             body = json.dumps(present(body), ensure_ascii=False).encode()
+
         limits = {"timeout": httpx.Timeout(timeout, read=timeout + self.wait).as_dict()}
         method = "GET" if body is None else "POST"
         return httpx.Request(
@@ -66,10 +67,13 @@ class Login:
 
     def __init__(self, token: str | Callable[[], str | Awaitable[str]] | None, user: str | None, password: str | None) -> None:
         if token is None and user is None:
-            token, user = _setting("HARK_TOKEN"), _setting("HARK_USER")
+            token = _setting("HARK_TOKEN")
+            user = _setting("HARK_USER")
+
         self._function = token if callable(token) else None
         self._renew_at = 0.0
         self._header: str | None = None
+
         if isinstance(token, str):
             self._header = _bearer(token)
         elif token is None and user is not None:
@@ -81,7 +85,8 @@ class Login:
         is_usable = self._header not in (None, refused)
         if self._function is None or (is_usable and time.time() < self._renew_at):
             return self._header
-        # Meanwhile, concurrent requests use the old token.
+
+        # While the function runs, concurrent requests keep using the old token.
         self._renew_at = time.time() + WAIT
         try:
             token = await runtime.call(self._function)
@@ -115,6 +120,7 @@ class Transport:
         deadline = deadline_in(self.retry_for if retry_for is None else retry_for)
         server = self._server
         failures = 0
+
         while True:
             timeout = min(self.timeout, request.timeout, max(1, deadline - time.monotonic()))
             retry_after = 0.0
@@ -129,11 +135,13 @@ class Transport:
                 failure = _unreachable(error, server)
                 request.is_uncertain |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
                 self._avoided_until[server] = time.monotonic() + AVOIDANCE
+
             failures += 1
             server = self.move_on(server)
-            # The first attempt on each node follows at once.
+            # The first attempt on each node has no backoff.
             rounds = min(failures // len(self._servers), 5)
             pause = max(retry_after, 0.05 * (2**rounds - 1)) * random.uniform(1, 1.3)
+
             if failures == len(self._servers) + 1:
                 log.warning("%s; retrying", failure)
             if time.monotonic() + pause >= deadline or unless():
@@ -148,8 +156,9 @@ class Transport:
             if self.is_stopping:
                 return None
             raise
+
         if answer and answer.get("unavailable") and not answer["records"]:
-            # This node may be the one that is cut off.
+            # The responding node may itself be cut off from the cluster, so try another.
             self.move_on()
         return answer
 
@@ -166,8 +175,12 @@ class Transport:
     async def _send(self, request: Request, server: str, timeout: float) -> httpx.Response:
         header = await self._login.header(self.runtime)
         response = await self.runtime.send(request.build(server, header, timeout))
+
         for _ in range(RENEWALS_MAX):
-            if response.status_code != 401 or (renewed := await self._login.header(self.runtime, header)) == header:
+            if response.status_code != 401:
+                break
+            renewed = await self._login.header(self.runtime, header)
+            if renewed == header:
                 break
             header = renewed
             response = await self.runtime.send(request.build(server, header, timeout))
@@ -180,11 +193,14 @@ class Transport:
             self._has_response |= response.is_success
             if response.is_success:
                 return answer
-            code, message = answer["error"]["code"], answer["error"]["message"]
+            code = answer["error"]["code"]
+            message = answer["error"]["message"]
         except (ValueError, LookupError, TypeError):
-            code, message = "invalid_response", f"{server} sent status {status} and {response.text[:200]!r}"
-            # Once the addresses are known to be right, such a page is a proxy's substitute for an absent node.
-            if self._has_response and (status < 400 or status == 404):
+            code = "invalid_response"
+            message = f"{server} sent status {status} and {response.text[:200]!r}"
+            # If a node has responded before, the addresses are right. Such a page then comes from a proxy whose node is down.
+            is_node_absent = self._has_response and (status < 400 or status == 404)
+            if is_node_absent:
                 status = 503
         raise error_class(status)(code, message)
 
@@ -208,10 +224,12 @@ def locate(servers: str | Sequence[str] | None, ca: Authority | None) -> tuple[l
     if servers is None:
         servers = _setting("HARK_SERVER") or "localhost:7070"
     ca = ca or _setting("HARK_CA")
+
     names = [it.strip() for it in (servers.split(",") if isinstance(servers, str) else servers)]
     urls = list(dict.fromkeys(_url(name, "https" if ca else "http") for name in names if name))
     if not urls:
         raise InvalidError("invalid_server", "the list of servers is empty")
+
     if isinstance(ca, ssl.SSLContext):
         tls = ca
     elif any(url.startswith("https:") for url in urls):
@@ -219,6 +237,7 @@ def locate(servers: str | Sequence[str] | None, ca: Authority | None) -> tuple[l
     else:
         # Loading the system's authorities takes longer than a request.
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
     without_proxy = dict.fromkeys(["all://localhost", "all://127.0.0.1", "all://[::1]"])
     # Each waiting poll holds a connection, so a limit would block the other requests.
     return urls, {"verify": tls, "mounts": without_proxy, "limits": httpx.Limits(max_keepalive_connections=IDLE_MAX)}
@@ -242,10 +261,13 @@ def _url(name: str, scheme: str) -> str:
         url = httpx.URL(name if "://" in name else f"{scheme}://{name}")
     except httpx.InvalidURL as error:
         raise InvalidError("invalid_server", f"a server's address is invalid: {error}") from None
+
     if url.userinfo:
         raise InvalidError("invalid_server", "pass the login as `user` and `password`, not in a server's URL")
-    if url.scheme not in ("http", "https") or not url.host or (url.port or 0) > 65535:
+    is_valid = url.scheme in ("http", "https") and url.host and (url.port or 0) <= 65535
+    if not is_valid:
         raise InvalidError("invalid_server", f"{name!r} is neither HOST:PORT nor an http:// or https:// URL")
+
     has_port = "://" in name or name.rpartition(":")[2].isdigit()
     return str(url if has_port else url.copy_with(port=7070)).rstrip("/")
 
