@@ -14,6 +14,7 @@ use mqtt::limits::RECEIVE_MAX;
 use mqtt::presence::Reason;
 use mqtt::session::{InboundPacket, OutboundPacket};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::decode::{Decoder, Packet};
@@ -30,6 +31,8 @@ const WRITES_PER_TURN: usize = 16;
 const LAST_READS_MAX: usize = 8;
 /// The time that a client has to read the last packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest time that a connection stays open after DISCONNECT while its session is being stored.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -375,23 +378,29 @@ impl SendHalf<'_> {
             limits,
             ..
         } = self;
+        let (notify_stored, stored) = oneshot::channel();
+        let store_session = async {
+            let disconnection = match end {
+                End::Disconnect(disconnection) => disconnection,
+                End::Lost | End::Fault(_) => Disconnection::default(),
+            };
+            session.close(disconnection).await;
+            let _ = notify_stored.send(());
+        };
+
         let final_packets = async {
             output.write(&mut stream).await?;
-            if let End::Fault(fault) = &end {
-                limits.disconnect(&mut output.buffer, fault);
-                output.write(&mut stream).await?;
+            match &end {
+                // DISCONNECT has no acknowledgement. The end of the connection shows that no crash can publish the will any more.
+                End::Disconnect(_) => drop(timeout(STORE_TIMEOUT, stored).await),
+                End::Fault(fault) => {
+                    limits.disconnect(&mut output.buffer, fault);
+                    output.write(&mut stream).await?;
+                }
+                End::Lost => {}
             }
             stream.shutdown().await
         };
-
-        let disconnection = if let End::Disconnect(disconnection) = end {
-            disconnection
-        } else {
-            Disconnection::default()
-        };
-        let _ = tokio::join!(
-            session.close(disconnection),
-            timeout(CLOSE_TIMEOUT, final_packets)
-        );
+        let _ = tokio::join!(store_session, timeout(CLOSE_TIMEOUT, final_packets));
     }
 }

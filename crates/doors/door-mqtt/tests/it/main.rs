@@ -89,6 +89,28 @@ async fn a_session_of_version_3_expires_with_the_commit_retention() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connection_ends_once_its_disconnect_is_stored_or_after_two_seconds() {
+    let server = Server::start(options()).await;
+    for (disk_ms, expected_ms) in [(500, 500), (5_000, 2_000)] {
+        let (mut device, _) = server.connect("a", false, 0).await;
+        server.node.store.hold();
+        let began = Instant::now();
+        device.send(Packet::Disconnect).await;
+
+        let closing = async {
+            assert_eq!(device.receive().await, None);
+            began.elapsed()
+        };
+        let syncing = async {
+            sleep(Duration::from_millis(disk_ms)).await;
+            server.node.store.release();
+        };
+        let (elapsed, ()) = tokio::join!(closing, syncing);
+        assert_eq!(elapsed.as_millis() / 100, expected_ms / 100);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_that_cannot_be_stored_is_not_acknowledged() {
     let server = Server::start(options()).await;
     let (mut device, _) = server.connect("a", true, 0).await;
