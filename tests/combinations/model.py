@@ -40,6 +40,8 @@ class Message:
     # Two nodes may have accepted it. A reader whose node has both copies must get it once.
     may_have_copy: bool = False
     is_deleted: bool = False
+    # Retention has deleted the whole topic since, and so any repeat too.
+    has_expired: bool = False
     # Compaction, retention by consumption, or a deletion on only some nodes may have removed it.
     may_be_gone: bool = False
     # Its transaction is open, so no reader may have it.
@@ -47,6 +49,9 @@ class Message:
     has_id: bool = False
     # The highest QoS with which MQTT delivers it.
     qos: int = 1
+
+    def may_be_stored_twice(self) -> bool:
+        return self.may_repeat and not self.has_expired
 
 
 @dataclass
@@ -109,7 +114,7 @@ class Model:
         """Returns the value that a lookup must find, or None if that is not known."""
         messages = [it for it in self.messages.values() if it.key == key]
         # A message that is stored again counts as new.
-        if not messages or any(it.may_repeat for it in messages) or messages[-1].value not in self.required():
+        if not messages or any(it.may_be_stored_twice() for it in messages) or messages[-1].value not in self.required():
             return None
         if key not in self.dated:
             return messages[-1].value
@@ -141,7 +146,8 @@ class Model:
     def is_exact(self) -> bool:
         """Returns whether the number of stored records is known."""
         return not any(
-            it.may_repeat or it.is_uncommitted or (it.may_be_gone and not it.is_deleted) for it in self.messages.values()
+            it.may_be_stored_twice() or it.is_uncommitted or (it.may_be_gone and not it.is_deleted)
+            for it in self.messages.values()
         )
 
     def check_committed(self, reader: str, values: Iterable[str]) -> None:

@@ -189,12 +189,9 @@ class Run(Disks, Presence, Retries, Timestamps):
         eventually(lambda: call(node, ADMIN, {"retention_ms": 1}, "PATCH"))
         self.model.may_have_trimmed = True
         for message in self.model.messages.values():
-            message.is_deleted = True
+            message.is_deleted = message.has_expired = True
         for it in self._running():
             eventually(partial(checks.stored, self.model, self.cluster, it))
-        # Until now, a reader could still get both copies of a repeated message.
-        for message in self.model.messages.values():
-            message.may_repeat = False
         eventually(lambda: call(node, ADMIN, {"retention_ms": None}, "PATCH"))
         self._until_known()
         self.with_id = None
