@@ -2,6 +2,16 @@
 //!
 //! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
 //! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
+//!
+//! 1. `listener-http/client_headers.rs` and `door/visitor.rs` turn a header or a certificate into a `LoginProof`.
+//!    `door/forwarded.rs` finds the address of a client behind a proxy.
+//! 2. `log_in.rs` returns a `Principal`. For a JWT, `jwt_login.rs` verifies the token with the keys in
+//!    `catalog/issuers.rs`, and caches its session. `issuers.rs` refreshes those keys through `node/issuers.rs`.
+//! 3. Each operation checks the principal in `broker/client/gate.rs`, with `login::UserRights::decide`. That also
+//!    follows derived data to its source.
+//!
+//! In `docs/decisions`, see `2026-12-25-login.md`, `2026-12-26-guarded-commands.md`, `2027-01-02-derived-rights.md` and
+//! `2027-01-02-jwt.md`.
 
 mod checks;
 mod import;

@@ -7,6 +7,12 @@
 //!
 //! A backup reads in that order, so that no commit lies beyond its records, and no delayed message slips between the list
 //! and the log. `cut.rs` keeps transactions whole. `copies.rs` handles the other kind of restore, from copied data directories.
+//!
+//! `broker-transactions/pause.rs` pauses commits until `cut.rs` has noted the open transactions. A restore creates
+//! hidden topics in `broker-topics/restore.rs`, and fills them at the original offsets. An edge node that has outlived
+//! its hubs sets its data aside (`node/former.rs`), and `broker/former.rs` uploads what the backup lacks. After a
+//! rollback or a recovery the edge node keeps its data, and `broker/former/lost.rs` uploads it. See
+//! `docs/decisions/2026-12-30-backups.md`.
 
 mod copies;
 mod cut;

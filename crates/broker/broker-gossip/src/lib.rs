@@ -9,6 +9,28 @@
 //! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O. `interest`
 //! determines which nodes store a topic. Consumers read all origin logs from their local node. Edge nodes stay outside
 //! the cube: see `edges`.
+//!
+//! 1. `own_log.rs` decides where this node's origin log continues.
+//! 2. `overlay::spread` chooses the recipients of a batch, and `pushing.rs` sends it. Large batches travel as
+//!    `fragments.rs`.
+//! 3. On the other node, `serving.rs` writes the batch to disk, acknowledges it, and forwards it.
+//! 4. `pulling.rs` fetches the records that a node has missed.
+//!
+//! # Retries in two origin logs
+//! `pairing.rs` pairs the two copies of a batch before the later one is stored, and
+//! `broker-partitions/topic/duplicates` keeps the pairs. The read loop skips a copy as the request's `DuplicatePolicy`
+//! says. See `docs/decisions/2027-01-04-copies.md`.
+//!
+//! # In sync
+//! For `/readyz`, `broker/admin/health.rs` reads the ISRs from a fresh catalog. Then `in_sync/checking.rs` compares the
+//! origin logs with all hubs, and waits for the missing records. Other hubs fetch that verdict (`reports.rs`), and
+//! `Gossip::is_in_sync` applies it to health and metrics. See `docs/decisions/2027-01-04-in-sync.md`.
+//!
+//! # Edge nodes
+//! `node/edge.rs` keeps a connection to each hub, over which the hub calls back (`peer/callbacks.rs`). `edges` attaches
+//! each topic to one hub, and `overlay::feeds` decides what crosses the link. Hubs check each message of an edge node
+//! against `catalog/edge`, and `control/applied.rs` withholds the credentials of other users from it. See
+//! `docs/decisions/2026-12-30-edge-nodes.md` and `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
 
 mod acks;
 mod drained;

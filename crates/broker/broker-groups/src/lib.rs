@@ -2,6 +2,23 @@
 //!
 //! As in Kafka, a group's name hashes to a partition of the internal topic `__groups`, whose leader is the group's
 //! coordinator. The coordinator restores its groups from that partition, and persists their state there.
+//!
+//! If the coordinator is unreachable, groups that read gossip topics use a fallback coordinator (`fallback.rs`). They
+//! share their progress through the gossip topic `__progress` (`progress.rs`).
+//!
+//! # Polls
+//! The client's node matches the topics (`multi_topic.rs`), and the coordinator waits and reads (`poll/read.rs`). A
+//! group polls one topic as a list of one, and then waits in the read itself.
+//!
+//! # Queues
+//! The files are in `queues`. See `docs/decisions/2026-12-28-queues.md`.
+//!
+//! 1. `client.rs` sends a take or an answer to the coordinator, where `take.rs` receives it.
+//! 2. `host.rs` feeds it to the `queue` machine, and responds after one write to `__groups`.
+//! 3. `reader.rs` reads the topic ahead of the workers, and `parking.rs` reads the parked messages of busy keys again.
+//! 4. `failed.rs` fills the failed topic, and `chosen.rs` redrives or discards single messages.
+//!    `broker/client/failed_copies.rs` checks the records of clients that a redrive would deliver; see
+//!    `docs/decisions/2026-12-29-failed-copies.md`.
 
 mod activity;
 mod admin;

@@ -8,6 +8,18 @@
 //! The coordinator of a client id is the leader of one partition of `__hark_mqtt`. While `mqtt` is a gossip topic, a node
 //! coordinates its own clients in a local log instead, and `mirror` copies their sessions to the cluster. See
 //! `docs/decisions/2026-12-31-mqtt.md`.
+//!
+//! 1. `connect.rs` takes the session at its coordinator. The door then polls `connection.rs`, which drives the
+//!    `session` machine.
+//! 2. A publish goes through `store.rs` and `retaining.rs`. `retained.rs` has the table of names.
+//! 3. `feed.rs` runs the read loop once for each topic, and the `fanout` machine fills the subscribers' inboxes.
+//!
+//! In gossip mode, `audit.rs` repeats a retained value that a late message has hidden, and `hand_over.rs` gives up a
+//! session whose client has moved. `mqtt/merge.rs` decides what becomes of diverging copies of a session.
+//!
+//! `activity.rs` logs and counts connections and refusals, and `system.rs` samples the `$SYS` values. `tracker.rs`
+//! derives events from a coordinator's records, which `events.rs` publishes; see
+//! `docs/decisions/2027-01-02-mqtt-events.md`.
 
 mod activity;
 mod admin;

@@ -1,4 +1,14 @@
 //! The partitions on one node: replicas, their store, and the state that all services share.
+//!
+//! A `topic` has partitions, and a `partition` may have a `replica` on this node. `node` holds the store, the cluster,
+//! the clock and the memory budget. `topic/mode.rs` defines what the mode of an open topic means; a replica only knows
+//! whether it is an origin log.
+//!
+//! # Quotas
+//! `node/tenants.rs` has a `Tenant` for each user, and names the one of the running request. `door/tenants.rs` counts
+//! connections, and the machines count their own objects. `listener/pacing.rs` and `door-kafka/throttle.rs` apply the
+//! rates. `memory/pool.rs` shares the memory for requests and responses, and `broker-topics/budgets.rs` admits new
+//! topics. See `docs/decisions/2027-01-02-quotas.md`.
 
 pub mod address;
 pub mod ages;

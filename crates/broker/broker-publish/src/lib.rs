@@ -4,6 +4,15 @@
 //! records ─► check ─► batches ─► accept ─► local replica ──────► outcome ─► receipts
 //!                  └► merge ───┘        └► forward to its leader ─┘
 //! ```
+//!
+//! `switching` closes a topic that has a successor, and `adoption` resolves provisional topics. A drained node passes
+//! the publishes to gossip topics on to another node (`gossiped.rs`).
+//!
+//! # Message ids
+//! `batches.rs` gives a record with an id a marked batch of its own. Every replica notes such batches in
+//! `broker-partitions/replica/ids/table.rs`, where the leader finds repeats. `broker-topics/id_windows.rs` rebuilds
+//! that table after a restart. `ids.rs` asks a topic's predecessors, and in a gossip topic `ids/origin_logs.rs` looks in all
+//! origin logs.
 
 pub mod adoption;
 pub mod batches;

@@ -7,6 +7,14 @@
 //!
 //! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
 //! ten thousand waiting reads take little memory.
+//!
+//! - All readers share their calls to leaders (`shared.rs`).
+//! - `position.rs` leads groups, queues and sessions through a topic's past. `browse` builds pages and searches from
+//!   short reads.
+//! - `keys/index.rs` brings a table of a topic's keys up to date on demand. `last.rs` and, for a snapshot,
+//!   `keys/filter.rs` use the table in `keys/hashed.rs`. See `docs/decisions/2027-01-02-key-index.md`.
+//! - To read several topics, `broker-topics/matching.rs` finds those that the caller may read. `multi_topic/ready.rs`
+//!   waits until some have records, with one call to each leader, and `multi_topic.rs` reads only those.
 
 mod ahead;
 mod browse;

@@ -7,6 +7,10 @@
 //! A node that is not the leader, or does not know it yet, rejects a request without side effects. The caller then
 //! refreshes its catalog and retries once ([`leaders`]). A request lost on a broken link is resent if it is repeatable. A
 //! node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
+//!
+//! If a link is cut, a third node relays the call (`peer/relay.rs`). On the other node, `broker/rpc.rs` picks the
+//! service by the request's tag, so a new service needs a line in its `ROUTES`. Tests require unused tags, and a golden
+//! sample of each variant.
 
 pub mod codec;
 mod failover;

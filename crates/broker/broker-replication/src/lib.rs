@@ -1,6 +1,15 @@
 //! Leader-follower replication. Followers fetch from their leader ([`follow`]), and the leader serves them ([`serve`])
 //! and maintains the ISR ([`in_sync`]). Redundancy returns through [`rebuild`] after the loss of a node, and through
 //! [`scrub`] and [`repair`] after damage.
+//!
+//! 1. A follower fetches, and appends with one sync, while the leader syncs too
+//!    (`broker-partitions/replica/unsynced.rs`).
+//! 2. Its next fetch acknowledges the append.
+//! 3. The leader's `replica` machine commits, and the publishers get their receipts.
+//!
+//! `replica::compare` finds where two logs diverge, and the follower truncates there. This file transfers leadership,
+//! and `broker-nodes/watchdog/failures.rs` reports stopped nodes. `broker-partitions/replica/idle.rs` keeps idle
+//! partitions out of the fetches and checks. See `docs/decisions/2026-12-18-replication.md`.
 
 pub(crate) mod elections;
 mod epochs;

@@ -7,6 +7,9 @@
 //! A topic's messages wait in one partition of the internal topic `__scheduled`, whose leader delivers them. Those of a
 //! gossip topic wait in the local log of the node that accepted them, which needs no other node. Both kinds of log are
 //! created on first use.
+//!
+//! When a message is due by `time.rs`, `release.rs` records the topic's end offsets, publishes the message with its id,
+//! and removes it. After a crash, `search.rs` reads the topic from those offsets to find out what was published.
 
 mod accept;
 mod compact;

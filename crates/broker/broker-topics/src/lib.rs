@@ -1,4 +1,17 @@
 //! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
+//!
+//! `placement.rs` places replicas. Without a majority, the first message to a gossip topic creates a provisional topic
+//! (`provisional.rs`), which `broker-partitions/node/provisional.rs` adds to this node's view of the catalog. See
+//! `docs/decisions/2026-12-26-provisional-topics.md`.
+//!
+//! # Retention
+//! `retention.rs` samples each log's end offset over time, and computes which records are too old; `Store::retain`
+//! deletes them. Record timestamps play no part. See `docs/decisions/2026-12-22-ages.md`.
+//!
+//! For retention by consumption, each node's `broker/trimming.rs` asks all coordinators for their progress
+//! (`broker-groups/consumption.rs`), and trims its own replicas. It also trims a gossip topic that was emptied, to the
+//! offsets in `catalog/deletions.rs`, and frees the disk of an edge node. `broker-partitions/node/headroom.rs` keeps
+//! the last free space for internal topics.
 
 pub mod applied;
 mod budgets;

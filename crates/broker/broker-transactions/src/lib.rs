@@ -7,6 +7,11 @@
 //!
 //! The coordinator of a transactional id is the leader of one partition of the internal topic `__transactions`, which the
 //! first transactional producer creates. See `docs/decisions/2026-12-31-transactions.md`.
+//!
+//! Kafka's requests come from `broker/client/transactions.rs`, and `single.rs` runs a whole transaction for one
+//! request. Markers also go to the commits and acks that `broker-groups/transaction.rs` has staged. Every replica
+//! derives its open and aborted transactions from its own log (`broker-partitions/replica/transactions.rs`), and the
+//! read loop filters by them.
 
 mod admission;
 mod coordinator;

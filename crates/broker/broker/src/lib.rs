@@ -7,6 +7,34 @@
 //! writes still complete, and reserved resources are released.
 //!
 //! Start with [`Broker`] for the life cycle, and [`Client`] for the operations.
+//!
+//! A change of the catalog goes through `environment::Cluster::propose` to the Raft leader, and is applied on every
+//! node once a majority has synced it. Then `reconcile.rs` creates this node's replicas. `predecessors` copies and
+//! compacts the links before a change of a topic, and `admin/history.rs` samples the node's counters and groups. Other
+//! nodes enter through `rpc.rs`.
+//!
+//! # Services
+//! Each may use those above it. See `docs/decisions/2026-12-25-services.md`.
+//!
+//! | crate | job |
+//! |---|---|
+//! | `broker-api` | requests, responses and errors; the traits of the `environment` |
+//! | `broker-partitions` | topics, partitions and replicas, and the state that all services share |
+//! | `broker-remote` | calls to other nodes: the envelope, routing to leaders, retries, failover |
+//! | `broker-access` | logins, rights, changes of users and rules |
+//! | `broker-nodes` | the names, subscriptions and health of all nodes |
+//! | `broker-topics` | finds, creates, configures and switches topics; retention and compaction |
+//! | `broker-replication` | followers and leaders, the in-sync set, rebuilds and repairs |
+//! | `broker-gossip` | disseminates origin logs, and judges their replicas |
+//! | `broker-read` | the one read loop |
+//! | `broker-publish` | validates a publish, builds batches, waits for their outcome |
+//! | `broker-coordinator` | the host of the services whose state is in an internal topic |
+//! | `broker-group-messages` | the requests to the coordinator of a group or queue, and its responses |
+//! | `broker-groups` | coordinators, members, commits, queues |
+//! | `broker-transactions` | the coordinators of transactions, their admission and their markers |
+//! | `broker-schedule` | stores delayed messages, and publishes them when they are due |
+//! | `broker-mqtt` | MQTT sessions, retained messages, wills and shared subscriptions |
+//! | `broker-backup` | answers the calls of backups and restores |
 
 mod admin;
 mod broker;

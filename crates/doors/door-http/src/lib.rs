@@ -4,6 +4,10 @@
 //!
 //! Start at [`handler`] and the route table in `route.rs`; each family of routes has its own file. The JSON types are
 //! in [`http_api`]. `door-http-admin` has the routes for administration and monitoring.
+//!
+//! A large response is encoded at its client's pace (`paced.rs`), and is read again if its memory was evicted
+//! (`memory/evictable.rs`). For `hark pub`, `hark sub` and the console, `mqtt_names.rs` publishes to MQTT names without
+//! a session, and follows filters with a clean one.
 
 pub mod batches;
 pub mod brokers;

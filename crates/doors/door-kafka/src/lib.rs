@@ -2,6 +2,23 @@
 //!
 //! `connection` reads requests and writes their responses in order, `codec` decodes and encodes them, and `apis` has one
 //! file for each API of the data path. `door-kafka-admin` has the other APIs. The door translates and decides nothing.
+//!
+//! ```text
+//! listener/shared_port ─► connection/receive ─► codec ─► apis ─► broker::Client ─► connection/send
+//! ```
+//!
+//! Clients see a topic and its predecessors as one: `broker-topics/chain.rs` joins them for `broker-publish/chain.rs`,
+//! `broker-read/chain` and `broker-groups/classic`. `broker-topics/routes.rs` chooses the node for each partition, and
+//! `brokers.rs` its address. See `docs/decisions/2026-12-27-kafka.md` and
+//! `docs/decisions/2026-12-31-consumer-protocol.md`.
+//!
+//! # Share groups
+//! 1. `share/session.rs` turns acknowledged offsets into leases.
+//! 2. `share/exchange.rs` makes one call for a request. `broker-groups/queues/share/fetch.rs` answers and takes in one
+//!    write; each topic has a queue of its own.
+//! 3. `share/records.rs` joins the stored batches, and builds new ones for single records.
+//!
+//! See `docs/decisions/2026-12-31-share-groups.md`.
 
 pub mod apis;
 mod append_order;

@@ -2,6 +2,14 @@
 //!
 //! A door turns a request into a [`IncomingClient`], authenticates it, and gets a [`Door`] with that client's rights. It
 //! reports failures as a [`Refusal`].
+//!
+//! The streams of one topic share a read and its encodings (`subscription/feed.rs`). Readers that filter by key go
+//! through `filtered.rs`, and wait in `filtered/feed.rs`. See `docs/decisions/2026-12-30-shared-reads.md` and
+//! `docs/decisions/2027-01-02-key-filters.md`.
+//!
+//! # A new door
+//! It implements `listener::Service`, authenticates with [`Door`], and calls the `broker::Client` that it gets. It maps
+//! each `ErrorClass`, and the codes that are exceptions, to its own statuses.
 
 mod connections;
 mod counters;

@@ -3,6 +3,9 @@
 //! [`HttpService`] detects a connection's [`Protocol`] and passes its requests to a door's [`Handler`]. [`BodyReader`] receives
 //! request bodies within the listener's memory budget. [`websocket`] has the framing of upgraded connections. This crate knows
 //! neither routes nor the broker.
+//!
+//! While a poll waits, `parking.rs` keeps only its socket and its future. See
+//! `docs/decisions/2026-12-25-parked-connections.md`.
 
 mod body;
 pub mod client_headers;
