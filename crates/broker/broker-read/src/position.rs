@@ -52,6 +52,20 @@ impl ReadService {
         predecessors.first().copied().unwrap_or(topic)
     }
 
+    /// Returns the link in which a queue continues without its coordinator: the newest one that it has reached. If this node
+    /// could not read on from there by itself, the queue continues in the current link, so that new messages do not wait.
+    pub fn link_to_continue(
+        &self,
+        topic: TopicId,
+        has_reached: &dyn Fn(TopicId) -> bool,
+    ) -> TopicId {
+        let links = self.node.catalog().ids_of(topic);
+        let reached = links.into_iter().rfind(|it| has_reached(*it));
+        let chain = self.topics.by_id(topic).map(|it| self.topics.chain(&it));
+        let is_readable = |link: &TopicId| chain.is_some_and(|it| it.is_local_from(*link));
+        reached.filter(is_readable).unwrap_or(topic)
+    }
+
     /// Returns the oldest link that a group has not finished, and the start for its partitions that have no commit. As a
     /// result, all members commit one link to its end before any of them continues in the next. `commits` returns the group's
     /// commits in the given logs.

@@ -101,6 +101,26 @@ impl Chain {
         self.links.iter().flat_map(|link| link.replicas())
     }
 
+    /// Returns true if this node has all records of a link and of the later predecessors, and so can read them in isolation.
+    pub fn is_local_from(&self, first: TopicId) -> bool {
+        let links = self.links.iter().skip_while(|it| it.id != first);
+        let mut predecessors = links.filter(|it| it.id != self.current.id);
+        self.is_whole && self.contains(first) && predecessors.all(|it| self.is_local(it))
+    }
+
+    fn is_local(&self, link: &Topic) -> bool {
+        (0..self.partitions_in(link))
+            .map(PartitionIndex)
+            .all(|index| {
+                let end = link
+                    .replica(index)
+                    .map_or(Offset::ZERO, |it| it.stable_end());
+                self.catalog
+                    .span(link.partition_id(index))
+                    .is_finished_at(end)
+            })
+    }
+
     /// Returns the offsets that a cursor in the current link implies for the partitions that it omits.
     pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let indexes = (0..self.partitions()).map(PartitionIndex);

@@ -73,9 +73,8 @@ impl QueueService {
             (Some((topic, _)), _) if topic != take.topic => {
                 return Err(QueueError::WrongTopic.into());
             }
-            // The regular coordinator remains responsible for the predecessors, whose leaders may be out of reach.
             (Some((_, settings)), Some(topic)) if coordinator.queues.is_fallback() => {
-                (settings, Cursor::new(topic.id, []))
+                (settings, self.start_at_fallback(&group, topic.id))
             }
             (Some((_, settings)), Some(topic)) => {
                 (settings, self.start_after_fallback(&group, topic.id))

@@ -7,13 +7,15 @@
 
 use broker_api::is_unresolved;
 use groups::GroupName;
-use model::{PartitionId, TopicId, TopicName};
+use model::{Offset, PartitionId, TopicId, TopicName};
 use queue::{Input, Lease, Settings};
 use sorted::SortedMap;
 use wire::Cursor;
 
 use super::host::HostState;
 use super::{QueueHost, QueueService};
+
+type Marks = SortedMap<PartitionId, Offset>;
 
 const VERSION: u8 = 2;
 const FALLBACK_BIT: u64 = 1;
@@ -66,18 +68,31 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
 }
 
 impl QueueService {
+    /// Returns the start of an existing queue at a fallback coordinator. The regular one remains responsible for earlier links.
+    pub(super) fn start_at_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
+        let marks = self.shared_marks(name);
+        let has_reached = |link| marks.keys().any(|log| log.topic == link);
+        cursor_at(self.read.link_to_continue(topic, &has_reached), marks)
+    }
+
     /// Returns the start of a queue that only fallback coordinators have run.
     ///
     /// Such a queue began at the earliest message, so only the marks in the topic's oldest link count. A mark in a later
     /// link says nothing about the earlier links, because a second fallback coordinator skips those.
     pub(super) fn start_after_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
-        let oldest = self.read.oldest_link(topic);
-
-        let mut marks = SortedMap::new();
-        self.progress.merge(name, None, &mut marks);
-        let marks = marks.into_iter().filter(|(log, _)| log.topic == oldest);
-        Cursor::new(oldest, marks.map(|(log, at)| (log.index, at)))
+        cursor_at(self.read.oldest_link(topic), self.shared_marks(name))
     }
+
+    fn shared_marks(&self, name: &GroupName) -> Marks {
+        let mut marks = Marks::new();
+        self.progress.merge(name, None, &mut marks);
+        marks
+    }
+}
+
+fn cursor_at(link: TopicId, marks: Marks) -> Cursor {
+    let marks = marks.into_iter().filter(|(log, _)| log.topic == link);
+    Cursor::new(link, marks.map(|(log, at)| (log.index, at)))
 }
 
 impl QueueHost {

@@ -242,6 +242,32 @@ async fn a_queue_that_began_at_a_fallback_coordinator_delivers_the_past_of_its_t
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_isolated_node_continues_a_backlog_from_before_a_change_of_mode() {
+    for (done, expected) in [
+        (&[][..], &["a1", "b1", "c1"][..]),
+        (&["a1", "b1", "c1"], &[]),
+    ] {
+        let cluster = Cluster::new(Mode::Leader).await;
+        let (id, alone) = cluster.node(1);
+        send(alone, &["a1", "b1"]).await;
+        alone.switch(&topic("t"), Mode::Gossip, None).await;
+        cluster.hub.until_switched(&cluster.nodes).await;
+        send(alone, &["c1"]).await;
+        if !done.is_empty() {
+            work_until(alone, done).await;
+        }
+        // The coordinator shares its progress.
+        tokio::time::sleep(Duration::from_secs(10)).await;
+
+        cluster.hub.part([id]);
+        cluster.hub.move_to_minority(id);
+        send(alone, &["d1"]).await;
+        let delivered = Vec::from_iter(work_until(alone, &["d1"]).await);
+        assert_eq!(delivered, [expected, &["d1"]].concat());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_and_waiting_messages_do_not_make_an_isolated_node_repeat_later_ones() {
     let cluster = Cluster::new(Mode::Gossip).await;
     let (_, coordinator) = cluster.node(0);
