@@ -18,6 +18,8 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         "--workspace",
         "--locked",
         "--keep-going",
+        // Cargo locks its directory, so a build of the tests would otherwise wait for the lints.
+        "--target-dir=target/clippy",
         "--features=hark-beside/clients,hark-fuzz/targets,peer/measurements",
         // `--all-targets` would check each target with `test = false` a second time, as a benchmark.
         "--lib",
