@@ -143,8 +143,7 @@ fn may_use(package: &Package<'_>, name: &str, packages: &[Package<'_>]) -> bool 
     let depth = |layer: &str| LAYERS.split(' ').position(|it| it == layer);
     let points_down = |to: &Package<'_>| match (depth(package.layer), depth(to.layer)) {
         (Some(from), Some(to)) => from <= to,
-        // `hark local` and `hark verify` start nodes with the test harness.
-        (Some(_), None) => contains("hark cli", package.layer),
+        (Some(_), None) => false,
         (None, _) => package.layer == "testing",
     };
     find(packages, name).is_none_or(points_down)
@@ -195,17 +194,17 @@ mod tests {
             ("broker", "broker-read"),
             ("storage", "seglog"),
             ("base", "wire"),
-            ("testing", "harness"),
+            ("testing", "simdisk"),
             ("misplaced", "new"),
         ];
         let cases: [(&[(&str, &str)], &str); 12] = [
             (&[("broker", "broker-read"), ("door-http", "broker")], ""),
             (&[("door-http", "broker-read")], "door-http: broker-read"),
             (&[("seglog", "wire"), ("serve", "terminal")], ""),
-            (&[("door-http", "axum"), ("pubsub", "harness")], ""),
+            (&[("door-http", "axum"), ("simdisk", "wire")], ""),
             (&[("wire", "node")], "wire: node"),
             (&[("node", "terminal")], "node: terminal"),
-            (&[("node", "harness")], "node: harness"),
+            (&[("pubsub", "simdisk")], "pubsub: simdisk"),
             (&[("pubsub", "serve"), ("serve", "node")], "pubsub: node"),
             (&[("door-http", "seglog")], "door-http: seglog"),
             (&[("node", "axum")], "node: axum"),
