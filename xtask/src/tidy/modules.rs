@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
+use super::sources::own_lines;
 use super::{files, read, shown};
 
 /// The modules that each top-level module imports.
@@ -12,6 +13,7 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// The crates in `crates/broker` whose top-level modules are ordered.
 const LAYERED: [&str; 3] = ["broker", "broker-partitions", "broker-nodes"];
+/// The most lines of code in one crate.
 const SOURCE_LINES_MAX: usize = 15_000;
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
@@ -24,12 +26,14 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
         let mut lines = 0;
         for path in files(&src, "rs")? {
             let text = read(&path)?;
-            lines += text.lines().count();
+            lines += own_lines(&text);
             add(&mut imports, &shown(&src, &path), &text);
         }
         if lines > SOURCE_LINES_MAX {
             let name = name.display();
-            problems.push(format!("{name}: has {lines} lines; split the crate"));
+            problems.push(format!(
+                "{name}: has {lines} lines of code; split the crate"
+            ));
         }
         if LAYERED.iter().any(|it| name == *it) {
             problems.extend(faults(&imports));

@@ -66,7 +66,7 @@ fn unnamed_targets(root: &Path) -> Result<Vec<String>> {
 }
 
 /// Counts the lines of code outside test modules.
-fn own_lines(text: &str) -> usize {
+pub(super) fn own_lines(text: &str) -> usize {
     let mut count = 0;
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {

@@ -29,7 +29,6 @@
 //! | `broker-read` | the one read loop |
 //! | `broker-publish` | validates a publish, builds batches, waits for their outcome |
 //! | `broker-coordinator` | the host of the services whose state is in an internal topic |
-//! | `broker-group-messages` | the requests to the coordinator of a group or queue, and its responses |
 //! | `broker-groups` | coordinators, members, commits, queues |
 //! | `broker-transactions` | the coordinators of transactions, their admission and their markers |
 //! | `broker-schedule` | stores delayed messages, and publishes them when they are due |
