@@ -12,7 +12,7 @@ use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use catalog::internal::MQTT_SESSIONS_ID;
 use catalog::{COMPANION_SETTINGS, Command, RETENTION_POLICY, VERSION_OF_COMPANIONS};
-use model::{TopicId, TopicName};
+use model::{Mode, TopicId, TopicName};
 use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX, companion_of};
 
 use super::Topics;
@@ -79,10 +79,31 @@ impl Topics {
         }
     }
 
+    /// Refuses to give a companion another mode than its topic has, which the controller would undo.
+    pub(super) fn check_companion_mode(
+        &self,
+        name: &TopicName,
+        mode: Mode,
+    ) -> Result<(), TopicError> {
+        let topic = self
+            .owner_of_companion(name)
+            .and_then(|it| self.by_name(&it));
+        match topic.filter(|it| it.mode() != mode) {
+            Some(topic) => {
+                let refusal = InvalidSetting::CompanionMode(Box::new(topic.name.clone()));
+                Err(TopicError::Setting(refusal))
+            }
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn is_companion(&self, name: &TopicName) -> bool {
-        let topic = name.as_str().strip_suffix(RETAINED_SUFFIX);
-        let topic = topic.and_then(|it| it.parse().ok());
-        topic.is_some_and(|it| self.serves_mqtt(&it))
+        self.owner_of_companion(name).is_some()
+    }
+
+    fn owner_of_companion(&self, name: &TopicName) -> Option<TopicName> {
+        let topic = name.as_str().strip_suffix(RETAINED_SUFFIX)?.parse().ok();
+        topic.filter(|it| self.serves_mqtt(it))
     }
 
     fn companion_by_name(&self, topic: &TopicName) -> Option<Arc<Topic>> {

@@ -43,6 +43,10 @@ impl Topics {
         if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
         }
+        if !is_same {
+            self.check_companion_mode(name, mode)?;
+        }
+
         let next = self.new_topic_id();
         let version = VERSION_OF_DENSE_OFFSETS;
         let places = match mode {

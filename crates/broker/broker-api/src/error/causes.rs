@@ -69,6 +69,10 @@ pub enum InvalidSetting {
     #[error("a topic for retained MQTT messages is always compacted")]
     CompanionNotCompacted,
     #[error(
+        "a topic for retained MQTT messages has the mode of its topic; change the mode of '{0}'"
+    )]
+    CompanionMode(Box<TopicName>),
+    #[error(
         "the retained MQTT messages would go to '{0}', which is an ordinary topic; delete it, make it compacted, or choose another name"
     )]
     CompanionNameTaken(Box<TopicName>),

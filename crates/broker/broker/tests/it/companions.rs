@@ -203,6 +203,21 @@ async fn a_topic_with_the_name_of_a_companion_is_always_created_as_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_companion_cannot_change_its_mode_alone() {
+    let (_hub, nodes, name) = Hub::with_topic(1, claiming("t")).await;
+    let node = &nodes[0];
+    assert!(retain(node).await);
+    let companion = topic("t.retained");
+
+    let refused = node.switch_mode(&companion, Mode::Gossip, None).await;
+    assert_code!(refused, "invalid_setting");
+
+    // A script that changes both topics keeps working.
+    node.switch(&name, Mode::Gossip, None).await;
+    node.switch(&companion, Mode::Gossip, None).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ordinary_topic_of_an_earlier_release_becomes_the_companion() {
     let (hub, nodes, _) = during_an_upgrade().await;
     let id = TopicId::from_bytes([7; 16]);
