@@ -21,12 +21,12 @@ pub struct FairPool {
     shares: AtomicUsize,
     /// The number of holders that are not empty.
     holders: AtomicUsize,
-    named: Mutex<SortedMap<Box<str>, Weak<PoolHolder>>>,
+    named: Mutex<SortedMap<Box<str>, Weak<PoolAccount>>>,
 }
 
 /// The owner of some shares, such as those of a user's partitions.
 #[derive(Debug)]
-pub struct PoolHolder {
+pub struct PoolAccount {
     pool: Arc<FairPool>,
     name: Option<Box<str>>,
     bytes: AtomicUsize,
@@ -35,7 +35,7 @@ pub struct PoolHolder {
 /// One object's part of a [`FairPool`]. Released when dropped.
 #[derive(Debug)]
 pub struct PoolShare {
-    holder: Arc<PoolHolder>,
+    holder: Arc<PoolAccount>,
     bytes: usize,
 }
 
@@ -63,7 +63,7 @@ impl FairPool {
     }
 
     /// Returns the holder with this name, and creates it if necessary.
-    pub fn holder(self: &Arc<Self>, name: &str) -> Arc<PoolHolder> {
+    pub fn holder(self: &Arc<Self>, name: &str) -> Arc<PoolAccount> {
         let mut named = self.named.lock();
         named.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let holder = self.new_holder(Some(name.into()));
@@ -93,8 +93,8 @@ impl FairPool {
         (self.capacity - self.reserve).saturating_sub(self.used())
     }
 
-    fn new_holder(self: &Arc<Self>, name: Option<Box<str>>) -> Arc<PoolHolder> {
-        Arc::new(PoolHolder {
+    fn new_holder(self: &Arc<Self>, name: Option<Box<str>>) -> Arc<PoolAccount> {
+        Arc::new(PoolAccount {
             pool: Arc::clone(self),
             name,
             bytes: AtomicUsize::new(0),
@@ -102,7 +102,7 @@ impl FairPool {
     }
 }
 
-impl PoolHolder {
+impl PoolAccount {
     pub fn share(self: &Arc<Self>) -> PoolShare {
         PoolShare {
             holder: Arc::clone(self),
@@ -121,7 +121,7 @@ impl PoolHolder {
     }
 }
 
-impl Drop for PoolHolder {
+impl Drop for PoolAccount {
     fn drop(&mut self) {
         if let Some(name) = &self.name {
             let mut named = self.pool.named.lock();

@@ -15,7 +15,7 @@ mod upload;
 
 pub use evictable::Evictable;
 pub use expanded::{expanded, hold_expanded};
-pub use fair::{FairPool, PoolHolder, PoolShare};
+pub use fair::{FairPool, PoolAccount, PoolShare};
 pub use limit::{LimitSource, MemoryLimit};
 pub use plan::{MQTT_CONNECTIONS_MAX, Memory, MemoryPlan};
 pub use pool::{Pool, PoolFull, Reservation};

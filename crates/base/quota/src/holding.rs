@@ -4,14 +4,14 @@ use crate::{Budget, Quota, Shortage, Tenant};
 
 /// A number of objects and their memory, which count towards a tenant until they are dropped.
 #[derive(Debug)]
-pub struct Holding {
+pub struct QuotaHolding {
     tenant: Tenant,
     quota: Quota,
     count: u32,
     bytes: usize,
 }
 
-impl Holding {
+impl QuotaHolding {
     /// Returns an empty holding.
     pub const fn new(tenant: Tenant, quota: Quota) -> Self {
         Self {
@@ -78,14 +78,14 @@ impl Holding {
     }
 }
 
-impl Drop for Holding {
+impl Drop for QuotaHolding {
     fn drop(&mut self) {
         self.set(0, 0);
     }
 }
 
 impl Tenant {
-    /// Counts an object that is too small to have a [`Holding`]. The caller must [release](Self::release) the same amounts.
+    /// Counts an object that is too small to have a [`QuotaHolding`]. The caller must [release](Self::release) the same amounts.
     pub fn hold(&self, quota: Quota, count: usize, bytes: usize) {
         self.add(quota, count, bytes);
     }

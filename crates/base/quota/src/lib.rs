@@ -1,6 +1,6 @@
 //! Accounts for what each user holds on a node, and limits it.
 //!
-//! A connection, session, group or other object has a [`Holding`], which counts towards its [`Tenant`] until it is dropped.
+//! A connection, session, group or other object has a [`QuotaHolding`], which counts towards its [`Tenant`] until it is dropped.
 //! Before an object is created or grows, its tenant's room is checked: against the [`Quotas`] that an operator has set, and
 //! against the node's [`Budget`], whose last part is kept for the other users. See `docs/decisions/2027-01-02-quotas.md`.
 
@@ -16,6 +16,6 @@ mod tenant;
 mod tests;
 
 pub use budget::{Budget, BudgetUsage};
-pub use holding::Holding;
+pub use holding::QuotaHolding;
 pub use limits::{Quota, Quotas, Shortage, UNLIMITED};
 pub use tenant::{Tenant, TenantMemory, TenantRegistry};

@@ -19,9 +19,9 @@ fn quotas(limits: &[(Quota, u64)]) -> Quotas {
 }
 
 /// Takes objects until the tenant is refused, and returns their number.
-fn flood(tenant: &Tenant, capacity: usize, held: &mut Vec<Holding>) -> usize {
+fn flood(tenant: &Tenant, capacity: usize, held: &mut Vec<QuotaHolding>) -> usize {
     let before = held.len();
-    while let Ok(more) = Holding::acquire(
+    while let Ok(more) = QuotaHolding::acquire(
         tenant.clone(),
         Connections,
         Budget::new(capacity, held.len()),
@@ -83,7 +83,7 @@ fn a_quota_applies_to_what_is_held_now() {
 fn a_holding_moves_with_its_amounts() {
     let [ann, bob] = [(); 2].map(|()| user(&[]));
     let totals = || [&ann, &bob].map(|it| (it.count(Sessions), it.bytes(Sessions)));
-    let mut holding = Holding::new(Tenant::default(), Sessions);
+    let mut holding = QuotaHolding::new(Tenant::default(), Sessions);
     holding.set(1, 500);
     holding.adopt(&ann);
     holding.adopt(&bob);
@@ -137,7 +137,7 @@ fn a_pool_pays_for_the_tenants_that_hold_a_part_of_it() {
     let before = room(0);
     let mut held = Vec::new();
     while room(100 * held.len()) >= 100 {
-        let mut holding = Holding::new(new_user(), Sessions);
+        let mut holding = QuotaHolding::new(new_user(), Sessions);
         holding.set(1, 100);
         held.push(holding);
     }

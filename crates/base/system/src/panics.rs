@@ -14,13 +14,13 @@ thread_local! {
 pin_project_lite::pin_project! {
     /// A future that serves requests; see [`contain`].
     #[derive(Debug)]
-    pub struct Contained<F> {
+    pub struct PanicContained<F> {
         #[pin]
         future: Option<F>,
     }
 
     // The destructors of a cancelled request belong to it too.
-    impl<F> PinnedDrop for Contained<F> {
+    impl<F> PinnedDrop for PanicContained<F> {
         fn drop(this: Pin<&mut Self>) {
             let _restore = ContainmentGuard::after_marking(true);
             this.project().future.set(None);
@@ -32,8 +32,8 @@ pin_project_lite::pin_project! {
 struct ContainmentGuard(bool);
 
 /// Marks a task that serves only requests, so that a panic in it leaves the node running.
-pub const fn contain<F: Future>(future: F) -> Contained<F> {
-    Contained {
+pub const fn contain<F: Future>(future: F) -> PanicContained<F> {
+    PanicContained {
         future: Some(future),
     }
 }
@@ -52,7 +52,7 @@ pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     }
 }
 
-impl<F: Future> Future for Contained<F> {
+impl<F: Future> Future for PanicContained<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {

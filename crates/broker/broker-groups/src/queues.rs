@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use broker_api::error::GroupError;
 use broker_partitions::node::Node;
-use broker_partitions::node::lines::TenantLines;
+use broker_partitions::node::lines::TenantQueues;
 use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::RpcClient;
@@ -83,7 +83,7 @@ pub(super) struct QueueService {
     /// Limits the bytes of the large lookups of records that are in progress.
     pub(super) lookups: Semaphore,
     /// The readers whose last read had no message for their queue.
-    pub(super) idle_readers: TenantLines,
+    pub(super) idle_readers: TenantQueues,
 }
 
 /// The queues of one coordinator.

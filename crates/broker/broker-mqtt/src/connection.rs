@@ -20,7 +20,7 @@ use futures_util::future::{BoxFuture, join};
 use model::{Instant, Slot, Timestamp, TopicName};
 use mqtt::coordinator::{Disconnection, Reply, Request};
 use mqtt::presence::{Reason, RefusedPacket};
-use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
+use mqtt::session::{InboundPacket, Input, Options, OutboundPacket, Output, Session, SessionHome};
 use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession, WillGuard};
 use tokio::time::{Sleep, sleep};
 
@@ -90,9 +90,9 @@ impl MqttConnection {
         let handle = &registration.handle;
         let slot = service.node.own_slot().map_or(u32::MAX, |it| it.0);
         let home = if handle.is_local() {
-            Home::Node(Slot(slot))
+            SessionHome::Node(Slot(slot))
         } else {
-            Home::Cluster
+            SessionHome::Cluster
         };
         let tenant = service.access.tenant_of(&caller.principal);
 

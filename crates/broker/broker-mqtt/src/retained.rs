@@ -14,7 +14,7 @@ use broker_api::{ReadMode, ReadStart};
 use broker_partitions::node::Node;
 use broker_partitions::node::tenants::budget_of;
 use broker_partitions::topic::Topic;
-pub(crate) use broker_read::Freshness;
+pub(crate) use broker_read::IndexFreshness;
 use broker_read::{IndexState, IndexedRead, KeyIndex, KeyTable};
 use memory::PoolShare;
 use model::{Timestamp, TopicName};
@@ -136,7 +136,7 @@ impl Mqtt {
         &self,
         companion: &Arc<Topic>,
     ) -> Result<LockedIndex, Refusal> {
-        self.lock_index(companion, Freshness::Current).await
+        self.lock_index(companion, IndexFreshness::Current).await
     }
 
     /// Looks at the current retained messages of a topic, as far as `rights` allow.
@@ -146,7 +146,7 @@ impl Mqtt {
         rights: &Rights,
         look: impl FnOnce(RetainedView<'_>) -> T,
     ) -> Result<T, Refusal> {
-        self.view_indexes(topic, Some(rights), Freshness::Current, look)
+        self.view_indexes(topic, Some(rights), IndexFreshness::Current, look)
             .await
     }
 
@@ -154,7 +154,7 @@ impl Mqtt {
         &self,
         topic: &TopicName,
         rights: Option<&Rights>,
-        freshness: Freshness,
+        freshness: IndexFreshness,
         look: impl FnOnce(RetainedView<'_>) -> T,
     ) -> Result<T, Refusal> {
         let routes = self.routes();
@@ -181,7 +181,7 @@ impl Mqtt {
     pub(crate) async fn lock_index(
         &self,
         companion: &Arc<Topic>,
-        freshness: Freshness,
+        freshness: IndexFreshness,
     ) -> Result<LockedIndex, Refusal> {
         let shared = self.shared_index(companion);
         let index = &shared.index;
@@ -189,7 +189,7 @@ impl Mqtt {
             Box::pin(index.lock(&self.read, companion, ReadMode::Subscribing, freshness))
         });
         let mut state = locked.await?;
-        if freshness == Freshness::Current || state.start.is_none() {
+        if freshness == IndexFreshness::Current || state.start.is_none() {
             self.trim_index(companion, &mut state).await;
         }
         shared.messages.store(state.index.messages(), SeqCst);

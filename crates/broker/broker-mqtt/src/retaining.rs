@@ -15,7 +15,7 @@ use mqtt::{
 use quota::{Budget, Quota};
 use sorted::SortedMap;
 
-use crate::retained::Freshness;
+use crate::retained::IndexFreshness;
 use crate::store::{Outcome, Pending, Publisher, Receipts, is_ok, refuse};
 use crate::{Mqtt, lacking, refusal, unavailable};
 
@@ -53,8 +53,8 @@ impl Mqtt {
         let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
             // The check of the will has just updated the index.
-            Some(RetainedWill::Due(_)) => Freshness::Known,
-            _ => Freshness::Current,
+            Some(RetainedWill::Due(_)) => IndexFreshness::Known,
+            _ => IndexFreshness::Current,
         };
         let state = self.lock_index(&companion, freshness).await?;
         let memory = budget_of(&self.node.budget.sessions, state.memory.room());

@@ -13,7 +13,7 @@ use model::{Instant, NodeId, Offset, PartitionIndex};
 use parking_lot::RwLock;
 
 use self::senders::ForwardingIds;
-use self::sequencer::Sequencer;
+use self::sequencer::BatchReorderer;
 use crate::replica::Replica;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Partition {
     /// The append lock. It is fair, so appends keep their order while they wait for memory.
     append_lock: tokio::sync::Mutex<()>,
     pub senders: ForwardingIds,
-    pub sequencer: Sequencer,
+    pub sequencer: BatchReorderer,
     agreed: RwLock<Arc<PartitionState>>,
     replica: RwLock<Option<Arc<Replica>>>,
     is_led: AtomicBool,
@@ -38,7 +38,7 @@ impl Partition {
             index,
             append_lock: tokio::sync::Mutex::default(),
             senders: ForwardingIds::default(),
-            sequencer: Sequencer::default(),
+            sequencer: BatchReorderer::default(),
             agreed: RwLock::new(Arc::clone(agreed)),
             replica: RwLock::new(None),
             is_led: AtomicBool::new(false),

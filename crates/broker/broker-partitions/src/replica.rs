@@ -136,7 +136,7 @@ pub struct ReplicaContext {
     pub waiters: Arc<Waiters>,
     pub counts: Arc<NodeCounters>,
     pub topic_counts: Arc<TopicCounts>,
-    pub producer_memory: Arc<memory::PoolHolder>,
+    pub producer_memory: Arc<memory::PoolAccount>,
     /// `None` for the internal topics, which may use the headroom.
     pub headroom: Option<Arc<DiskHeadroom>>,
     /// The size from which the partition refuses publishes.

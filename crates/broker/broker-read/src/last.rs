@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use wire::{RecordVersion, partition_for_key};
 
 use super::ReadService;
-use crate::keys::{Freshness, INDEXING_TIME, KeyLookup};
+use crate::keys::{INDEXING_TIME, IndexFreshness, KeyLookup};
 use crate::rpc;
 
 const SEARCHED_AT_ONCE: usize = 4;
@@ -73,7 +73,7 @@ impl ReadService {
         let until = Instant::now() + INDEXING_TIME;
         let mut removed = Vec::new();
         loop {
-            let index = self.lock_keys(topic, mode, Freshness::Current, until);
+            let index = self.lock_keys(topic, mode, IndexFreshness::Current, until);
             let lookup = index.await.ok()??.look_up(key);
             let (link, mut versions) = match lookup {
                 KeyLookup::Unknown => return None,

@@ -15,8 +15,8 @@ use catalog::Command;
 use futures_util::future::BoxFuture;
 use seglog::Store;
 
-use crate::client::{Caller, Client, Monitor};
-use crate::former::FormerNode;
+use crate::client::{Caller, Client, ClusterMonitor};
+use crate::former::FormerClusterData;
 use crate::rpc::RpcDispatcher;
 use crate::services::Services;
 
@@ -65,7 +65,7 @@ impl Broker {
     /// Uploads the messages that this edge node has from a lost cluster, and that the restored cluster lacks. Waits for the hubs
     /// and the restore without a timeout. Fails only if the former data cannot be read.
     #[inline]
-    pub fn upload_former(&self, former: FormerNode) -> BoxFuture<'_, Result<(), String>> {
+    pub fn upload_former(&self, former: FormerClusterData) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 
@@ -193,8 +193,8 @@ impl Broker {
         self.services.directory.advertise_listeners(addresses);
     }
 
-    pub fn monitor(&self) -> Monitor {
-        Monitor(Arc::clone(&self.services))
+    pub fn monitor(&self) -> ClusterMonitor {
+        ClusterMonitor(Arc::clone(&self.services))
     }
 }
 

@@ -42,7 +42,7 @@ use futures_util::future::BoxFuture;
 use login::{Operation, Resource};
 use tokio::time::Instant;
 
-pub use self::cluster::Monitor;
+pub use self::cluster::ClusterMonitor;
 pub use self::gate::{Client, NotReadyCause, Readiness};
 pub use self::publish::TopicProducer;
 pub use self::transactions::AddedPartitions;

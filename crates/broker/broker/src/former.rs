@@ -38,7 +38,7 @@ type UploadError = Box<dyn Error + Send + Sync>;
 
 /// The data that this node had as a member of another cluster.
 #[derive(Debug)]
-pub struct FormerNode {
+pub struct FormerClusterData {
     pub id: NodeId,
     pub catalog: Arc<Catalog>,
     /// The directory with its `hark.db`.
@@ -56,7 +56,7 @@ struct FormerTopic {
 
 impl Services {
     /// Returns once all is uploaded, or if the former data cannot be read.
-    pub(crate) async fn upload_former(&self, former: FormerNode) -> Result<(), String> {
+    pub(crate) async fn upload_former(&self, former: FormerClusterData) -> Result<(), String> {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
 
         let directory = former.directory.clone();
@@ -136,7 +136,7 @@ impl Services {
 
     async fn upload_topic(
         &self,
-        former: &FormerNode,
+        former: &FormerClusterData,
         topic: &FormerTopic,
     ) -> Result<(), UploadError> {
         let mut ranges = self.whole_logs(&former.store, topic.logs.clone()).await?;
@@ -218,7 +218,7 @@ impl Services {
     }
 }
 
-impl FormerNode {
+impl FormerClusterData {
     /// Returns `None` for a topic in leader mode. A topic that the catalog does not know counts as a gossip topic: it is a
     /// provisional one, unless the catalog was erased.
     fn gossip_topic(&self, row: &TopicRow) -> Option<FormerTopic> {

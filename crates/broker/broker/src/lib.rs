@@ -76,7 +76,7 @@ pub use catalog::{
     QuotaUpdate,
 };
 pub use client::*;
-pub use former::FormerNode;
+pub use former::FormerClusterData;
 pub use login::{Operation, Resource};
 pub use mqtt::Qos as MqttQos;
 pub use mqtt::coordinator::{

@@ -4,7 +4,7 @@ use serde::Serialize;
 use sorted::SortedSet;
 
 use crate::Ranges;
-use crate::event::Duty;
+use crate::event::ReceiverDuty;
 use crate::tally::{Id, ReceivedFromSender, Receiver, Tally, add};
 
 #[derive(Debug, Default, Serialize)]
@@ -94,7 +94,7 @@ impl Tally {
             let expected_range = expected_range.filter(|it| !it.is_empty());
             delivery.is_checked |= expected_range.is_some();
             // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
-            let beginning = (receiver.duty == Duty::All).then_some(0..0);
+            let beginning = (receiver.duty == ReceiverDuty::All).then_some(0..0);
             let spans = [expected_range, numbers.span(), beginning].into_iter();
             let Some(all) = spans
                 .flatten()
@@ -111,7 +111,7 @@ impl Tally {
         let is_in_order = from_sender.duplicated == 0 && from_sender.reordered == 0;
         delivery.correct = delivery.missing == 0
             && delivery.never_sent == 0
-            && (is_in_order || receiver.duty == Duty::Group);
+            && (is_in_order || receiver.duty == ReceiverDuty::Group);
         delivery
     }
 }

@@ -76,13 +76,13 @@ pub struct Receiver {
     pub at: u64,
     pub receiver: u32,
     pub name: String,
-    pub duty: Duty,
+    pub duty: ReceiverDuty,
 }
 
 /// The messages that a receiver must get. All variants include the messages of its own run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Duty {
+pub enum ReceiverDuty {
     /// Only the messages of the receiver's own run.
     Own,
     /// Like `Own`, but redelivery is allowed, because the receiver is a consumer group.

@@ -4,7 +4,9 @@ use std::ops::Range;
 
 use sorted::SortedMap;
 
-use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, UnexpectedMessages};
+use crate::event::{
+    Acknowledged, Event, FORMAT, Received, ReceiverDuty, Start, UnexpectedMessages,
+};
 use crate::latency::LatencyHistogram;
 use crate::timeline::Timeline;
 use crate::{LogError, OUTAGE_MIN, Ranges};
@@ -77,7 +79,7 @@ struct BatchSample {
 #[derive(Debug)]
 pub(crate) struct Receiver {
     pub name: String,
-    pub duty: Duty,
+    pub duty: ReceiverDuty,
     began: u64,
     pub stopped: Option<u64>,
     pub corrupted: u64,
@@ -253,13 +255,13 @@ impl Tally {
     }
 
     fn receiver(&mut self, run: u32, number: u32) -> &mut Receiver {
-        let unknown = || Receiver::new("", Duty::Own, 0);
+        let unknown = || Receiver::new("", ReceiverDuty::Own, 0);
         self.receivers.entry((run, number)).or_insert_with(unknown)
     }
 }
 
 impl Receiver {
-    fn new(name: &str, duty: Duty, began: u64) -> Self {
+    fn new(name: &str, duty: ReceiverDuty, began: u64) -> Self {
         Self {
             name: name.to_owned(),
             duty,
@@ -279,9 +281,9 @@ impl Receiver {
         let marks = series.marks.iter();
         let start = match self.duty {
             _ if is_own => return Some(0..series.end),
-            Duty::Own | Duty::Group => return None,
-            Duty::All => 0,
-            Duty::New => {
+            ReceiverDuty::Own | ReceiverDuty::Group => return None,
+            ReceiverDuty::All => 0,
+            ReceiverDuty::New => {
                 let mut marks = marks.clone();
                 let first = marks.find(|it| it.sent >= self.began.saturating_add(MARGIN))?;
                 first.numbers.start

@@ -16,7 +16,7 @@ mod topic;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use analysis::event::{Duty, Event, Receiver};
+use analysis::event::{Event, Receiver, ReceiverDuty};
 use futures_util::future::{try_join, try_join_all};
 use http_api::TopicAnswer;
 use terminal::context::Context;
@@ -275,8 +275,8 @@ fn checks(
             receiver: check.receiver,
             name,
             duty: match reading {
-                ReaderKind::Group => Duty::Group,
-                ReaderKind::Live | ReaderKind::AtEnd => Duty::Own,
+                ReaderKind::Group => ReceiverDuty::Group,
+                ReaderKind::Live | ReaderKind::AtEnd => ReceiverDuty::Own,
             },
         }));
         RefCell::new(if run.is_gossiped {

@@ -147,7 +147,7 @@ impl Draft {
         let settings = stored::files(path, invitation, given).map_err(wrong)?;
         let draft = Self::write(parent, invitation, &settings);
         let draft = draft.while_doing(format_args!("write to {}", parent.display()))?;
-        peer::Security::load(draft.0.path(), None).map_err(|_| {
+        peer::PeerSecurity::load(draft.0.path(), None).map_err(|_| {
             wrong("a certificate or key is missing or damaged; copy the file again".to_owned())
         })?;
         Ok(draft)

@@ -18,8 +18,8 @@ use futures_util::future::{BoxFuture, join_all};
 use model::{BootId, Incarnation, NodeId, StorageId};
 use peer::pki::{Authority, CertHolder};
 use peer::{
-    Admission, Caller, ClusterKey, ClusterKeys, PeerOptions, Peers, Security, Service, Services,
-    Target,
+    Admission, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerSecurity, Peers, Service,
+    Services, Target,
 };
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -36,14 +36,14 @@ async fn main() {
     let key = ClusterKeys::one(ClusterKey::generate().unwrap());
     println!("| | plain | TLS 1.3 |");
     println!("|---|---|---|");
-    let plain = measure(|_| Security::loopback()).await;
+    let plain = measure(|_| PeerSecurity::loopback()).await;
     let tls = measure(|id| security(&authority, id).with_keys(key.clone())).await;
     for ((what, plain), (_, tls)) in plain.into_iter().zip(tls) {
         println!("| {what} | {plain} | {tls} |");
     }
 }
 
-async fn measure(security: impl Fn(NodeId) -> Security) -> Vec<(&'static str, String)> {
+async fn measure(security: impl Fn(NodeId) -> PeerSecurity) -> Vec<(&'static str, String)> {
     let [one, two] = [NodeId(1), NodeId(2)];
     let server = Peers::new(PeerOptions::new(security(two), 2), Arc::new(Member(two)));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -133,12 +133,12 @@ async fn call(client: &Peers, target: &Target, body: Bytes) {
     answer.await.unwrap();
 }
 
-fn security(authority: &Authority, id: NodeId) -> Security {
+fn security(authority: &Authority, id: NodeId) -> PeerSecurity {
     let identity = authority.issue(CertHolder::Node(id)).unwrap();
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
     let chain = vec![certificate(&identity.certificate)];
-    Security::tls(vec![certificate(authority.certificate())], chain, key).unwrap()
+    PeerSecurity::tls(vec![certificate(authority.certificate())], chain, key).unwrap()
 }
 
 /// Echoes small requests, and responds to large ones with an empty body.

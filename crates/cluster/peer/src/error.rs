@@ -93,7 +93,7 @@ impl SentFlag {
 pub struct Rejection {
     pub code: RejectionCode,
     pub reason: String,
-    pub by: Side,
+    pub by: RejectingSide,
     /// The other node's cluster, if this node has refused it for that.
     pub other_cluster: Option<ClusterId>,
 }
@@ -103,7 +103,7 @@ impl Rejection {
         Self {
             code,
             reason: reason.into(),
-            by: Side::Us,
+            by: RejectingSide::Us,
             other_cluster: None,
         }
     }
@@ -112,7 +112,7 @@ impl Rejection {
         Self {
             code,
             reason,
-            by: Side::Them,
+            by: RejectingSide::Them,
             other_cluster: None,
         }
     }
@@ -121,8 +121,8 @@ impl Rejection {
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.by {
-            Side::Us => f.write_str(&self.reason),
-            Side::Them => write!(f, "the other node says: {}", self.reason),
+            RejectingSide::Us => f.write_str(&self.reason),
+            RejectingSide::Them => write!(f, "the other node says: {}", self.reason),
         }
     }
 }
@@ -154,7 +154,7 @@ impl From<Refusal> for Rejection {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Side {
+pub enum RejectingSide {
     Us,
     Them,
 }
@@ -201,7 +201,7 @@ pub enum StartError {
     )]
     PlainBeyondLoopback(SocketAddr),
     #[error(transparent)]
-    Security(#[from] SecurityError),
+    PeerSecurity(#[from] SecurityError),
     #[error("cannot listen for other nodes: {0}")]
     Listen(#[from] std::io::Error),
 }

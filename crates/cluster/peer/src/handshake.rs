@@ -331,7 +331,7 @@ async fn send_refusal<S: Duplex>(
     outcome: Result<Session, HandshakeError>,
 ) -> Result<Session, HandshakeError> {
     if let Err(HandshakeError::Rejected(rejection)) = &outcome
-        && rejection.by == crate::Side::Us
+        && rejection.by == crate::RejectingSide::Us
     {
         let refusal = Message::Refusal {
             code: rejection.code,

@@ -37,13 +37,15 @@ mod traits;
 mod transport;
 
 pub use callbacks::CallbackState;
-pub use error::{CallError, DeliveryState, Rejection, RejectionCode, SentFlag, Side, StartError};
+pub use error::{
+    CallError, DeliveryState, RejectingSide, Rejection, RejectionCode, SentFlag, StartError,
+};
 pub use key::{ClusterKey, ClusterKeys, KeyError};
 pub use link_meter::{LinkSpeed, retransmission_time};
 pub use peers::{PeerOptions, PeerTimings, Peers, Target};
 pub use relay::{DirectLinks, ForwardedCall, RelayRequest, Routes, answer_passed};
 pub use release::Release;
-pub use security::{Security, SecurityError};
+pub use security::{PeerSecurity, SecurityError};
 pub use service::{Lane, Service};
 pub use sockets::bind;
 pub use traits::{Admission, Caller, Services};

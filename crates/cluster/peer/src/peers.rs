@@ -21,18 +21,18 @@ use crate::incoming::{self, Server};
 use crate::link_meter::{LinkMeter, LinkSpeed};
 use crate::outgoing::Outgoing;
 use crate::sources::{KnownSources, Source};
-use crate::{Admission, Lane, Release, Security, Service, Services};
+use crate::{Admission, Lane, PeerSecurity, Release, Service, Services};
 
 #[derive(Debug, Clone)]
 pub struct PeerOptions {
-    pub security: Security,
+    pub security: PeerSecurity,
     /// Seeds the reconnect jitter. Should differ between nodes.
     pub seed: u64,
     pub timings: PeerTimings,
 }
 
 impl PeerOptions {
-    pub fn new(security: Security, seed: u64) -> Self {
+    pub fn new(security: PeerSecurity, seed: u64) -> Self {
         Self {
             security,
             seed,
@@ -118,7 +118,7 @@ struct RunningServer {
 }
 
 pub(crate) struct PeerContext {
-    pub(crate) security: Security,
+    pub(crate) security: PeerSecurity,
     pub(crate) timings: PeerTimings,
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) known_sources: KnownSources,
@@ -177,7 +177,7 @@ impl Peers {
     /// Starts accepting calls. Calling it again replaces the listener and closes its connections.
     ///
     /// # Errors
-    /// Fails for a non-loopback address without TLS, unless the [`Security`] allows plaintext.
+    /// Fails for a non-loopback address without TLS, unless the [`PeerSecurity`] allows plaintext.
     pub fn serve(
         &self,
         listener: TcpListener,

@@ -160,7 +160,7 @@ fn write_dir(dir: &Path, issued: &[IssuedFile]) -> Result<(), SecurityError> {
     })
 }
 
-/// Returns the fingerprint of the CA in `dir`, as [`crate::Security::authority`] reports it.
+/// Returns the fingerprint of the CA in `dir`, as [`crate::PeerSecurity::authority`] reports it.
 pub fn fingerprint(dir: &Path) -> Result<String, SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
     Ok(tls::Authorities::read(&path, tls::TlsRole::Server)?.fingerprint())

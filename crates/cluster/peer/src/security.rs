@@ -26,7 +26,7 @@ pub(crate) const EDGE_NAME: &str = "edge.hark.internal";
 const PROTOCOL: &[u8] = b"hark-peer";
 
 #[derive(Clone)]
-pub struct Security {
+pub struct PeerSecurity {
     pub(crate) tls: Option<Tls>,
     keys: Option<ClusterKeys>,
     plain_anywhere: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Tls {
     nodes: Arc<dyn ClientCertVerifier>,
 }
 
-impl Security {
+impl PeerSecurity {
     /// Allows plaintext connections, on loopback addresses only.
     pub const fn loopback() -> Self {
         Self {
@@ -143,7 +143,7 @@ impl Security {
     }
 }
 
-impl fmt::Debug for Security {
+impl fmt::Debug for PeerSecurity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security")
             .field("tls", &self.tls.is_some())
@@ -306,8 +306,12 @@ mod tests {
         ];
         for (address, expected) in cases {
             let address = address.parse().unwrap();
-            assert_eq!(Security::loopback().allows(address), expected, "{address}");
-            assert!(Security::plain_anywhere().allows(address), "{address}");
+            assert_eq!(
+                PeerSecurity::loopback().allows(address),
+                expected,
+                "{address}"
+            );
+            assert!(PeerSecurity::plain_anywhere().allows(address), "{address}");
         }
     }
 }

@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use self::capped::CappedStream;
 pub(crate) use self::tls_error::tls_error;
-use crate::Security;
+use crate::PeerSecurity;
 use crate::error::{Rejection, RejectionCode};
 use crate::handshake::{HandshakeError, close_gracefully};
 use crate::security::{NODE_NAME, Tls};
@@ -39,7 +39,7 @@ pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 pub(crate) async fn connect(
     stream: TcpStream,
-    security: &Security,
+    security: &PeerSecurity,
 ) -> Result<Transport, HandshakeError> {
     let (stream, address) = prepared(stream, security)?;
     let Some(Tls { client, .. }) = &security.tls else {
@@ -55,7 +55,7 @@ pub(crate) async fn connect(
 
 pub(crate) async fn accept(
     stream: TcpStream,
-    security: &Security,
+    security: &PeerSecurity,
 ) -> Result<Transport, HandshakeError> {
     let (stream, address) = prepared(stream, security)?;
     let Some(Tls { server, .. }) = &security.tls else {
@@ -138,7 +138,7 @@ impl Stream {
 
 fn prepared(
     stream: TcpStream,
-    security: &Security,
+    security: &PeerSecurity,
 ) -> Result<(CappedStream<TcpStream>, SocketAddr), HandshakeError> {
     let address = stream.peer_addr()?;
     if !security.allows(address.ip()) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{MethodRouter, get};
-use broker::{AppendWaits, Counters, Health, LoginMode, Monitor, NodeStatus};
+use broker::{AppendWaits, ClusterMonitor, Counters, Health, LoginMode, NodeStatus};
 use door_http::door::Door;
 use door_http::input::NoQuery;
 use door_http::reply::{self, Reply};
@@ -77,7 +77,7 @@ fn clients(page: &mut Page, door: &Door) {
         .value(door.listener().connections());
 }
 
-fn publishers(page: &mut Page, monitor: &Monitor) {
+fn publishers(page: &mut Page, monitor: &ClusterMonitor) {
     let help = "Clients that published to a topic through this node in the last five minutes";
     page.gauge("topic_publishers", help);
     let topics = monitor.active_publishers(PUBLISHER_PERIOD).into_iter();
@@ -87,7 +87,7 @@ fn publishers(page: &mut Page, monitor: &Monitor) {
     }
 }
 
-fn scheduled(page: &mut Page, monitor: &Monitor) {
+fn scheduled(page: &mut Page, monitor: &ClusterMonitor) {
     let stats = monitor.scheduled();
     let help = "Scheduled messages that this node is to deliver";
     page.gauge("scheduled_messages", help).value(stats.messages);
@@ -130,7 +130,7 @@ fn store_waits(page: &mut Page, waits: &AppendWaits) {
     }
 }
 
-fn memory_use(page: &mut Page, monitor: &Monitor, counters: &Counters, memory: &Memory) {
+fn memory_use(page: &mut Page, monitor: &ClusterMonitor, counters: &Counters, memory: &Memory) {
     let pool = |name, pool: &Pool| (name, pool.bytes() as u64, pool.bytes_max());
     let plan = &memory.plan;
     let appends_max = plan.appends + plan.peer_appends;

@@ -15,7 +15,7 @@ use crate::reply::{self, Reply};
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct ScheduledQuery {
+pub struct DelayedListQuery {
     /// The maximum number of messages, from 1 to 1,000. Defaults to 100.
     max: Option<usize>,
     /// The `next` of the previous page.
@@ -26,7 +26,7 @@ pub struct ScheduledQuery {
 pub(crate) async fn list(
     door: Door,
     Topic(topic): Topic,
-    Query(query): Query<ScheduledQuery>,
+    Query(query): Query<DelayedListQuery>,
 ) -> Reply {
     let after = query.after.as_deref();
     let max = query.max;

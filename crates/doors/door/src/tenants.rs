@@ -1,6 +1,6 @@
 //! Counts connections and readers towards their users, and reports the node's budgets.
 
-use broker::{AccessError, Monitor};
+use broker::{AccessError, ClusterMonitor};
 use listener::{Activity, LimitError, PAUSE_MAX, ReaderSlot};
 use quota::{BudgetUsage, Quota, Tenant};
 use tokio::time::sleep;
@@ -13,7 +13,7 @@ impl Door {
     }
 
     /// Describes the budgets that this node's users share.
-    pub fn budgets(&self, monitor: &Monitor) -> Vec<BudgetUsage> {
+    pub fn budgets(&self, monitor: &ClusterMonitor) -> Vec<BudgetUsage> {
         let listener = self.listener();
         let tenants = monitor.tenants();
         let connections = |name, is_mqtt| {

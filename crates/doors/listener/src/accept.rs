@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::Either;
-use quota::{Budget, Holding, Quota, Shortage, Tenant};
+use quota::{Budget, Quota, QuotaHolding, Shortage, Tenant};
 use system::panics::contain;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -175,7 +175,8 @@ impl Listener {
         let mut budget = self.connection_budget(connection.is_mqtt.load(Ordering::Relaxed));
         // The budget already counts this connection, which must not be counted twice.
         budget.release(1);
-        Holding::acquire(tenant, Quota::Connections, budget).map(|it| connection.set_holding(it))
+        QuotaHolding::acquire(tenant, Quota::Connections, budget)
+            .map(|it| connection.set_holding(it))
     }
 
     pub fn activities(&self) -> Vec<Arc<Activity>> {

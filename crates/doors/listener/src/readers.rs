@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quota::{Budget, Holding, Quota, Shortage, Tenant};
+use quota::{Budget, Quota, QuotaHolding, Shortage, Tenant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
@@ -22,7 +22,7 @@ pub struct ReaderSlots {
 #[derive(Debug)]
 pub struct ReaderSlot {
     _permit: OwnedSemaphorePermit,
-    _holding: Holding,
+    _holding: QuotaHolding,
 }
 
 impl ReaderSlots {
@@ -45,10 +45,12 @@ impl ReaderSlots {
         let permit = Arc::clone(&self.slots).try_acquire_owned();
         Ok(ReaderSlot {
             _permit: permit.map_err(|_| LimitError::Readers(self.max))?,
-            _holding: Holding::acquire(tenant, Quota::Readers, budget).map_err(|it| match it {
-                Shortage::Quota(..) => LimitError::Quota(it),
-                Shortage::Budget(_) => LimitError::Readers(self.max),
-            })?,
+            _holding: QuotaHolding::acquire(tenant, Quota::Readers, budget).map_err(
+                |it| match it {
+                    Shortage::Quota(..) => LimitError::Quota(it),
+                    Shortage::Budget(_) => LimitError::Readers(self.max),
+                },
+            )?,
         })
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quota::{Holding, Quota, Tenant};
+use quota::{Quota, QuotaHolding, Tenant};
 use sorted::SortedMap;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ pub struct Activity {
     is_paced_by_service: AtomicBool,
     is_foreign_page: AtomicBool,
     /// The connection's unit of the connection quota of its latest user.
-    holding: Mutex<Option<Holding>>,
+    holding: Mutex<Option<QuotaHolding>>,
     tenant_changes: AtomicU32,
     pub(crate) dismissed: SetOnce<()>,
 }
@@ -139,7 +139,7 @@ impl Activity {
 
     /// Stops counting the connection towards its user, and [asks its service to close it](crate::Connection::closing).
     pub fn dismiss(&self) {
-        self.set_holding(Holding::new(Tenant::default(), Quota::Connections));
+        self.set_holding(QuotaHolding::new(Tenant::default(), Quota::Connections));
         let _ = self.dismissed.set(());
     }
 
@@ -173,7 +173,7 @@ impl Activity {
     }
 
     /// Counts the connection towards a user. The first user is also charged for the bytes received before the login.
-    pub(crate) fn set_holding(&self, holding: Holding) {
+    pub(crate) fn set_holding(&self, holding: QuotaHolding) {
         let mut held = self.holding.lock();
         if held.is_none() {
             let received = self.received.load(Relaxed);

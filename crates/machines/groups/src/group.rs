@@ -18,7 +18,7 @@ mod users;
 use alloc::sync::Arc;
 
 use model::{Instant, TopicId, TopicName};
-use quota::{Budget, Holding, Quota, Tenant};
+use quota::{Budget, Quota, QuotaHolding, Tenant};
 use sorted::{SortedMap, SortedSet};
 
 use self::expired::ExpiredMembers;
@@ -86,7 +86,7 @@ pub(crate) struct Group {
     /// This group's current entry in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
     /// The memory that this group counts against the coordinator's total and against its creator's quota.
-    pub(crate) holding: Holding,
+    pub(crate) holding: QuotaHolding,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,7 +129,7 @@ impl Group {
             unwritten: None,
             wake: None,
             armed: None,
-            holding: Holding::new(Tenant::default(), Quota::Groups),
+            holding: QuotaHolding::new(Tenant::default(), Quota::Groups),
         }
     }
 

@@ -22,7 +22,7 @@ use wire::Cursor;
 
 use self::incoming::Receiver;
 use self::outgoing::Window;
-pub use self::packet_ids::Home;
+pub use self::packet_ids::SessionHome;
 pub(crate) use self::packet_ids::{common_ids, issuer_of};
 pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
@@ -61,7 +61,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(now: Instant, stored: StoredSession, home: Home, options: Options) -> Self {
+    pub fn new(now: Instant, stored: StoredSession, home: SessionHome, options: Options) -> Self {
         let header = stored.header;
         let progress = stored.progress;
         let mut saver = Saver::new(now, header.expiry.is_persistent());
@@ -80,7 +80,7 @@ impl Session {
         }
 
         let mut receiver = Receiver::new(progress.received, progress.intents, seed, options);
-        if home != Home::Cluster || !home.knows_held_ids(progress.packet_ids) {
+        if home != SessionHome::Cluster || !home.knows_held_ids(progress.packet_ids) {
             receiver.distrust_stored_ids();
         }
 

@@ -11,9 +11,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
-use quota::{Budget, Holding, Quota, Tenant, TenantRegistry};
+use quota::{Budget, Quota, QuotaHolding, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
-use wire::transaction::{Outcome, Serial};
+use wire::transaction::{Outcome, TransactionSerial};
 
 use self::requests::RequestOutcome;
 use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
@@ -55,7 +55,7 @@ pub struct Coordinator {
     unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
     requests: SortedMap<TransactionalId, SingleRequest>,
     /// The producers that single-request transactions can borrow, each with the serial of its last transaction.
-    spare: Vec<(Producer, Serial)>,
+    spare: Vec<(Producer, TransactionSerial)>,
     unwritten: Vec<StateRecord>,
     timers: SortedSet<(Instant, TransactionalId)>,
     /// Requests that wait for the markers of their id's previous transaction, oldest first.
@@ -78,7 +78,7 @@ struct Entry {
     /// The write that holds `state`.
     written: WriteId,
     /// The quota usage of the id, and of the participants of its transaction.
-    holding: Holding,
+    holding: QuotaHolding,
 }
 
 #[derive(Debug)]
@@ -358,7 +358,7 @@ impl Coordinator {
             None => (
                 id.clone(),
                 WriteId(0),
-                Holding::new(Tenant::default(), Quota::TransactionalIds),
+                QuotaHolding::new(Tenant::default(), Quota::TransactionalIds),
             ),
         };
 

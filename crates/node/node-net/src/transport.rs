@@ -18,8 +18,8 @@ use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Gossip, Liveness, MemberRow, MemberSyncClient, Membership as _};
 use peer::{
-    Admission, CallError, DeliveryState, DirectLinks, Lane, LinkSpeed, PeerOptions, Peers,
-    Rejection, RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
+    Admission, CallError, DeliveryState, DirectLinks, Lane, LinkSpeed, PeerOptions, PeerSecurity,
+    Peers, RejectingSide, Rejection, RejectionCode, Routes, SentFlag, Service, Target,
 };
 use redact::escape::escaped;
 use sorted::{Order as _, SortedMap, SortedSet};
@@ -64,7 +64,7 @@ struct CatalogAdmission(Observer);
 impl Links {
     /// Enables outgoing calls. Incoming calls need [`services::serve`].
     pub fn new(
-        security: Security,
+        security: PeerSecurity,
         state: Observer,
         gossip: Gossip,
         clock: SystemClock,
@@ -257,7 +257,7 @@ impl Links {
         }
         // The peer belongs to a cluster that was recovered without this node. Keep running: the recovery may have been
         // a mistake, and the old cluster may still have a majority.
-        if rejection.code == RejectionCode::Recovered && rejection.by == Side::Us {
+        if rejection.code == RejectionCode::Recovered && rejection.by == RejectingSide::Us {
             let log = || tracing::error!(reason = %rejection.reason, "a node was recovered without this one");
             self.0.missed_recovery.call_once(log);
         }
@@ -370,7 +370,7 @@ impl Admission for CatalogAdmission {
 /// too. [`control::Control::yields_to`] decides whether that counts.
 pub fn is_final(rejection: &Rejection) -> bool {
     use RejectionCode::{OldCopy, OtherDisk, Removed};
-    matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == Side::Them
+    matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == RejectingSide::Them
 }
 
 fn unknown_address(to: NodeId) -> CallError {

@@ -11,7 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use http_api::BrokerMap;
 use listener::{Limits, Listener};
 use node_net::client_ports::{ClientPorts, MqttOverWebSocket};
-use peer::Security;
+use peer::PeerSecurity;
 use tokio::net::TcpListener;
 
 use crate::extra_ports::{ExtraPorts, PortProtocol};
@@ -33,7 +33,7 @@ impl Doors {
         main: Vec<TcpListener>,
         extra: ExtraPorts,
         broker: &Broker,
-        security: &Security,
+        security: &PeerSecurity,
         on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
     ) -> Self {
         broker.advertise_listeners(extra.advertised_for_kafka(plan));
@@ -76,7 +76,7 @@ fn server_options(
     plan: &NodePlan,
     own: &NodeAddresses,
     extra: &ExtraPorts,
-    security: &Security,
+    security: &PeerSecurity,
     on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
 ) -> ServerOptions {
     let absolute = |dir| std::path::absolute(dir).ok();

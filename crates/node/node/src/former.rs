@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use broker::{Broker, FormerNode};
+use broker::{Broker, FormerClusterData};
 use control::StoppedNode;
 use files::data_directory::ENGINE_MARKER;
 use model::ClusterId;
@@ -137,7 +137,7 @@ async fn upload_one(former: &Path, sealer: Option<Arc<Sealer>>, broker: &Broker)
         .await
         .map_err(io::Error::other)
         .map_err(StartError::during("read the former catalog"))?;
-    let node = FormerNode {
+    let node = FormerClusterData {
         id: stopped.member().raft_id.node(),
         catalog: Arc::clone(stopped.catalog()),
         directory: former.to_owned(),

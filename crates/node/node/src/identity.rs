@@ -8,7 +8,7 @@ use std::path::Path;
 use catalog::Refusal;
 use control::Observer;
 use model::NodeId;
-use peer::Security;
+use peer::PeerSecurity;
 
 use crate::error::{Result, StartError};
 use crate::plan::{ClusterPlan, PeersEntry};
@@ -19,7 +19,11 @@ const NAME_FILE: &str = "PEER_NAME";
 impl ClusterPlan {
     /// Checks the settings against the data directory, whose control database is `state`. Returns the certificate and
     /// the cluster key.
-    pub(crate) fn identify(&mut self, data: &Path, state: Option<&Observer>) -> Result<Security> {
+    pub(crate) fn identify(
+        &mut self,
+        data: &Path,
+        state: Option<&Observer>,
+    ) -> Result<PeerSecurity> {
         if !self.is_edge && state.is_some_and(Observer::was_edge) {
             return Err(StartError::DirectoryOfEdgeNode);
         }
@@ -82,11 +86,11 @@ impl ClusterPlan {
     /// Loads the certificate and cluster key, and checks that the certificate belongs to this node.
     ///
     /// A new node without a fixed id adopts the id in its certificate, because peers would reject any other.
-    fn load_security(&mut self) -> Result<Security> {
+    fn load_security(&mut self) -> Result<PeerSecurity> {
         let Some(directory) = self.directory.clone() else {
-            return Ok(Security::loopback());
+            return Ok(PeerSecurity::loopback());
         };
-        let security = Security::load(&directory, self.wanted)?;
+        let security = PeerSecurity::load(&directory, self.wanted)?;
         let site = self.site;
         let Some(certified) = security.node() else {
             return Ok(security);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use queue::{
     CallId, GrantedLease, Input, Members, Message, Output, Queue, QueueReply, Request, Totals,
 };
-use quota::{Holding, Quota, Tenant};
+use quota::{Quota, QuotaHolding, Tenant};
 use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
@@ -84,7 +84,7 @@ pub(super) struct HostState {
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
-    holding: Holding,
+    holding: QuotaHolding,
 }
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl QueueHost {
             queue.spread_bursts();
         }
 
-        let mut holding = Holding::new(tenant, Quota::Queues);
+        let mut holding = QuotaHolding::new(tenant, Quota::Queues);
         holding.set(1, 0);
         let state = HostState {
             holding,

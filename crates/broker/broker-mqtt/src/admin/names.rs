@@ -14,7 +14,7 @@ use mqtt::{
 };
 
 use super::MqttRetainedScope;
-use crate::retained::Freshness;
+use crate::retained::IndexFreshness;
 use crate::store::Publisher;
 use crate::system::is_reserved;
 use crate::{Mqtt, MqttCaller};
@@ -108,7 +108,7 @@ impl Mqtt {
             };
             let tenant = self.access.tenant_of(&caller.principal);
             let found = self
-                .replay(&rights, &tenant, replay, 1, Freshness::Current)
+                .replay(&rights, &tenant, replay, 1, IndexFreshness::Current)
                 .await;
             let entry = match found.map_err(error_of)? {
                 Input::Retained { entries, .. } => entries.into_iter().next(),

@@ -6,7 +6,7 @@ use broker_partitions::node::tenants::budget_of;
 use memory::PoolShare;
 use mqtt::limits::RECEIVE_MAX;
 use mqtt::{Filter, Refusal, SharedSubscription};
-use quota::{Holding, Quota, Tenant};
+use quota::{Quota, QuotaHolding, Tenant};
 
 use super::MqttConnection;
 use crate::{Mqtt, memory_exhausted};
@@ -25,7 +25,7 @@ const UNCOUNTED_TEXT_BYTES: usize = 2 << 10;
 #[derive(Debug)]
 pub(super) struct ConnectionBudget {
     share: PoolShare,
-    holding: Holding,
+    holding: QuotaHolding,
     alias_bytes: usize,
     id_bytes: usize,
     /// The size that the connection will have after a pending SUBSCRIBE, or 0. Other connections must not take that memory.
@@ -45,7 +45,7 @@ impl ConnectionBudget {
     pub(super) fn new(service: &Mqtt, tenant: Tenant) -> Self {
         Self {
             share: service.attachments.share(),
-            holding: Holding::new(tenant, Quota::Subscriptions),
+            holding: QuotaHolding::new(tenant, Quota::Subscriptions),
             alias_bytes: 0,
             id_bytes: 0,
             reserved: 0,

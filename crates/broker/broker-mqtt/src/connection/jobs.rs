@@ -23,7 +23,7 @@ use super::MqttConnection;
 use super::budget::attached_size;
 use super::membership::too_many;
 use crate::registry::{Eviction, Handle};
-use crate::retained::Freshness;
+use crate::retained::IndexFreshness;
 use crate::rights::Rights;
 use crate::store::Publisher;
 use crate::{Mqtt, lacking, memory_exhausted, unavailable};
@@ -143,16 +143,16 @@ impl MqttConnection {
 
     /// Returns how current the retained index must be for a replay. One update of the index serves all following pages and
     /// filters, because newer messages come from the feed.
-    fn freshness_for(&mut self, replay: &RetainedReplay) -> Freshness {
+    fn freshness_for(&mut self, replay: &RetainedReplay) -> IndexFreshness {
         let now = self.service().node.now();
         if let Some((topic, at)) = &self.index_updated
             && *topic == replay.topic
             && now.since(*at) < INDEX_AGE_MAX
         {
-            return Freshness::Known;
+            return IndexFreshness::Known;
         }
         self.index_updated = Some((replay.topic.clone(), now));
-        Freshness::Current
+        IndexFreshness::Current
     }
 }
 

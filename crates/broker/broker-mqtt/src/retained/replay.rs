@@ -15,7 +15,7 @@ use sorted::Order as _;
 use tokio::time::timeout;
 use wire::Batch;
 
-use super::Freshness;
+use super::IndexFreshness;
 use crate::Mqtt;
 use crate::rights::Rights;
 
@@ -39,7 +39,7 @@ impl Mqtt {
         tenant: &Tenant,
         replay: RetainedReplay,
         max: usize,
-        freshness: Freshness,
+        freshness: IndexFreshness,
     ) -> Result<Input, Refusal> {
         let (page, all) = self
             .retained_page(&replay, Some(rights), max, freshness)
@@ -71,7 +71,7 @@ impl Mqtt {
         replay: &RetainedReplay,
         rights: Option<&Rights>,
         max: usize,
-        freshness: Freshness,
+        freshness: IndexFreshness,
     ) -> Result<Page, Refusal> {
         let page = self.view_indexes(&replay.topic, rights, freshness, |view| {
             let indexes = view.own.into_iter().chain(view.inherited);
@@ -129,7 +129,7 @@ impl Mqtt {
         let mut wanted = Vec::new();
         'pages: loop {
             let (mut page, _) = self
-                .retained_page(&replay, rights, usize::MAX, Freshness::Known)
+                .retained_page(&replay, rights, usize::MAX, IndexFreshness::Known)
                 .await?;
             let has_matches = !page.items.is_empty();
             cache.remove_cached(&mut page.items);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::lines::TenantLines;
+use super::lines::TenantQueues;
 use super::tenants::current_tenant;
 
 const DISK_READS_PER_BROWSE: usize = 8;
@@ -34,7 +34,7 @@ pub struct NodeBudget {
     /// Limits the scans of readers, with no more permits than `disk_reads` has. Readers queue here first, so that other disk
     /// work waits only for a read that is already running.
     scans: Arc<Semaphore>,
-    scan_lines: TenantLines,
+    scan_lines: TenantQueues,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
     lists: Arc<Semaphore>,
@@ -85,7 +85,7 @@ impl NodeBudget {
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
             scans: Arc::new(Semaphore::new(plan.disk_reads.min(SCANS_MAX))),
-            scan_lines: TenantLines::default(),
+            scan_lines: TenantQueues::default(),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
             lists: Arc::new(Semaphore::new(plan.groups / 2)),
             list_bytes: plan.groups / 2,

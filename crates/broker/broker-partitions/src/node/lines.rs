@@ -12,9 +12,9 @@ type Line = tokio::sync::Mutex<()>;
 
 /// A FIFO queue for each tenant that has a waiting task.
 #[derive(Debug, Default)]
-pub struct TenantLines(Mutex<SortedMap<Box<str>, Weak<Line>>>);
+pub struct TenantQueues(Mutex<SortedMap<Box<str>, Weak<Line>>>);
 
-impl TenantLines {
+impl TenantQueues {
     /// Waits until the task is first in its tenant's queue. It stays first until the returned guard is dropped. The default
     /// tenant has no queue.
     pub async fn enter(&self, tenant: &Tenant) -> Option<OwnedMutexGuard<()>> {

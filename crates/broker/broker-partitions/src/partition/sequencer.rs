@@ -18,13 +18,13 @@ const REORDER_TIMEOUT: Duration = Duration::from_millis(500);
 const PUBLISHERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub struct Sequencer {
+pub struct BatchReorderer {
     /// The next expected sequence number of each producer.
     next: Mutex<SortedMap<ProducerId, (ProducerEpoch, Sequence)>>,
     passed: Notify,
 }
 
-impl Sequencer {
+impl BatchReorderer {
     /// Waits until the producer's earlier batches have passed, or until the timeout.
     pub async fn wait(&self, header: &BatchHeader) {
         let Some(producer) = header.producer.filter(|it| self.is_early(*it)) else {
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_waits_for_the_one_before_it() {
-        let sequencer = Sequencer::default();
+        let sequencer = BatchReorderer::default();
         let [first, second, third] = [0, 1, 2].map(|number| produced(7, number, 1));
         assert!(
             sequencer.wait(&second).now_or_never().is_some(),
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn the_number_of_remembered_publishers_is_bounded() {
-        let sequencer = Sequencer::default();
+        let sequencer = BatchReorderer::default();
         for id in 0..1000 {
             sequencer.pass(&produced(id, 0, 1));
         }

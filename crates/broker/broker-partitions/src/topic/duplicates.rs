@@ -40,7 +40,7 @@ const PAIR_BYTES: usize = 192;
 const SEARCHED_MAX: usize = 1_000;
 
 /// An origin log and an offset in it.
-pub type Spot = (PartitionIndex, Offset);
+pub type CopyLocation = (PartitionIndex, Offset);
 
 /// One topic's sequence ranges per producer and log, and its known pairs of duplicates.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ struct DuplicateTable {
     runs: SortedMap<(ProducerId, ProducerEpoch), Vec<Run>>,
     pairs: PairTable,
     /// The latest batches with their places, oldest first.
-    recent: VecDeque<(BatchIdentity, Spot)>,
+    recent: VecDeque<(BatchIdentity, CopyLocation)>,
     /// The end offset of each log when the table was saved.
     ends: SortedMap<PartitionIndex, Offset>,
     memory: Option<PoolShare>,
@@ -210,7 +210,7 @@ impl DuplicateTracker {
     }
 
     /// Returns the copies in other logs of the batch at `spot`.
-    pub fn other_copies(&self, spot: Spot) -> Vec<OtherCopy> {
+    pub fn other_copies(&self, spot: CopyLocation) -> Vec<OtherCopy> {
         if !self.has_pairs() {
             return Vec::new();
         }

@@ -17,7 +17,7 @@ use wire::cursor::{Cursor, Snapshot};
 use wire::{REPEAT_HEADER, RecordVersion};
 
 use super::hashed::{HashedKeys, LastRecord};
-use super::{Freshness, IndexState};
+use super::{IndexFreshness, IndexState};
 use crate::{ReadService, detached};
 
 /// Decides on the records of one read, in their order.
@@ -55,9 +55,9 @@ impl ReadService {
             return Ok(true);
         };
         let (end, freshness) = match (from.snapshot(), link.needs_leaders()) {
-            (Some(Snapshot::Skipping(end)), true) => (Some(end), Freshness::Known),
-            (Some(Snapshot::Skipping(end)), false) => (Some(end), Freshness::Current),
-            (Some(_), false) => (None, Freshness::Current),
+            (Some(Snapshot::Skipping(end)), true) => (Some(end), IndexFreshness::Known),
+            (Some(Snapshot::Skipping(end)), false) => (Some(end), IndexFreshness::Current),
+            (Some(_), false) => (None, IndexFreshness::Current),
             _ => return Ok(true),
         };
         let index = self.lock_keys(&topic, request.mode, freshness, until);

@@ -46,7 +46,7 @@ pub struct IndexedRead<'a> {
 
 /// The records that an index must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Freshness {
+pub enum IndexFreshness {
     /// All that were stored before the call, which may need a call to another node.
     Current,
     /// The records that were stored before the latest `Current` lookup.
@@ -99,11 +99,11 @@ impl<T: KeyTable> KeyIndex<T> {
         read: &ReadService,
         topic: &Arc<Topic>,
         mode: ReadMode,
-        freshness: Freshness,
+        freshness: IndexFreshness,
     ) -> Result<OwnedMutexGuard<IndexState<T>>, FetchError> {
         let ticket = match freshness {
-            Freshness::Current => self.requests.fetch_add(1, SeqCst) + 1,
-            Freshness::Known => self.requests.load(SeqCst).max(1),
+            IndexFreshness::Current => self.requests.fetch_add(1, SeqCst) + 1,
+            IndexFreshness::Known => self.requests.load(SeqCst).max(1),
         };
         let mut guard = Arc::clone(&self.state).lock_owned().await;
         if guard.served < ticket {

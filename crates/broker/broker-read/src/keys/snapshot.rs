@@ -21,7 +21,7 @@ use model::TopicName;
 use tokio::time::Instant;
 use wire::cursor::{Cursor, Snapshot};
 
-use super::{Freshness, INDEXING_TIME};
+use super::{INDEXING_TIME, IndexFreshness};
 use crate::ReadService;
 
 /// The records of one step. The first step reads as many as the reader wants, and later ones grow.
@@ -77,7 +77,7 @@ impl ReadService {
         let wait_until = deadline(request.wait);
         let until = deadline(request.wait.max(INDEXING_TIME));
         let mut max_records = request.max_records;
-        let mut freshness = Freshness::Current;
+        let mut freshness = IndexFreshness::Current;
 
         loop {
             let unchanged = PollResponse {
@@ -134,7 +134,7 @@ impl ReadService {
 
             cursor = polled.cursor;
             // The first step has brought the index past the snapshot's end.
-            freshness = Freshness::Known;
+            freshness = IndexFreshness::Known;
             max_records = max_records.max(STEP_RECORDS_MAX.min(max_records * STEP_GROWTH));
         }
     }

@@ -21,15 +21,17 @@ use crate::services::Services;
 
 /// Read access to the status and metrics of this node and its cluster, for an authorized caller.
 #[derive(Debug, Clone)]
-pub struct Monitor(pub(crate) Arc<Services>);
+pub struct ClusterMonitor(pub(crate) Arc<Services>);
 
 impl Client {
-    pub fn describe_cluster(&self) -> Result<Monitor, AccessDenied> {
-        self.authorize(Describe, Cluster).cloned().map(Monitor)
+    pub fn describe_cluster(&self) -> Result<ClusterMonitor, AccessDenied> {
+        self.authorize(Describe, Cluster)
+            .cloned()
+            .map(ClusterMonitor)
     }
 
     /// Returns the status of this node, without the topics that are [hidden](Self::is_hidden).
-    pub fn visible_status(&self, monitor: &Monitor) -> NodeStatus {
+    pub fn visible_status(&self, monitor: &ClusterMonitor) -> NodeStatus {
         let mut status = monitor.status();
         for topics in [&mut status.subscriptions, &mut status.recent_reads] {
             topics.retain(|it| !self.is_hidden(Topic(it)));
@@ -37,9 +39,13 @@ impl Client {
         status
     }
 
-    /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.
+    /// Changes a node of the cluster. Returns a [`ClusterMonitor`], so that the caller can report the result.
     #[inline]
-    pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
+    pub fn change_node(
+        &self,
+        id: NodeId,
+        change: NodeChange,
+    ) -> Call<'_, ClusterMonitor, NodeError> {
         let entry = self.audit(
             "changed a node",
             format_args!("node {id}, {}", change.name()),
@@ -47,7 +53,7 @@ impl Client {
         let granted = self.authorize_change(Right::To(Alter, Cluster));
         entry.around(call(granted, |(services, permit)| async move {
             services.admin.change_node(id, change, permit).await?;
-            Ok(Monitor(Arc::clone(services)))
+            Ok(ClusterMonitor(Arc::clone(services)))
         }))
     }
 
@@ -57,7 +63,7 @@ impl Client {
         &self,
         id: NodeId,
         changes: ConfinementChanges,
-    ) -> Call<'_, Monitor, NodeError> {
+    ) -> Call<'_, ClusterMonitor, NodeError> {
         let [topics, users] = [&changes.topics, &changes.users].map(|it| {
             it.as_ref()
                 .map_or_else(|| "as before".to_owned(), |it| it.join(","))
@@ -69,12 +75,12 @@ impl Client {
         let granted = self.authorize_change(Right::To(Alter, Cluster));
         entry.around(call(granted, move |(services, permit)| async move {
             services.admin.confine_node(id, changes, permit).await?;
-            Ok(Monitor(Arc::clone(services)))
+            Ok(ClusterMonitor(Arc::clone(services)))
         }))
     }
 }
 
-impl Monitor {
+impl ClusterMonitor {
     pub fn status(&self) -> NodeStatus {
         self.0.admin.status()
     }

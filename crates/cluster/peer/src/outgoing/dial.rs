@@ -9,7 +9,7 @@ use crate::handshake::{self, HandshakeError, LocalSide, Session};
 use crate::peers::PeerContext;
 use crate::retransmission_time;
 use crate::transport::{self, Transport};
-use crate::{Lane, Security, Target, names};
+use crate::{Lane, PeerSecurity, Target, names};
 
 pub(crate) async fn dial(
     shared: &PeerContext,
@@ -72,7 +72,7 @@ pub(super) fn unreachable(address: &str, reason: &dyn std::fmt::Display) -> Call
 
 /// Explains a TLS error from the first read. With TLS 1.3, that is when a client learns that its certificate was
 /// rejected.
-fn late_tls_error(error: HandshakeError, security: &Security) -> HandshakeError {
+fn late_tls_error(error: HandshakeError, security: &PeerSecurity) -> HandshakeError {
     match error {
         HandshakeError::Io(error) => transport::tls_error(error, security),
         HandshakeError::Rejected(rejection) => rejection.into(),

@@ -7,12 +7,12 @@ use rcgen::date_time_ymd;
 use rustls::{AlertDescription as Alert, CertificateError, Error};
 use rustls_pki_types::UnixTime;
 
-use crate::Security;
-use crate::error::{Rejection, RejectionCode, Side};
+use crate::PeerSecurity;
+use crate::error::{RejectingSide, Rejection, RejectionCode};
 use crate::handshake::HandshakeError;
 
 /// Converts a recognized TLS failure into a rejection. Other errors stay I/O errors.
-pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError {
+pub(crate) fn tls_error(error: io::Error, security: &PeerSecurity) -> HandshakeError {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let Some(inner) = inner else {
         return error.into();
@@ -21,17 +21,17 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
     let (code, by, reason) = match inner {
         Error::InvalidCertificate(why) => (
             RejectionCode::Certificate,
-            Side::Us,
+            RejectingSide::Us,
             format!("its certificate {}", fault(why)),
         ),
         Error::NoCertificatesPresented => (
             RejectionCode::Certificate,
-            Side::Us,
+            RejectingSide::Us,
             "it has no certificate".to_owned(),
         ),
         Error::AlertReceived(alert) if is_about_certificates(*alert) => (
             RejectionCode::Certificate,
-            Side::Them,
+            RejectingSide::Them,
             format!(
                 "the certificate of this node {}",
                 own_fault(*alert, security)
@@ -39,7 +39,7 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
         ),
         Error::InvalidMessage(_) => (
             RejectionCode::Transport,
-            Side::Us,
+            RejectingSide::Us,
             "this node speaks TLS and the other one does not; give both a certificate, or neither"
                 .to_owned(),
         ),
@@ -79,7 +79,7 @@ fn fault(why: &CertificateError) -> String {
 
 /// Explains why the peer rejected this node's certificate. A TLS alert has little detail, so this verifies the
 /// certificate locally.
-fn own_fault(alert: Alert, security: &Security) -> String {
+fn own_fault(alert: Alert, security: &PeerSecurity) -> String {
     let tls = security.tls.as_ref();
     match tls.and_then(|tls| tls.own_fault()) {
         Some(why) => fault(&why),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use catalog::{Encryption, PeerIdentity};
 use model::NodeId;
-use peer::{CallError, DeliveryState, Security, Service};
+use peer::{CallError, DeliveryState, PeerSecurity, Service};
 use tokio::task::JoinHandle;
 
 use crate::node::{Node, TIMEOUT, claim, eventually};
@@ -18,7 +18,7 @@ async fn edge(boot: u8) -> Node {
             boot,
             ..claim(EDGE.0)
         },
-        Security::loopback(),
+        PeerSecurity::loopback(),
     )
     .await
 }

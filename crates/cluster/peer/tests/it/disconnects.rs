@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use peer::{CallError, DeliveryState, Security, Target};
+use peer::{CallError, DeliveryState, PeerSecurity, Target};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
@@ -36,7 +36,7 @@ async fn a_peer_that_was_restarted_is_reached_again() {
     for restart in 0..3 {
         // The old listener must close before its address can be reused.
         two.peers.close(TIMEOUT).await;
-        let two = Node::start_at(&address, claim(2), Security::loopback()).await;
+        let two = Node::start_at(&address, claim(2), PeerSecurity::loopback()).await;
         let answer = one.ask(&two, "after").await;
         assert_eq!(answer.unwrap(), "after", "restart {restart}");
         two.peers.close(TIMEOUT).await;

@@ -6,8 +6,8 @@ use catalog::Refusal;
 use model::{BootId, ClusterId, NodeId};
 use peer::protocol::{Message, NEWEST_VERSION, VERSION};
 use peer::{
-    Admission, CallError, DeliveryState, RejectionCode, Release, Security, Service, Side,
-    StartError, Target,
+    Admission, CallError, DeliveryState, PeerSecurity, RejectingSide, RejectionCode, Release,
+    Service, StartError, Target,
 };
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -28,7 +28,7 @@ async fn an_unexpected_node_gets_no_request() {
         let answer = one
             .peers
             .call(&target, Service::Control, "x".into(), TIMEOUT);
-        assert_rejected(answer.await, RejectionCode::OtherNode, Side::Us);
+        assert_rejected(answer.await, RejectionCode::OtherNode, RejectingSide::Us);
     }
     assert_eq!(one.ask(&two, "hello").await.unwrap(), "hello");
 }
@@ -54,9 +54,9 @@ async fn either_side_reports_why_a_peer_is_not_admitted() {
         let [one, two] = Node::pair().await;
         let text = refusal.to_string();
         two.identity.admit_only(move |_| Err(refusal.clone()));
-        let rejection = assert_rejected(one.ask(&two, "x").await, code, Side::Them);
+        let rejection = assert_rejected(one.ask(&two, "x").await, code, RejectingSide::Them);
         assert_eq!(rejection.reason, text);
-        assert_rejected(two.ask(&one, "x").await, code, Side::Us);
+        assert_rejected(two.ask(&one, "x").await, code, RejectingSide::Us);
         assert_eq!(two.service.running(), 0);
     }
 }
@@ -91,9 +91,9 @@ async fn nodes_of_different_clusters_reject_each_other_even_with_empty_catalogs(
         ..claim(2)
     };
     let one = Node::plain(1).await;
-    let two = Node::start(elsewhere, Security::loopback()).await;
+    let two = Node::start(elsewhere, PeerSecurity::loopback()).await;
     let answer = one.ask(&two, "x").await;
-    assert_rejected(answer, RejectionCode::OtherCluster, Side::Us);
+    assert_rejected(answer, RejectionCode::OtherCluster, RejectingSide::Us);
     let hello = Message::Hello(raw::hello(two.identity.claim()));
     let (_, refusal) = raw::handshake(&one.address, &hello.encode()).await;
     let Message::Refusal { code, reason } = refusal else {
@@ -120,18 +120,22 @@ async fn the_newest_boot_is_admitted_and_the_previous_one_is_disconnected() {
         boot: newest,
         ..claim(1)
     };
-    let new = Node::start(new_claim, Security::loopback()).await;
+    let new = Node::start(new_claim, PeerSecurity::loopback()).await;
     assert_eq!(new.ask(&two, "hello").await.unwrap(), "hello");
     let error = old.ask(&two, "hello").await.unwrap_err();
     assert_eq!(error.delivery(), DeliveryState::NotSent, "{error}");
-    assert_rejected(old.ask(&two, "x").await, RejectionCode::OldCopy, Side::Them);
+    assert_rejected(
+        old.ask(&two, "x").await,
+        RejectionCode::OldCopy,
+        RejectingSide::Them,
+    );
     assert_eq!(new.ask(&two, "again").await.unwrap(), "again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_without_an_id_may_only_discover_join_and_ping() {
     let two = Node::plain(2).await;
-    let fresh = Node::start(unjoined(), Security::loopback()).await;
+    let fresh = Node::start(unjoined(), PeerSecurity::loopback()).await;
     for service in Service::ALL {
         let answer = fresh.call(&two, service, "x").await;
         if service.is_open_before_join() {
@@ -149,8 +153,8 @@ async fn a_process_without_an_id_may_only_discover_join_and_ping() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_keys_must_agree() {
     let keyed = |keys: &[u8]| match keys {
-        [] => Security::loopback(),
-        _ => Security::loopback().with_keys(cluster_keys(keys)),
+        [] => PeerSecurity::loopback(),
+        _ => PeerSecurity::loopback().with_keys(cluster_keys(keys)),
     };
     let cases: [(&str, &[u8], &[u8], bool); 7] = [
         ("the same", &[1], &[1], true),
@@ -234,7 +238,7 @@ async fn plaintext_is_limited_to_loopback_by_default() {
         .peers
         .serve(listener().await.unwrap(), cautious.service.clone());
     assert!(matches!(refused, Err(StartError::PlainBeyondLoopback(_))));
-    let bold = Node::start(claim(2), Security::plain_anywhere()).await;
+    let bold = Node::start(claim(2), PeerSecurity::plain_anywhere()).await;
     let allowed = bold
         .peers
         .serve(listener().await.unwrap(), bold.service.clone());

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::Mutex;
 use peer::{
-    Admission, CallError, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerTimings, Peers,
-    Rejection, RejectionCode, Security, Service, Services, Side, Target,
+    Admission, CallError, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerSecurity, PeerTimings,
+    Peers, RejectingSide, Rejection, RejectionCode, Service, Services, Target,
 };
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -33,11 +33,15 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) async fn start(claim: PeerIdentity, security: Security) -> Self {
+    pub(crate) async fn start(claim: PeerIdentity, security: PeerSecurity) -> Self {
         Self::start_at("127.0.0.1:0", claim, security).await
     }
 
-    pub(crate) async fn start_at(address: &str, claim: PeerIdentity, security: Security) -> Self {
+    pub(crate) async fn start_at(
+        address: &str,
+        claim: PeerIdentity,
+        security: PeerSecurity,
+    ) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         Self::build(listener, timings(), claim, security)
     }
@@ -47,14 +51,14 @@ impl Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut timings = timings();
         change(&mut timings);
-        Self::build(listener, timings, claim(id), Security::loopback())
+        Self::build(listener, timings, claim(id), PeerSecurity::loopback())
     }
 
     fn build(
         listener: TcpListener,
         timings: PeerTimings,
         claim: PeerIdentity,
-        security: Security,
+        security: PeerSecurity,
     ) -> Self {
         let identity = Identity::new(claim);
         let options = PeerOptions {
@@ -73,7 +77,7 @@ impl Node {
     }
 
     pub(crate) async fn plain(id: u16) -> Self {
-        Self::start(claim(id), Security::loopback()).await
+        Self::start(claim(id), PeerSecurity::loopback()).await
     }
 
     pub(crate) async fn pair() -> [Self; 2] {
@@ -318,7 +322,7 @@ pub(crate) async fn fast_forward<T>(future: impl Future<Output = T>) -> T {
 pub(crate) fn assert_rejected<T: std::fmt::Debug>(
     outcome: Result<T, CallError>,
     code: RejectionCode,
-    by: Side,
+    by: RejectingSide,
 ) -> Rejection {
     match outcome {
         Err(CallError::Refused(rejection)) => {

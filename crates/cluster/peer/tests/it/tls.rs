@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::NodeId;
 use peer::RejectionCode::{Certificate, Transport};
 use peer::pki::{self, Authority, CertHolder, Identity};
-use peer::{CallError, RejectionCode, Security, SecurityError, Service, Side};
+use peer::{CallError, PeerSecurity, RejectingSide, RejectionCode, SecurityError, Service};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -28,10 +28,10 @@ async fn nodes_connect_with_the_files_from_init() {
     ];
     let made = pki::make(dir.path(), &holders).unwrap();
     assert!(made.authority_is_new);
-    let load = |id| Security::load(dir.path(), Some(NodeId(id))).unwrap();
+    let load = |id| PeerSecurity::load(dir.path(), Some(NodeId(id))).unwrap();
     let one = Node::start(claim(1), load(1)).await;
     // Load from the node's own directory, as after copying it to the node's host.
-    let security = Security::load(&dir.path().join("node-2"), None).unwrap();
+    let security = PeerSecurity::load(&dir.path().join("node-2"), None).unwrap();
     let two = Node::start(claim(2), security).await;
     // Node 3 has no directory, so it falls back to `node-any`.
     let three = Node::start(claim(3), load(3)).await;
@@ -55,8 +55,8 @@ async fn the_certificate_must_be_that_of_the_claimed_id() {
     let authority = Authority::generate().unwrap();
     let one = Node::start(claim(1), tls(&authority, CertHolder::Node(NodeId(1)))).await;
     let two = Node::start(claim(2), tls(&authority, CertHolder::Node(NodeId(3)))).await;
-    assert_rejected(two.ask(&one, "x").await, Certificate, Side::Them);
-    assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
+    assert_rejected(two.ask(&one, "x").await, Certificate, RejectingSide::Them);
+    assert_rejected(one.ask(&two, "x").await, Certificate, RejectingSide::Us);
     // A process without an id may use any node certificate from the CA.
     let fresh = Node::start(unjoined(), tls(&authority, CertHolder::Node(NodeId(7)))).await;
     assert_eq!(fresh.peers.who(&one.target(), TIMEOUT).await, Ok(claim(1)));
@@ -67,12 +67,12 @@ async fn another_authority_is_not_trusted_by_either_side() {
     let [ours, theirs] = [(); 2].map(|()| Authority::generate().unwrap());
     let one = Node::start(claim(1), tls(&ours, CertHolder::Any)).await;
     let two = Node::start(claim(2), tls(&theirs, CertHolder::Any)).await;
-    assert_rejected(one.ask(&two, "x").await, Certificate, Side::Us);
+    assert_rejected(one.ask(&two, "x").await, Certificate, RejectingSide::Us);
     // Node 3 trusts our CA, but we do not trust its CA, so the rejection comes from the server.
     let both = [ours.certificate(), theirs.certificate()].concat();
     let trusting = security(&both, &theirs.issue(CertHolder::Any).unwrap());
     let three = Node::start(claim(3), trusting).await;
-    assert_rejected(three.ask(&one, "x").await, Certificate, Side::Them);
+    assert_rejected(three.ask(&one, "x").await, Certificate, RejectingSide::Them);
 }
 
 /// The dialling node inspects its own certificate, because the TLS alert has no date.
@@ -144,8 +144,8 @@ async fn tls_on_only_one_side_is_rejected_as_a_transport_mismatch() {
     let authority = Authority::generate().unwrap();
     let sealed = Node::start(claim(1), tls(&authority, CertHolder::Any)).await;
     let plain = Node::plain(2).await;
-    assert_rejected(plain.ask(&sealed, "x").await, Transport, Side::Us);
-    assert_rejected(sealed.ask(&plain, "x").await, Transport, Side::Us);
+    assert_rejected(plain.ask(&sealed, "x").await, Transport, RejectingSide::Us);
+    assert_rejected(sealed.ask(&plain, "x").await, Transport, RejectingSide::Us);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -227,7 +227,7 @@ fn init_can_be_repeated_after_a_full_disk() {
             std::fs::remove_file(dir.path().join(name)).unwrap();
         }
         let made = pki::make(dir.path(), &[CertHolder::Any]).expect(case);
-        Security::load(&made.nodes[0].1, Some(NodeId(1))).expect(case);
+        PeerSecurity::load(&made.nodes[0].1, Some(NodeId(1))).expect(case);
     }
 }
 
@@ -256,7 +256,7 @@ fn errors_name_the_unusable_file_and_the_cause() {
         pki::make(dir.path(), &[CertHolder::Any]).unwrap();
         let node = dir.path().join("node-any");
         spoil(&node.join(name));
-        let error = Security::load(&node, Some(NodeId(1))).unwrap_err();
+        let error = PeerSecurity::load(&node, Some(NodeId(1))).unwrap_err();
         error
             .to_string()
             .replace(&node.display().to_string(), "DIR")
@@ -304,7 +304,11 @@ fn errors_name_the_unusable_file_and_the_cause() {
 fn a_certificate_says_which_node_it_is_for() {
     let dir = tempdir().unwrap();
     pki::make(dir.path(), &[CertHolder::Node(NodeId(3)), CertHolder::Any]).unwrap();
-    let node = |name: &str| Security::load(&dir.path().join(name), None).unwrap().node();
+    let node = |name: &str| {
+        PeerSecurity::load(&dir.path().join(name), None)
+            .unwrap()
+            .node()
+    };
     assert_eq!(node("node-3"), Some(NodeId(3)));
     assert_eq!(node("node-any"), None);
 }
@@ -320,7 +324,7 @@ fn files_may_have_a_bom_crlf_line_ends_and_group_permissions() {
         std::fs::write(node.join(name), format!("\u{feff}{text}")).unwrap();
         set_mode(&node.join(name), 0o440);
     }
-    Security::load(&node, None).unwrap();
+    PeerSecurity::load(&node, None).unwrap();
 }
 
 #[test]
@@ -330,7 +334,10 @@ fn a_foreign_authority_signs_nothing_and_a_foreign_node_certificate_is_reported(
     let node = dir.path().join("node-any");
     let warnings = || {
         let now = model::Clock::wall(&system::SystemClock::new());
-        Security::load(&node, None).unwrap().report().warnings(now)
+        PeerSecurity::load(&node, None)
+            .unwrap()
+            .report()
+            .warnings(now)
     };
     assert_eq!(warnings(), [""; 0]);
 
@@ -352,7 +359,7 @@ fn a_key_that_does_not_fit_its_certificate_is_refused() {
         certificate: one.certificate,
         key: two.key,
     };
-    let result = Security::tls(
+    let result = PeerSecurity::tls(
         certificates(authority.certificate()),
         certificates(&mixed.certificate),
         PrivateKeyDer::from_pem_slice(mixed.key.as_bytes()).unwrap(),
@@ -371,12 +378,12 @@ async fn a_caller_may_use_only_the_id_in_its_certificate() {
     }
 }
 
-fn tls(authority: &Authority, holder: CertHolder) -> Security {
+fn tls(authority: &Authority, holder: CertHolder) -> PeerSecurity {
     security(authority.certificate(), &authority.issue(holder).unwrap())
 }
 
-fn security(authority: &str, identity: &Identity) -> Security {
-    Security::tls(
+fn security(authority: &str, identity: &Identity) -> PeerSecurity {
+    PeerSecurity::tls(
         certificates(authority),
         certificates(&identity.certificate),
         PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap(),

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use broker::environment::NodeOverview;
-use broker::{Confinement, DiskSpace, Encryption, Monitor, NodeNames};
+use broker::{ClusterMonitor, Confinement, DiskSpace, Encryption, NodeNames};
 use door_http::convert::numbers;
 use http_api::{ClusterAnswer, ConfinementAnswer, DiskAnswer, EdgeAnswer, NodeAnswer};
 use model::NodeId;
@@ -11,7 +11,7 @@ use sorted::SortedMap;
 
 const BINARY_DIGITS_MIN: u32 = 3;
 
-pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
+pub(crate) fn cluster_answer(monitor: &ClusterMonitor) -> ClusterAnswer {
     let overview = monitor.overview();
     let names = monitor.node_names();
     let ids = overview.nodes.iter().map(|node| node.id.0);
@@ -61,7 +61,7 @@ fn disk_answer(disk: DiskSpace) -> DiskAnswer {
 fn node_answer(
     node: &NodeOverview,
     names: &NodeNames,
-    monitor: &Monitor,
+    monitor: &ClusterMonitor,
     digits: usize,
 ) -> NodeAnswer {
     let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);

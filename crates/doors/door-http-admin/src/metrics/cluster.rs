@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::environment::{ClusterOverview, Liveness};
-use broker::{Monitor, NodeHealth, StoreCondition};
+use broker::{ClusterMonitor, NodeHealth, StoreCondition};
 
 use super::page::Page;
 
@@ -35,7 +35,7 @@ const DISK_METRICS: [(&str, &str, Extractor); 4] = [
     ),
 ];
 
-pub(super) fn write(page: &mut Page, monitor: &Monitor) {
+pub(super) fn write(page: &mut Page, monitor: &ClusterMonitor) {
     let overview = monitor.overview();
     let help = "Nodes of the cluster, as this one sees them";
     page.gauge("cluster_nodes", help);
@@ -70,7 +70,7 @@ pub(super) fn write(page: &mut Page, monitor: &Monitor) {
         .value(if millis < 0 { -ahead } else { ahead });
 }
 
-fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
+fn disks(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
     // In a large cluster each node exports only its own disk, to limit the number of series.
     // An edge node is rarely scraped itself, so the hubs export its disk.
     let is_small = overview
@@ -95,7 +95,7 @@ fn disks(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
     }
 }
 
-fn edges(page: &mut Page, monitor: &Monitor, overview: &ClusterOverview) {
+fn edges(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
     let edges = overview.nodes.iter().filter(|it| it.registered.is_edge());
     let reports = Vec::from_iter(edges.filter_map(|it| Some((it.id, monitor.edge_report(it.id)?))));
     page.gauge(

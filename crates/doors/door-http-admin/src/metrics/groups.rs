@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use broker::{GroupDescription, Monitor};
+use broker::{ClusterMonitor, GroupDescription};
 use model::Timestamp;
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -45,7 +45,7 @@ struct Row {
 }
 
 impl GroupMetricsCache {
-    pub(super) async fn refresh(&self, monitor: &Monitor) {
+    pub(super) async fn refresh(&self, monitor: &ClusterMonitor) {
         let Ok(_refreshing) = self.refreshing.try_lock() else {
             return drop(self.refreshing.lock().await);
         };

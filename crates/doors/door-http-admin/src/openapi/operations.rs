@@ -8,7 +8,7 @@ use door_http::last::LastQuery;
 use door_http::lists::{GroupsQuery, NamesQuery, TopicsQuery};
 use door_http::poll::PollQuery;
 use door_http::publish::{PublishQuery, RecordsQuery};
-use door_http::scheduled::{CancelQuery, ScheduledQuery};
+use door_http::scheduled::{CancelQuery, DelayedListQuery};
 use http_api::*;
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ fn publish() -> Vec<Operation> {
         op("POST /admin/transactions/abort", "abortTransaction", "Abort a producer's open transaction")
             .body::<AbortTransaction>().ok::<AbortTransaction>("The transaction is aborted."),
         op("GET /topics/{topic}/scheduled", "listScheduled", "List a topic's scheduled messages")
-            .query::<ScheduledQuery>().ok::<ScheduledAnswer<'_>>("One page of messages, soonest first."),
+            .query::<DelayedListQuery>().ok::<ScheduledAnswer<'_>>("One page of messages, soonest first."),
         op("DELETE /topics/{topic}/scheduled/{id}", "cancelScheduled", "Cancel a scheduled message")
             .query::<CancelQuery>().ok::<DeletedAnswer>("The message will never be delivered."),
         op("POST /producers", "newProducer", "Allocate an idempotent producer id")

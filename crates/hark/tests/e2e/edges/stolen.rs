@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::{Command, Encryption, PeerIdentity, Refusal, User};
 use model::{Incarnation, NodeId, StorageId};
-use peer::{Admission, PeerOptions, Peers, Security, Service, Target};
+use peer::{Admission, PeerOptions, PeerSecurity, Peers, Service, Target};
 
 use super::edge;
 use crate::fixtures::{Cluster, run};
@@ -42,7 +42,7 @@ async fn call(hubs: &Cluster, (id, is_edge): (u16, bool), service: Service, body
         known_boots: Vec::new(),
         incarnation: Incarnation(99),
     };
-    let security = Security::load(&hubs.path("secrets/node-5"), None).unwrap();
+    let security = PeerSecurity::load(&hubs.path("secrets/node-5"), None).unwrap();
     let peers = Peers::new(PeerOptions::new(security, 1), Arc::new(Claim(claim)));
     let hub = Target::anybody(hubs.nodes[0].peer.to_string());
     match peers

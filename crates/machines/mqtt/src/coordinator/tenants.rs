@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use quota::Quota::Sessions;
-use quota::{Holding, Shortage, Tenant, TenantRegistry};
+use quota::{QuotaHolding, Shortage, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
 
 use super::copies::size;
@@ -16,7 +16,7 @@ const SMALL_SESSION_BYTES: usize = 1024;
 pub(super) struct SessionHoldings {
     pub(super) tenants: Option<Arc<dyn TenantRegistry>>,
     /// Lacks the sessions of the default tenant.
-    by_client: SortedMap<ClientId, Holding>,
+    by_client: SortedMap<ClientId, QuotaHolding>,
     /// The offline sessions that store nothing, by user.
     empty: SortedSet<(Option<Arc<str>>, ClientId)>,
 }
@@ -53,7 +53,7 @@ impl SessionHoldings {
                 || size(&client, session),
                 |it| it.bytes().wrapping_add(growth),
             );
-            let mut holding = Holding::new(tenant, Sessions);
+            let mut holding = QuotaHolding::new(tenant, Sessions);
             holding.set(session.header.expiry.is_persistent().into(), bytes);
             self.by_client.insert(client, holding);
         }

@@ -17,7 +17,7 @@ use model::Instant;
 use sorted::SortedSet;
 
 use super::held_ids::HeldIds;
-use super::packet_ids::{Home, PacketIds};
+use super::packet_ids::{PacketIds, SessionHome};
 use super::saving::{Saver, Urgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
 use crate::{
@@ -55,7 +55,7 @@ impl Window {
         stored: Vec<InFlightPublish>,
         state: PacketIdState,
         header: &SessionHeader,
-        home: Home,
+        home: SessionHome,
         size: u16,
         saver: &mut Saver,
     ) -> Self {

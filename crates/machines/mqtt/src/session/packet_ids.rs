@@ -19,7 +19,7 @@ const LAST_SLOT: u16 = 4095;
 
 /// The coordinator that stores a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Home {
+pub enum SessionHome {
     Cluster,
     /// The local log of a node.
     Node(Slot),
@@ -32,7 +32,7 @@ pub(super) struct PacketIds {
     last_common: u16,
 }
 
-impl Home {
+impl SessionHome {
     /// Returns true if a stored session in this state lists all ids of this home that its client may hold.
     pub(super) fn knows_held_ids(self, state: PacketIdState) -> bool {
         match (self, state) {
@@ -61,7 +61,11 @@ impl Home {
 
 impl PacketIds {
     /// A session without a home ends with its connection.
-    pub(super) fn new(home: Option<Home>, state: PacketIdState, connection: ConnectionId) -> Self {
+    pub(super) fn new(
+        home: Option<SessionHome>,
+        state: PacketIdState,
+        connection: ConnectionId,
+    ) -> Self {
         // A late acknowledgement from the previous connection should not match a new publish.
         let last_id = match state {
             PacketIdState::Unsaved => 0,
@@ -69,7 +73,7 @@ impl PacketIds {
             _ => connection.seed() as u16 % FIRST_NODE_ID,
         };
         Self {
-            exact: home.map_or(COMMON_IDS, Home::ids),
+            exact: home.map_or(COMMON_IDS, SessionHome::ids),
             last_exact: 0,
             last_common: last_id.clamp(WINDOW_MAX, *COMMON_IDS.end()),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{Delivered, Instant, Offset, PartitionIndex};
 use mqtt::session::{
-    Home, InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
+    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session, SessionHome,
     SubscriptionRequest,
 };
 use mqtt::{
@@ -62,7 +62,7 @@ impl Client {
         let mut stored = host.session().unwrap().clone();
         edit(&mut stored);
         Self {
-            session: Session::new(Instant::ZERO, stored, Home::Cluster, options),
+            session: Session::new(Instant::ZERO, stored, SessionHome::Cluster, options),
             meter: MemoryMeter::new(1 << 20),
             now: Instant::ZERO,
             received: Vec::new(),

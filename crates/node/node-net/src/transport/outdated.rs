@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::NodeId;
 use parking_lot::Mutex;
-use peer::{CallError, RejectionCode, Side};
+use peer::{CallError, RejectingSide, RejectionCode};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ impl OutdatedPeers {
         let mut peers = self.0.lock();
         match error {
             Some(CallError::Refused(it))
-                if it.code == RejectionCode::OldCopy && it.by == Side::Us =>
+                if it.code == RejectionCode::OldCopy && it.by == RejectingSide::Us =>
             {
                 let now = Instant::now();
                 peers.entry(peer).or_insert((now, now)).1 = now;

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Monitor, RpcDispatcher};
+use broker::{ClusterMonitor, RpcDispatcher};
 use bytes::{Buf as _, Bytes};
 use catalog::RaftId;
 use control::{Control, Network, NetworkError};
@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use super::{CatalogAdmission, Links};
 
 /// The broker's handles, which arrive when it has opened. Fails if the node's start does.
-pub type PendingBroker = Shared<oneshot::Receiver<(RpcDispatcher, Monitor)>>;
+pub type PendingBroker = Shared<oneshot::Receiver<(RpcDispatcher, ClusterMonitor)>>;
 
 /// The handler for the calls of nodes that look for a cluster or register with it.
 pub trait JoinService: Send + Sync {
@@ -46,7 +46,7 @@ pub fn serve(
     control: &Control,
     links: &Links,
     join: Box<dyn JoinService>,
-) -> Result<oneshot::Sender<(RpcDispatcher, Monitor)>, peer::StartError> {
+) -> Result<oneshot::Sender<(RpcDispatcher, ClusterMonitor)>, peer::StartError> {
     let (opened, broker) = oneshot::channel();
     let router = Router {
         control: control.clone(),

@@ -9,7 +9,7 @@ use catalog::{Node, PeerIdentity};
 use control::Control;
 use model::{BootId, ClusterId, NodeId};
 use node_net::transport::{Links, is_final};
-use peer::{Rejection, RejectionCode, Side};
+use peer::{RejectingSide, Rejection, RejectionCode};
 use sorted::SortedSet;
 
 use super::client::ProbeError;
@@ -125,7 +125,7 @@ fn is_refusal(response: &Result<ProbeResponse, ProbeError>) -> bool {
 pub(super) fn missed_recovery(response: &Result<ProbeResponse, ProbeError>) -> Option<&Rejection> {
     let rejection = response.as_ref().err()?.rejection.as_ref()?;
     // The dialling side compares cluster ids first, so this rejection is always raised locally.
-    let is_missed = rejection.code == RejectionCode::Recovered && rejection.by == Side::Us;
+    let is_missed = rejection.code == RejectionCode::Recovered && rejection.by == RejectingSide::Us;
     is_missed.then_some(rejection)
 }
 
@@ -181,7 +181,7 @@ mod tests {
         })
     }
 
-    fn rejected(code: RejectionCode, by: Side) -> Result<ProbeResponse, ProbeError> {
+    fn rejected(code: RejectionCode, by: RejectingSide) -> Result<ProbeResponse, ProbeError> {
         let rejection = Rejection {
             code,
             reason: format!("{code:?}"),
@@ -198,27 +198,36 @@ mod tests {
         let cases = [
             (vec![], None),
             (vec![silent(), member_of(7)], None),
-            (vec![rejected(OtherNode, Side::Them), silent()], None),
-            (vec![rejected(OldCopy, Side::Us)], None),
             (
-                vec![member_of(7), rejected(OldCopy, Side::Them)],
+                vec![rejected(OtherNode, RejectingSide::Them), silent()],
+                None,
+            ),
+            (vec![rejected(OldCopy, RejectingSide::Us)], None),
+            (
+                vec![member_of(7), rejected(OldCopy, RejectingSide::Them)],
                 Some("OldCopy"),
             ),
             (
-                vec![silent(), rejected(Removed, Side::Them)],
+                vec![silent(), rejected(Removed, RejectingSide::Them)],
                 Some("Removed"),
             ),
-            (vec![rejected(OtherCluster, Side::Them), member_of(7)], None),
             (
-                vec![rejected(OtherCluster, Side::Us), silent()],
+                vec![rejected(OtherCluster, RejectingSide::Them), member_of(7)],
+                None,
+            ),
+            (
+                vec![rejected(OtherCluster, RejectingSide::Us), silent()],
                 Some("another one"),
             ),
-            (vec![rejected(Recovered, Side::Us), member_of(7)], None),
             (
-                vec![silent(), rejected(Recovered, Side::Us)],
+                vec![rejected(Recovered, RejectingSide::Us), member_of(7)],
+                None,
+            ),
+            (
+                vec![silent(), rejected(Recovered, RejectingSide::Us)],
                 Some("Recovered"),
             ),
-            (vec![rejected(Recovered, Side::Them)], None),
+            (vec![rejected(Recovered, RejectingSide::Them)], None),
         ];
         for (responses, expected) in cases {
             let configured_peers = responses.iter().map(|response| (response, true));
@@ -241,7 +250,7 @@ mod tests {
     fn another_cluster_at_an_old_address_is_ignored() {
         let mine = ClusterId::from_bytes([7; 16]);
         let check = |code| {
-            let response = rejected(code, Side::Them);
+            let response = rejected(code, RejectingSide::Them);
             check_accepted(mine, false, [(&response, false)].into_iter())
         };
         assert!(check(RejectionCode::OtherCluster).is_ok());

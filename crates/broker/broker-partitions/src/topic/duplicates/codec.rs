@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use wire::codec::Format;
 
-use super::{DuplicateTable, DuplicateTracker, Pair, Run, Spot};
+use super::{CopyLocation, DuplicateTable, DuplicateTracker, Pair, Run};
 
 const VERSION_BY_LOG: u8 = 1;
 const VERSION: u8 = 2;
@@ -32,14 +32,14 @@ type Reader<'a> = wire::codec::Reader<'a, SnapshotFormat>;
 type Writer = wire::codec::Writer<SnapshotFormat>;
 
 impl DuplicateTracker {
-    pub fn encode_if_changed(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
+    pub fn encode_if_changed(&self, ends: impl Iterator<Item = CopyLocation>) -> Option<Vec<u8>> {
         let is_changed = self.is_changed.swap(false, Ordering::Relaxed);
         is_changed.then(|| self.encode(ends))
     }
 
     /// Encodes the table, with the log ends that it covers.
-    pub fn encode(&self, ends: impl Iterator<Item = Spot>) -> Vec<u8> {
-        let ends: Vec<Spot> = ends.collect();
+    pub fn encode(&self, ends: impl Iterator<Item = CopyLocation>) -> Vec<u8> {
+        let ends: Vec<CopyLocation> = ends.collect();
         let known = self.known.lock();
         let is_by_log = known.pairs.iter().all(Pair::is_by_log);
 
@@ -64,7 +64,7 @@ impl DuplicateTracker {
         let mut from = Reader::new(bytes).version(version).ok()?;
 
         let mut known = DuplicateTable::default();
-        known.ends.extend(from.get::<Vec<Spot>>().ok()?);
+        known.ends.extend(from.get::<Vec<CopyLocation>>().ok()?);
         for (producer, run) in from.get::<Vec<_>>().ok()? {
             known.runs.entry(producer).or_default().push(run);
         }

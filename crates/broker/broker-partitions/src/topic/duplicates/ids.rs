@@ -13,7 +13,7 @@ use seglog::Store;
 use sorted::SortedMap;
 use wire::Batch;
 
-use super::Spot;
+use super::CopyLocation;
 use super::pairs::Pair;
 use crate::log_reader::{BatchVisibility, LogReader, batch_at};
 use crate::replica::Replica;
@@ -34,7 +34,7 @@ const SEARCH_AFTER: Duration = ID_WINDOW.saturating_sub(Duration::from_secs(60))
 #[derive(Debug, Clone, Copy)]
 pub struct MessageCopy {
     message: Fingerprint,
-    spot: Spot,
+    spot: CopyLocation,
     accepted: Timestamp,
     /// The record's timestamp, which its publisher may have chosen.
     timestamp: Timestamp,
@@ -52,7 +52,7 @@ impl MessageCopy {
         })
     }
 
-    pub const fn spot(&self) -> Spot {
+    pub const fn spot(&self) -> CopyLocation {
         self.spot
     }
 
@@ -92,7 +92,7 @@ impl GossipTopic {
     }
 
     /// Pairs a copy with the batch at `spot`, if that is the same message. May block.
-    pub fn pair_with_stored(&self, store: &dyn Store, copy: &MessageCopy, spot: Spot) {
+    pub fn pair_with_stored(&self, store: &dyn Store, copy: &MessageCopy, spot: CopyLocation) {
         if let Some(other) = self.read_copy(store, spot) {
             self.pair_messages(copy, &other);
         }
@@ -152,7 +152,7 @@ impl GossipTopic {
         }
     }
 
-    fn read_copy(&self, store: &dyn Store, (log, offset): Spot) -> Option<MessageCopy> {
+    fn read_copy(&self, store: &dyn Store, (log, offset): CopyLocation) -> Option<MessageCopy> {
         let batch = batch_at(store, self.partition_id(log), offset).ok()??;
         MessageCopy::of(log, &batch)
     }

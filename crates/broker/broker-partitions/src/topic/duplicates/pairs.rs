@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
 
-use super::Spot;
+use super::CopyLocation;
 
-const FIRST_SPOT: Spot = (PartitionIndex(0), Offset::ZERO);
+const FIRST_SPOT: CopyLocation = (PartitionIndex(0), Offset::ZERO);
 
 /// Two copies of one batch, in different origin logs.
 ///
@@ -15,8 +15,8 @@ const FIRST_SPOT: Spot = (PartitionIndex(0), Offset::ZERO);
 /// different copy, and a reader could miss both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Pair {
-    pub(super) primary: Spot,
-    pub(super) secondary: Spot,
+    pub(super) primary: CopyLocation,
+    pub(super) secondary: CopyLocation,
 }
 
 /// Another copy of a batch.
@@ -30,14 +30,14 @@ pub struct OtherCopy {
 #[derive(Debug, Default)]
 pub(super) struct PairTable {
     /// Each pair in both directions. The value is true if the second spot is the primary.
-    by_spot: SortedMap<(Spot, Spot), bool>,
+    by_spot: SortedMap<(CopyLocation, CopyLocation), bool>,
     /// Oldest first.
     by_age: VecDeque<Pair>,
 }
 
 impl Pair {
     /// Pairs the copies of a producer's batch. They are equal, so the lower log has the primary.
-    pub(super) fn by_log(a: Spot, b: Spot) -> Self {
+    pub(super) fn by_log(a: CopyLocation, b: CopyLocation) -> Self {
         Self {
             primary: a.min(b),
             secondary: a.max(b),
@@ -77,7 +77,7 @@ impl PairTable {
         }
     }
 
-    pub(super) fn other_copies(&self, spot: Spot) -> impl Iterator<Item = OtherCopy> {
+    pub(super) fn other_copies(&self, spot: CopyLocation) -> impl Iterator<Item = OtherCopy> {
         self.by_spot
             .range((spot, FIRST_SPOT)..)
             .take_while(move |((own, _), _)| *own == spot)
@@ -89,7 +89,7 @@ impl PairTable {
     }
 
     /// Returns true if a log has a paired batch at or after this spot.
-    pub(super) fn has_copy_from(&self, spot: Spot) -> bool {
+    pub(super) fn has_copy_from(&self, spot: CopyLocation) -> bool {
         let next = self.by_spot.range((spot, FIRST_SPOT)..).next();
         next.is_some_and(|(((log, _), _), _)| *log == spot.0)
     }
@@ -100,11 +100,11 @@ mod tests {
     use super::*;
     use crate::replica::testing::offset;
 
-    const fn spot(log: u32, at: u64) -> Spot {
+    const fn spot(log: u32, at: u64) -> CopyLocation {
         (PartitionIndex(log), offset(at))
     }
 
-    fn primaries(table: &PairTable, spot: Spot) -> Vec<u32> {
+    fn primaries(table: &PairTable, spot: CopyLocation) -> Vec<u32> {
         let primaries = table.other_copies(spot).filter(|it| it.is_primary);
         primaries.map(|it| it.log.0).collect()
     }

@@ -4,11 +4,11 @@ use broker_api::Isolation;
 use model::Offset;
 use wire::Cursor;
 
-use super::{OtherCopy, Spot};
+use super::{CopyLocation, OtherCopy};
 use crate::topic::Topic;
 
 impl Topic {
-    pub fn has_other_copies(&self, spot: Spot) -> bool {
+    pub fn has_other_copies(&self, spot: CopyLocation) -> bool {
         self.duplicates()
             .is_some_and(|it| !it.other_copies(spot).is_empty())
     }
@@ -17,7 +17,7 @@ impl Topic {
     ///
     /// The first copy in the order of all copies has no primary. So no reader skips it, no matter which nodes have served the
     /// reader.
-    pub fn has_primary_copy(&self, spot: Spot, ends: Option<&[Offset]>) -> bool {
+    pub fn has_primary_copy(&self, spot: CopyLocation, ends: Option<&[Offset]>) -> bool {
         let is_readable = |copy: &OtherCopy| {
             let log = self.replica(copy.log);
             log.is_some_and(|log| copy.offset < log.visible_end(Isolation::Committed))
@@ -30,7 +30,7 @@ impl Topic {
     }
 
     /// Returns true if a reader at `positions` has passed another copy of the batch at `spot`.
-    pub fn has_passed_copy(&self, spot: Spot, positions: &[Spot]) -> bool {
+    pub fn has_passed_copy(&self, spot: CopyLocation, positions: &[CopyLocation]) -> bool {
         self.retained_copies(spot).any(|copy| {
             let position = positions.iter().find(|(log, _)| *log == copy.log);
             position
@@ -51,7 +51,7 @@ impl Topic {
     }
 
     /// Leaves out deleted copies. A reader passes those without receiving them.
-    fn retained_copies(&self, spot: Spot) -> impl Iterator<Item = OtherCopy> {
+    fn retained_copies(&self, spot: CopyLocation) -> impl Iterator<Item = OtherCopy> {
         let copies = self.duplicates().map(|it| it.other_copies(spot));
         copies.into_iter().flatten().filter(|copy| {
             let log = self.replica(copy.log);

@@ -6,14 +6,14 @@ use broker_partitions::node::tenants::{budget_of, on_behalf_of};
 use catalog::{EVERYBODY, QuotaUpdate};
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{NodeId, TopicName};
-use quota::{Budget, BudgetUsage, Holding, Quota, Quotas, Tenant, TenantRegistry};
+use quota::{Budget, BudgetUsage, Quota, QuotaHolding, Quotas, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
 use tokio::task::futures::TaskLocalFuture;
 
 use super::Client;
 use super::Operation::{Alter, Describe};
 use super::Resource::{Cluster, Topic};
-use crate::client::{Call, Monitor, call};
+use crate::client::{Call, ClusterMonitor, call};
 
 impl Client {
     pub fn tenant(&self) -> Tenant {
@@ -34,10 +34,10 @@ impl Client {
         &self,
         topics: &[TopicName],
         node: NodeId,
-    ) -> Result<Holding, TopicError> {
+    ) -> Result<QuotaHolding, TopicError> {
         let services = &self.services;
         let tenant = self.tenant();
-        let mut reserved = Holding::new(tenant.clone(), Quota::Topics);
+        let mut reserved = QuotaHolding::new(tenant.clone(), Quota::Topics);
         if tenant.name().is_none() {
             return Ok(reserved);
         }
@@ -92,7 +92,7 @@ impl Client {
     }
 }
 
-impl Monitor {
+impl ClusterMonitor {
     /// Describes the budgets for the state that clients leave behind.
     pub fn budgets(&self) -> Vec<BudgetUsage> {
         let pool = &self.0.node.budget.transactions;

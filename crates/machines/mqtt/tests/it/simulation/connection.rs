@@ -7,7 +7,7 @@ use std::task::{Wake, Waker};
 use model::Instant;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::fanout::SubscriberId;
-use mqtt::session::{Home, Input, Output, Publication, Session};
+use mqtt::session::{Input, Output, Publication, Session, SessionHome};
 use mqtt::{ClientId, ConnectionId, NodeRun, SharedMessage, StoredSession};
 use wire::Cursor;
 
@@ -195,7 +195,12 @@ impl World {
         let now = self.instant();
         let is_resumed = stored.header.is_resumed;
         let it = self.connections.get_mut(&number).unwrap();
-        let mut session = Session::new(now, stored, Home::Cluster, self.clients[it.client].options);
+        let mut session = Session::new(
+            now,
+            stored,
+            SessionHome::Cluster,
+            self.clients[it.client].options,
+        );
         it.online_since = session.cursor(&topic()).map(|_| Arc::new(self.log.end()));
         if it.state == State::Closing {
             session.handle(now, Input::Closing);
