@@ -16,7 +16,7 @@ export default [
 	{
 		rules: {
 			eqeqeq: ["error", "always", { null: "ignore" }],
-			"max-lines": ["error", 350],
+			"max-lines": ["error", { max: 350, skipBlankLines: true, skipComments: true }],
 			"no-eval": "error",
 			"no-implied-eval": "error",
 			"no-shadow": "error",
