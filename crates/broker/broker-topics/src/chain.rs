@@ -125,10 +125,14 @@ impl Chain {
     pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let indexes = (0..self.partitions()).map(PartitionIndex);
         indexes.filter(|_| self.links.len() > 1).map(|index| {
-            // A partition that the current link lacks is finished at the end of its last log.
-            let last = self.logs_in(index).next_back().map(|log| match log.span {
-                LogSpan::Open { first, .. } if log.link.id == self.current.id => first,
-                span => span.end().unwrap_or_default(),
+            let last = self.logs_in(index).next_back().and_then(|log| {
+                if log.link.id == self.current.id {
+                    // The cursor's link may have been closed since.
+                    log.span.first()
+                } else {
+                    // The cursor's link lacks the partition, whose last log is therefore finished.
+                    log.span.end()
+                }
             });
             (index, last.unwrap_or_default())
         })

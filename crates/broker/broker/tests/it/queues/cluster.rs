@@ -351,3 +351,23 @@ async fn the_lag_is_known_after_a_change_of_mode_that_a_node_has_missed() {
         first.switch(&name, next, None).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_includes_the_backlog_in_a_closed_link_between_two_others() {
+    let (hub, nodes, name) = Hub::with_topic(1, topic_in_mode("t", Mode::Leader, Some(1))).await;
+    let node = &nodes[0];
+    node.switch(&name, Mode::Gossip, None).await;
+    send(node, &["a1"]).await;
+    let [job] = take(node, ["a1"]).await;
+    ack(node, &job).await;
+
+    // A queue without workers opens only one message.
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    for job in ["b1", "c1", "d1"] {
+        send(node, &[job]).await;
+    }
+    node.switch(&name, Mode::Leader, Some(1)).await;
+    hub.until_switched(&nodes).await;
+
+    assert_eq!(node.group("q").await.unwrap().lag(), Some(3));
+}

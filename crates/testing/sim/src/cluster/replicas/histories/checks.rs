@@ -29,6 +29,14 @@ impl Run<'_> {
 
         let serial = self.world.next_batch();
         let hub = serial as usize % HUBS;
+        let deadline = Deadline::new(self.world, H5);
+        while let Err(why) = self
+            .attempt(hub, async |it| self.compare_lags(it).await)
+            .await
+        {
+            deadline.pause(why).await?;
+        }
+
         self.read_all(hub).await?;
         for kind in [
             ReaderKind::Group(format!("group-{serial}")),
@@ -102,10 +110,26 @@ impl Run<'_> {
             return Err(format!("the topic has {count} messages, not {expected}"));
         }
 
-        for name in self.readers.groups() {
+        for (name, _) in self.readers.groups() {
             let group = broker.group(name).await.map_err(|it| it.to_string())?;
             if group.lag() != Some(0) {
                 return Err(format!("'{name}' has read all, but has a lag: {group:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a lag includes all unread messages. It may be higher, because a reader can get messages again.
+    async fn compare_lags(&self, broker: &Broker) -> Result<(), String> {
+        for (name, received) in self.readers.groups() {
+            if !self.oracle.has_begun(received) {
+                continue;
+            }
+
+            let unread = self.oracle.missing(received, &[]).len() as u64;
+            let group = broker.group(name).await.map_err(|it| it.to_string())?;
+            if group.lag() < Some(unread) {
+                return Err(format!("'{name}' has {unread} unread messages: {group:?}"));
             }
         }
         Ok(())

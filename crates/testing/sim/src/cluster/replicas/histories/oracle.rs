@@ -113,6 +113,12 @@ impl Oracle {
         due.filter(|it| !received.numbers.contains(it)).collect()
     }
 
+    /// Returns true if a reader has received a message that the topic still has.
+    pub(super) fn has_begun(&self, received: &Received) -> bool {
+        let mut numbers = received.numbers.iter();
+        numbers.any(|it| self.messages[*it].fate == Fate::Stored)
+    }
+
     /// Returns the deleted messages that a reader has received.
     pub(super) fn deleted(&self, received: &Received) -> Vec<Number> {
         let numbers = received.numbers.iter().copied();

@@ -76,9 +76,11 @@ impl Readers {
         }
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = (&str, &Received)> {
         self.0.iter().filter_map(|it| match &it.kind {
-            ReaderKind::Group(name) | ReaderKind::Queue(name) => Some(name.as_str()),
+            ReaderKind::Group(name) | ReaderKind::Queue(name) => {
+                Some((name.as_str(), &it.received))
+            }
             ReaderKind::Cursor(_) | ReaderKind::Session => None,
         })
     }
