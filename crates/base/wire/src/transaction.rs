@@ -34,13 +34,13 @@ pub enum Outcome {
 
 /// The number of a transaction among those of its transactional id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TransactionSerial(pub u64);
+pub struct Serial(pub u64);
 
 /// One transaction, as a group or queue knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transaction {
     pub producer: ProducerId,
-    pub serial: TransactionSerial,
+    pub serial: Serial,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl<F: Format> Coded<F> for Outcome {
     }
 }
 
-impl<F: Format> Coded<F> for TransactionSerial {
+impl<F: Format> Coded<F> for Serial {
     fn write(&self, to: &mut Writer<F>) {
         to.put(&self.0);
     }

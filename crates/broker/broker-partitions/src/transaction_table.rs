@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use model::{Offset, ProducerEpoch, ProducerId};
 use sorted::{SortedMap, SortedSet};
 use wire::batch::Producer;
-use wire::transaction::{Marker, Outcome, TransactionSerial};
+use wire::transaction::{Marker, Outcome, Serial};
 use wire::{Batch, BatchHeader, CompactedRange};
 
 use self::hidden::HiddenOffsets;
@@ -63,7 +63,7 @@ pub(crate) struct OpenTransactionState {
     pub(crate) first: Offset,
     pub(crate) epoch: ProducerEpoch,
     /// Known only to the leader that admitted the transaction.
-    pub(crate) serial: Option<TransactionSerial>,
+    pub(crate) serial: Option<Serial>,
     batches: OffsetRuns,
 }
 
@@ -244,7 +244,7 @@ impl TransactionTable {
         self.ending.front().map(|it| it.at)
     }
 
-    pub(crate) fn set_serial(&mut self, producer: ProducerId, serial: TransactionSerial) {
+    pub(crate) fn set_serial(&mut self, producer: ProducerId, serial: Serial) {
         if let Some(open) = self.open.get_mut(&producer) {
             open.serial = Some(serial);
         }

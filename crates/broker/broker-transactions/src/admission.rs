@@ -13,7 +13,7 @@ use model::{PartitionId, ProducerId, TopicId};
 use transactions::{
     EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Reply, Request,
 };
-use wire::transaction::TransactionSerial;
+use wire::transaction::Serial;
 
 use crate::route::unavailable;
 use crate::{Transactions, rpc};
@@ -48,7 +48,7 @@ impl Transactions {
         transaction: &TransactionContext,
         participant: Participant,
         earlier_ids: Vec<TopicId>,
-    ) -> Result<TransactionSerial, TransactionError> {
+    ) -> Result<Serial, TransactionError> {
         let enrol = EnrolRequest {
             id: transaction.id.clone(),
             producer: transaction.producer,
@@ -64,10 +64,7 @@ impl Transactions {
         self.enrol_all(enrol).await
     }
 
-    pub async fn enrol_all(
-        &self,
-        enrol: EnrolRequest,
-    ) -> Result<TransactionSerial, TransactionError> {
+    pub async fn enrol_all(&self, enrol: EnrolRequest) -> Result<Serial, TransactionError> {
         match self.call(Request::Enrol(enrol)).await? {
             Reply::Enrolled(serial) => Ok(serial),
             _ => Err(unavailable(Outage::UnexpectedOutcome)),

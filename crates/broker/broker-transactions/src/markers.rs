@@ -23,7 +23,7 @@ use tasks::join_all;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transactions::{Decision, Input, Participant, ParticipantTarget};
-use wire::transaction::{Outcome, Transaction, TransactionSerial};
+use wire::transaction::{Outcome, Serial, Transaction};
 
 use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
@@ -36,7 +36,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone)]
 pub struct Markers {
     pub(crate) coordinator: PartitionEpoch,
-    pub(crate) serial: TransactionSerial,
+    pub(crate) serial: Serial,
     pub(crate) outcome: Outcome,
     pub(crate) logs: Vec<MarkedLog>,
 }

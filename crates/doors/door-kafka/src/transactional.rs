@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use model::{ErrorCode, ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
 use transactions::{Error, Producer, TransactionalId};
-use wire::transaction::TransactionSerial;
+use wire::transaction::Serial;
 
 use crate::cut_off::unless_cut_off;
 use crate::session::Context;
@@ -22,10 +22,10 @@ const REMEMBERED_MAX: usize = 64;
 /// next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its connection knows of. A live client
 /// whose EndTxn is refused sends it again.
 #[derive(Debug, Default)]
-pub(crate) struct KnownSerials(Mutex<VecDeque<(ProducerId, TransactionSerial)>>);
+pub(crate) struct KnownSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
 
 impl KnownSerials {
-    pub(crate) fn get(&self, producer: ProducerId) -> Option<TransactionSerial> {
+    pub(crate) fn get(&self, producer: ProducerId) -> Option<Serial> {
         self.0
             .lock()
             .iter()
@@ -33,7 +33,7 @@ impl KnownSerials {
             .map(|(_, serial)| *serial)
     }
 
-    pub(crate) fn set(&self, producer: ProducerId, serial: TransactionSerial) {
+    pub(crate) fn set(&self, producer: ProducerId, serial: Serial) {
         let mut known = self.0.lock();
         known.retain(|(id, _)| *id != producer);
         known.truncate(REMEMBERED_MAX - 1);

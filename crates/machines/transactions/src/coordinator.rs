@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
 use quota::{Budget, Quota, QuotaHolding, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use self::requests::RequestOutcome;
 use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
@@ -55,7 +55,7 @@ pub struct Coordinator {
     unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
     requests: SortedMap<TransactionalId, SingleRequest>,
     /// The producers that single-request transactions can borrow, each with the serial of its last transaction.
-    spare: Vec<(Producer, TransactionSerial)>,
+    spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
     timers: SortedSet<(Instant, TransactionalId)>,
     /// Requests that wait for the markers of their id's previous transaction, oldest first.

@@ -1,7 +1,7 @@
 //! The reasons for refusing a request.
 
 use thiserror::Error;
-use wire::transaction::TransactionSerial;
+use wire::transaction::Serial;
 
 use crate::limits::{PARTICIPANTS_MAX, TIMEOUT_MAX};
 
@@ -17,7 +17,7 @@ pub enum Error {
     InvalidState,
     /// Contains the serial of the id's latest transaction.
     #[error("the previous transaction has not reached all its partitions yet; try again")]
-    Concurrent(TransactionSerial),
+    Concurrent(Serial),
     #[error("a transaction's timeout is 1 ms to {} s (the limit is fixed), and within the user's quota", TIMEOUT_MAX.as_secs())]
     InvalidTimeout,
     #[error(

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Timestamp, TopicId};
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use crate::{Participant, ParticipantTarget, Producer, TransactionalId, WriteId};
 
@@ -104,7 +104,7 @@ pub struct EndRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndProtocol {
     /// The epoch stays. The request is valid only for the transaction whose serial the sender has learned.
-    SameEpoch(Option<TransactionSerial>),
+    SameEpoch(Option<Serial>),
     /// Each transaction has an epoch of its own (KIP-890).
     NextEpoch,
 }

@@ -16,7 +16,7 @@
 //! deadline, and a new coordinator sends the markers of every stored outcome again. A failover aborts nothing.
 //!
 //! **Transactions do not overlap.** The next one begins only when all participants have the previous marker. Each has a
-//! [`TransactionSerial`](wire::transaction::Serial), by which a participant recognises a delayed marker.
+//! [`Serial`](wire::transaction::Serial), by which a participant recognises a delayed marker.
 //!
 //! **Durability.** Replies and markers wait for [`Input::Persisted`]. Until then the state in memory is ahead of the
 //! log, so after a failed write the host must drop the coordinator, and replay the log with a [`CoordinatorLoader`].

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use crate::{
     CallId, Error, Participant, Producer, StateRecord, TransactionalId, TransactionalIdState,
@@ -32,9 +32,9 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Producer(Producer),
-    Enrolled(TransactionSerial),
+    Enrolled(Serial),
     Orphans(Vec<Participant>),
-    Begun(Producer, TransactionSerial),
+    Begun(Producer, Serial),
     /// The receipts of a request that was committed before; empty in the reply to its own commit.
     Committed(Vec<u8>),
 }
@@ -43,7 +43,7 @@ pub enum Reply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     pub id: TransactionalId,
-    pub serial: TransactionSerial,
+    pub serial: Serial,
     pub outcome: Outcome,
     pub participants: Vec<Participant>,
 }

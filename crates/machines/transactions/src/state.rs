@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use model::{PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use thiserror::Error;
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use crate::limits::ID_BYTES_MAX;
 
@@ -43,7 +43,7 @@ pub struct TransactionalIdState {
     pub previous: Option<Producer>,
     pub timeout: Duration,
     /// The number of the latest transaction.
-    pub serial: TransactionSerial,
+    pub serial: Serial,
     pub phase: Phase,
     /// The start of the latest transaction, for display only.
     pub started: Timestamp,

@@ -18,7 +18,7 @@ use transactions::{
     EndRequest, EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Phase, Producer,
     Reply, Request, TransactionalId, TransactionalIdState,
 };
-use wire::transaction::TransactionSerial;
+use wire::transaction::Serial;
 
 use super::Operation::{Describe, Read, Write};
 use super::Resource::{self, Group, Topic};
@@ -33,7 +33,7 @@ type TransactionCall<'a, T> = Call<'a, T, TransactionError>;
 /// The result of adding partitions to a transaction, which adds all or none.
 #[derive(Debug)]
 pub enum AddedPartitions {
-    All(TransactionSerial),
+    All(Serial),
     /// The partitions that cannot be added.
     Refused(PartitionMap<PublishError>),
 }
@@ -134,7 +134,7 @@ impl Client {
         &'a self,
         transaction: &'a TransactionContext,
         group: &'a GroupName,
-    ) -> TransactionCall<'a, TransactionSerial> {
+    ) -> TransactionCall<'a, Serial> {
         let granted = self
             .authorize(Read, Group(group.as_str()))
             .and_then(|_| self.authorize(Write, resource(&transaction.id)));

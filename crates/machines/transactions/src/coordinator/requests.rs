@@ -6,7 +6,7 @@ use core::time::Duration;
 use model::Timestamp;
 use quota::{Quota, Tenant};
 use sorted::{Order as _, SortedSet};
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use super::Coordinator;
 use crate::limits::{PARTICIPANTS_MAX, TIMEOUT_MAX};
@@ -105,7 +105,7 @@ impl Coordinator {
             producer: self.new_producer(),
             previous: None,
             timeout,
-            serial: TransactionSerial(0),
+            serial: Serial(0),
             phase: Phase::Empty,
             started: Timestamp::default(),
         };
@@ -123,7 +123,7 @@ impl Coordinator {
             (Phase::Ending(_), EnrolMode::Add) => return Ok(RequestOutcome::Later),
             (Phase::Empty | Phase::Ended(_), EnrolMode::Add) => TransactionalIdState {
                 previous: None,
-                serial: TransactionSerial(known.serial.0 + 1),
+                serial: Serial(known.serial.0 + 1),
                 phase: Phase::Open,
                 started: time,
                 ..known

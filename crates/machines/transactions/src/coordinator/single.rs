@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use model::Timestamp;
 use quota::Tenant;
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use super::Coordinator;
 use super::requests::RequestOutcome;
@@ -96,12 +96,12 @@ impl Coordinator {
         let (producer, last) = self
             .spare
             .pop()
-            .unwrap_or_else(|| (self.new_producer(), TransactionSerial(0)));
+            .unwrap_or_else(|| (self.new_producer(), Serial(0)));
         let state = TransactionalIdState {
             producer,
             previous: None,
             timeout: REQUEST_TIMEOUT,
-            serial: TransactionSerial(last.0 + 1),
+            serial: Serial(last.0 + 1),
             phase: Phase::Open,
             started: time,
         };

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use model::{Instant, PartitionIndex, ProducerEpoch, Timestamp};
 use wire::transaction::Outcome::{Abort, Commit};
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 
 use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
 use crate::*;
@@ -65,7 +65,7 @@ impl Host {
         let producer = producer_in(host.init(None));
         assert_eq!(
             host.enrol(producer, "g"),
-            Some(Ok(Reply::Enrolled(TransactionSerial(1))))
+            Some(Ok(Reply::Enrolled(Serial(1))))
         );
         (host, producer)
     }
@@ -193,25 +193,19 @@ fn a_producer_continues_after_its_transaction_has_timed_out() {
         Some(Err(Error::Fenced))
     );
     let next = producer_in(host.init(Some(producer)));
-    assert_eq!(
-        host.enrol(next, "g"),
-        Some(Ok(Reply::Enrolled(TransactionSerial(2))))
-    );
+    assert_eq!(host.enrol(next, "g"), Some(Ok(Reply::Enrolled(Serial(2)))));
 }
 
 #[test]
 fn a_delayed_end_does_not_end_the_next_transaction() {
     let (mut host, producer) = Host::with_open_transaction();
-    let first = EndProtocol::SameEpoch(Some(TransactionSerial(1)));
+    let first = EndProtocol::SameEpoch(Some(Serial(1)));
     assert_eq!(producer_in(host.end(producer, Commit, first)), producer);
     assert_eq!(host.enrol(producer, "g"), None);
-    assert_eq!(
-        host.mark(Commit),
-        Some(Ok(Reply::Enrolled(TransactionSerial(2))))
-    );
+    assert_eq!(host.mark(Commit), Some(Ok(Reply::Enrolled(Serial(2)))));
     assert_eq!(
         host.end(producer, Commit, first),
-        Some(Err(Error::Concurrent(TransactionSerial(2))))
+        Some(Err(Error::Concurrent(Serial(2))))
     );
     assert_eq!(host.decisions, []);
 }
@@ -219,11 +213,7 @@ fn a_delayed_end_does_not_end_the_next_transaction() {
 #[test]
 fn a_repeated_end_proves_that_the_coordinator_is_not_deposed() {
     let (mut host, producer) = Host::with_open_transaction();
-    host.end(
-        producer,
-        Commit,
-        EndProtocol::SameEpoch(Some(TransactionSerial(1))),
-    );
+    host.end(producer, Commit, EndProtocol::SameEpoch(Some(Serial(1))));
     host.mark(Commit);
     assert_eq!(
         producer_in(host.end(producer, Commit, EndProtocol::SameEpoch(None))),
@@ -260,10 +250,7 @@ fn a_request_waits_only_briefly_for_markers() {
     let (mut host, producer) = Host::with_open_transaction();
     let next = producer_in(host.end(producer, Abort, EndProtocol::NextEpoch));
     assert_eq!(host.enrol(next, "g"), None);
-    assert_eq!(
-        host.pass(HOLD_MAX),
-        Some(Err(Error::Concurrent(TransactionSerial(1))))
-    );
+    assert_eq!(host.pass(HOLD_MAX), Some(Err(Error::Concurrent(Serial(1)))));
 }
 
 #[test]

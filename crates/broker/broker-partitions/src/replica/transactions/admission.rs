@@ -10,7 +10,7 @@ use broker_api::error::PublishError;
 use model::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use sorted::SortedMap;
 use wire::BatchHeader;
-use wire::transaction::TransactionSerial;
+use wire::transaction::Serial;
 
 use crate::replica::{Log, Replica};
 
@@ -18,7 +18,7 @@ use crate::replica::{Log, Replica};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AdmissionPermit {
     pub epoch: ProducerEpoch,
-    pub serial: TransactionSerial,
+    pub serial: Serial,
     /// True if the transaction has its own epoch, so that its first batch has the sequence number 0.
     pub starts_epoch: bool,
 }
@@ -34,7 +34,7 @@ pub struct AdmissionTicket {
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
     /// The highest serial of the markers that have arrived since each ticket was taken.
-    tickets: SortedMap<(ProducerId, u64), Option<TransactionSerial>>,
+    tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
     last_ticket: u64,
     permits: SortedMap<ProducerId, AdmissionPermit>,
     /// The leader epoch in which `permits` are valid.
@@ -145,7 +145,7 @@ impl Admissions {
     pub(super) fn revoke(
         &mut self,
         producer: ProducerId,
-        serial: TransactionSerial,
+        serial: Serial,
         epoch: LeaderEpoch,
     ) -> bool {
         for (_, ended) in self.tickets.range_mut((producer, 0)..=(producer, u64::MAX)) {

@@ -12,7 +12,7 @@ use broker_api::error::{Outage, PublishError};
 use model::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use seglog::Store;
 use tokio::sync::oneshot;
-use wire::transaction::{Marker, Outcome, TransactionSerial};
+use wire::transaction::{Marker, Outcome, Serial};
 
 use super::{OpenTransaction, State};
 use crate::replica::outcome::OriginalBatch;
@@ -38,7 +38,7 @@ impl Replica {
         self: &Arc<Self>,
         store: &dyn Store,
         epoch: LeaderEpoch,
-        (producer, serial): (ProducerId, TransactionSerial),
+        (producer, serial): (ProducerId, Serial),
         outcome: Outcome,
     ) -> MarkerAppend {
         let mut log = self.lock_log();
@@ -123,7 +123,7 @@ impl State {
     fn find(
         &mut self,
         producer: ProducerId,
-        serial: TransactionSerial,
+        serial: Serial,
         epoch: LeaderEpoch,
     ) -> TransactionPosition {
         let open = self.table.open.get(&producer);

@@ -8,7 +8,7 @@ use broker::{
 use model::{PartitionIndex, Sequence};
 use tokio::sync::Notify;
 use transactions::{EndProtocol, EndRequest, Error, Producer, TransactionalId};
-use wire::transaction::{Outcome, TransactionSerial};
+use wire::transaction::{Outcome, Serial};
 use wire::{Batch, BatchBuilder};
 
 use super::Workload;
@@ -112,7 +112,7 @@ impl Workload {
         &self,
         transaction: &TransactionContext,
         partition: PartitionIndex,
-    ) -> Option<TransactionSerial> {
+    ) -> Option<Serial> {
         for _ in 0..ATTEMPTS {
             let mut partitions = PartitionSet::default();
             partitions.insert(&self.input.name, partition, ());
