@@ -46,8 +46,8 @@ pub enum Request {
         boot: u64,
         number: u64,
     },
-    /// Makes a hub send `HandOver` to all nodes except the caller, an edge node that has no link to the others. Refused unless
-    /// all have confirmed.
+    /// Makes a hub send `HandOver` to all nodes except the caller, which has no link to some of them. Refused unless all
+    /// have confirmed.
     Gather { client: ClientId },
 }
 

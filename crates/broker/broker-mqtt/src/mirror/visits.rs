@@ -98,13 +98,18 @@ impl Mqtt {
     async fn request_gathering(&self, client: &ClientId) -> bool {
         let catalog = self.node.catalog();
         let own = self.node.id();
-        let has_link = |other: NodeId| !(catalog.is_edge(own) && catalog.is_edge(other));
-        if self.other_mqtt_nodes(own).into_iter().all(has_link) {
+        let reaches = |other: NodeId| {
+            let are_edges = catalog.is_edge(own) && catalog.is_edge(other);
+            !are_edges && self.node.is_up(other)
+        };
+        if self.other_mqtt_nodes(own).into_iter().all(reaches) {
             return self.gather(client, own).await.is_ok();
         }
 
+        // Another hub may reach them all: edge nodes have no links to each other, and need a while to find a hub that has restarted.
         let hub = catalog
             .hubs()
+            .filter(|it| it.id != own && self.node.is_up(it.id))
             .find(|it| it.supports(VERSION_OF_SESSION_GATHERING));
         let Some(hub) = hub else {
             return false;
