@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::Program;
 use model::limits::voters_among;
 use serde_json::{Value, json};
 
@@ -193,28 +194,14 @@ pub(crate) fn commands(
     let all: Vec<String> = peers.iter().map(ToString::to_string).collect();
     let mut commands = Vec::new();
     for (id, (http, peer)) in addresses.iter().zip(peers).enumerate() {
-        let mut command = serve(program, &dir.join(id.to_string()));
-        command.args([format!("--id={id}"), format!("--http={http}")]);
-        command.arg(format!("--peer-address={peer}"));
+        let mut command = Program::at(program).serve(&dir.join(id.to_string()), *http, *peer);
+        command.args(["--log-level=warn", &format!("--id={id}")]);
         if peers.len() > 1 {
             command.arg(format!("--peers={}", all.join(",")));
         }
         commands.push(command);
     }
     commands
-}
-
-/// Builds a `hark serve` command without the user's `HARK_*` environment variables.
-fn serve(program: &Path, data: &Path) -> Command {
-    let mut command = Command::new(program);
-    command.args(["serve", "--log-level", "warn", "--data"]);
-    command.arg(data);
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("HARK_") {
-            command.env_remove(name);
-        }
-    }
-    command
 }
 
 fn list<'a>(value: &'a Value, pointer: &str) -> Result<&'a Vec<Value>> {

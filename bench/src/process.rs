@@ -1,7 +1,7 @@
 //! Server processes, free ports and the limit on open files.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -68,16 +68,7 @@ impl Drop for Process {
 /// Returns the nodes' loopback addresses for clients and for each other. The ports are free for both TCP and UDP.
 pub(crate) fn free_addresses(nodes: u16) -> Result<(Vec<SocketAddr>, Vec<SocketAddr>)> {
     let count = usize::from(nodes);
-    let mut taken = Vec::new();
-    while taken.len() < 2 * count {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a port")?;
-        let address = listener.local_addr().context("find a port")?;
-        // Keep the sockets open until the end, so that no port is returned twice.
-        if let Ok(socket) = UdpSocket::bind(address) {
-            taken.push((address, listener, socket));
-        }
-    }
-    let mut addresses = Vec::from_iter(taken.into_iter().map(|(address, ..)| address));
+    let mut addresses = harness::free_addresses(2 * count)?;
     let peers = addresses.split_off(count);
     Ok((addresses, peers))
 }

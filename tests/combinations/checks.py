@@ -2,14 +2,17 @@
 
 from collections import Counter
 
-from cluster import Cluster, Node
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from devices import retained_values
-from doors import TOPIC, call, record_of
-from model import KEYS, Message, Model, Record
-from readers import Poll, Reader
-from waiting import NotYet, expect, expect_none
+
+from tests.harktest.cluster import Cluster
+from tests.harktest.node import Node
+from tests.harktest.waiting import NotYet, expect, expect_none
+
+from .devices import retained_values
+from .doors import TOPIC, call, record_of
+from .model import KEYS, Message, Model, Record
+from .readers import Poll, Reader
 
 KAFKA_TIMEOUT = 5
 

@@ -3,8 +3,8 @@
 import itertools
 from collections.abc import Collection
 
-from model import Message, Model
-from readers import Reader
+from .model import Message, Model
+from .readers import Reader
 
 
 def note_finished(model: Model, readers: Collection[Reader]) -> None:

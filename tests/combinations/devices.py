@@ -5,14 +5,16 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-import packets
-from cluster import Cluster, Node
-from device import Closed, Device
-from model import Message, Model, Record
-from packets import V5, V311, Kind, Packet, Will
-from readers import Reader
-from transports import Stream
-from waiting import Failure, NotYet, eventually, expect
+from tests.harktest.cluster import Cluster
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Closed, Device
+from tests.harktest.mqtt.packets import V5, V311, Kind, Packet, Will
+from tests.harktest.mqtt.transports import Stream
+from tests.harktest.node import Node
+from tests.harktest.waiting import Failure, NotYet, eventually, expect
+
+from .model import Message, Model, Record
+from .readers import Reader
 
 # The reasons in CONNACK after which a client tries again, in MQTT 3 and 5.
 UNAVAILABLE = 0x03, 0x88, 0x89

@@ -5,15 +5,17 @@ import time
 import uuid
 from functools import partial
 
-import checks
-import processes
-import waiting
-from cluster import Node, request
-from doors import call
-from fixture import Fixture
-from small_disks import SmallDisks
-from waiting import Failure, NotYet, eventually, expect
-from writers import send
+from tests.harktest import processes
+from tests.harktest.faults.small_disks import SmallDisks
+from tests.harktest.http import request
+from tests.harktest.node import Node
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import Failure, NotYet, eventually, expect
+
+from . import checks
+from .doors import call
+from .fixture import Fixture
+from .writers import send
 
 # A gossip topic that takes a new disk longer to copy than all the others.
 BALLAST = "ballast"
@@ -95,7 +97,7 @@ def _fill(disks: SmallDisks, node: Node) -> None:
 
 def _until_in_sync(node: Node) -> None:
     """Asks without a pause that would give the node time to catch up."""
-    deadline = time.monotonic() + waiting.DEADLINE
+    deadline = time.monotonic() + OPTIONS.deadline
     while True:
         try:
             node.get("/readyz?in_sync=true")

@@ -6,11 +6,15 @@ from functools import cache
 from typing import Any
 
 import grpc
-from cluster import Cluster, Node, request
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from model import Record
-from waiting import NotYet, eventually
+
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.node import Node
+from tests.harktest.waiting import NotYet, eventually
+
+from .model import Record
 
 TOPIC = "t"
 

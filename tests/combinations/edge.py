@@ -7,13 +7,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import checks
-import processes
-from cluster import Cluster, Node
-from devices import Newcomer
-from doors import TOPIC, call
-from model import Model
-from waiting import NotYet, eventually, expect, expect_none
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.node import Node
+from tests.harktest.waiting import NotYet, eventually, expect, expect_none
+
+from . import checks
+from .devices import Newcomer
+from .doors import TOPIC, call
+from .model import Model
 
 # In seconds. No request shows whether an edge node has copied the topic's past. If it lacks messages for this long while it is
 # away, it returns to the hubs and tries again.

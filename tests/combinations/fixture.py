@@ -6,22 +6,24 @@ from abc import ABC, abstractmethod
 from functools import partial
 from pathlib import Path
 
-import checks
-import consumption
-import processes
-from cluster import Cluster, Node
 from confluent_kafka.admin import AdminClient
-from devices import SUBSCRIBERS
-from doors import TOPIC, kafka_settings
-from edge import Edge
-from kafka_readers import KAFKA_READERS
-from model import Message, Model
-from readers import KINDS, Reader
-from small_disks import SmallDisks
-from table import Table
-from transactions import TransactionalProducer
-from waiting import eventually, expect
-from writers import Writers
+
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.faults.small_disks import SmallDisks
+from tests.harktest.node import Node
+from tests.harktest.waiting import eventually, expect
+
+from . import checks, consumption
+from .devices import SUBSCRIBERS
+from .doors import TOPIC, kafka_settings
+from .edge import Edge
+from .kafka_readers import KAFKA_READERS
+from .model import Message, Model
+from .readers import KINDS, Reader
+from .table import Table
+from .transactions import TransactionalProducer
+from .writers import Writers
 
 OPTIONS = ["--retention-interval=1s", "--failure-timeout=3s"]
 READERS = KINDS | KAFKA_READERS | SUBSCRIBERS

@@ -3,13 +3,16 @@
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, Node
 from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, ShareConsumer
 from confluent_kafka.admin import AdminClient, ResourceType
-from doors import TOPIC, call, kafka_configure, kafka_settings
-from model import Record
-from readers import WAIT_MS, Reader
-from waiting import Failure, NotYet, expect
+
+from tests.harktest.cluster import Cluster
+from tests.harktest.node import Node
+from tests.harktest.waiting import Failure, NotYet, expect
+
+from .doors import TOPIC, call, kafka_configure, kafka_settings
+from .model import Record
+from .readers import WAIT_MS, Reader
 
 
 class KafkaGroup(Reader):

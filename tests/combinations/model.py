@@ -7,7 +7,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from waiting import Failure, expect_none
+from tests.harktest.waiting import Failure, expect_none
 
 KEYS = 8
 

@@ -5,14 +5,15 @@ import uuid
 from contextlib import suppress
 from functools import partial
 
-import checks
-import processes
-from cluster import Node
-from device import Closed
-from devices import Session
-from fixture import Fixture
-from packets import V311, Will
-from waiting import Failure, eventually
+from tests.harktest import processes
+from tests.harktest.mqtt.device import Closed
+from tests.harktest.mqtt.packets import V311, Will
+from tests.harktest.node import Node
+from tests.harktest.waiting import Failure, eventually
+
+from . import checks
+from .devices import Session
+from .fixture import Fixture
 
 
 class Presence(Fixture):

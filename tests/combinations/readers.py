@@ -9,11 +9,14 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-import processes
-from cluster import Cluster, Node
-from doors import TOPIC, call, pb, record_of, stub
-from model import Model, Record
-from waiting import Failure, NotYet, eventually
+
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.node import Node
+from tests.harktest.waiting import Failure, NotYet, eventually
+
+from .doors import TOPIC, call, pb, record_of, stub
+from .model import Model, Record
 
 WAIT_MS = 100
 

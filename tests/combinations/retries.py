@@ -10,14 +10,16 @@ from functools import partial
 from http.client import HTTPConnection, HTTPException
 from typing import Any, NamedTuple
 
-import checks
-import waiting
-from cluster import Node
-from doors import TOPIC, call
-from fixture import Fixture
-from model import Message, Record
-from waiting import Failure, NotYet, eventually
-from writers import send
+from tests.harktest import waiting
+from tests.harktest.node import Node
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import Failure, NotYet, eventually
+
+from . import checks
+from .doors import TOPIC, call
+from .fixture import Fixture
+from .model import Message, Record
+from .writers import send
 
 # A paused node may learn of a retry before it handles the original, so one message does not suffice to get two copies.
 RETRIED_AT_ONCE = 6
@@ -36,7 +38,7 @@ class Publish(NamedTuple):
     media_type: str
 
     def begin(self, node: Node) -> HTTPConnection:
-        connection = HTTPConnection(node.address, timeout=waiting.DEADLINE)
+        connection = HTTPConnection(node.address, timeout=OPTIONS.deadline)
         connection.request("POST", self.target, self.body, {"content-type": self.media_type, "hark-no-redirect": "true"})
         return connection
 

@@ -4,23 +4,24 @@ import time
 import uuid
 from functools import partial
 
-import checks
-import consumption
-import processes
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, ResourceType
-from disks import Disks
-from doors import TOPIC, call, kafka_configure, kafka_request, kafka_settings
-from fixture import OPTIONS
-from history import Step
-from model import Message, Record
-from presence import Presence
-from retries import Retries
-from table import Table
-from timestamps import Timestamps
-from transactions import TransactionalProducer, transact
-from waiting import Failure, eventually, expect
-from writers import send
+
+from tests.harktest import processes
+from tests.harktest.waiting import Failure, eventually, expect
+
+from . import checks, consumption
+from .disks import Disks
+from .doors import TOPIC, call, kafka_configure, kafka_request, kafka_settings
+from .fixture import OPTIONS
+from .history import Step
+from .model import Message, Record
+from .presence import Presence
+from .retries import Retries
+from .table import Table
+from .timestamps import Timestamps
+from .transactions import TransactionalProducer, transact
+from .writers import send
 
 ADMIN = f"/admin/topics/{TOPIC}"
 

@@ -1,9 +1,10 @@
 """A reader that begins with a snapshot, and keeps the last message that it has got of each key."""
 
-from cluster import Node
-from doors import TOPIC, call
-from model import Model
-from waiting import expect
+from tests.harktest.node import Node
+from tests.harktest.waiting import expect
+
+from .doors import TOPIC, call
+from .model import Model
 
 
 class Table:

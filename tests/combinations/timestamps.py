@@ -2,11 +2,12 @@
 
 import time
 
-import checks
-from fixture import Fixture
-from model import DatedRecord
-from waiting import NotYet, eventually
-from writers import send
+from tests.harktest.waiting import NotYet, eventually
+
+from . import checks
+from .fixture import Fixture
+from .model import DatedRecord
+from .writers import send
 
 # Far enough back that no node takes a timestamp for a clock reading.
 FIRST_MILLISECOND = (int(time.time()) - 3600) * 1000

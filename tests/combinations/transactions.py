@@ -5,12 +5,15 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
-import waiting
-from cluster import Cluster, Node
 from confluent_kafka import KafkaError, KafkaException, Producer
-from doors import TOPIC, call, kafka_settings, pb, stub
-from model import Message, Record
-from waiting import Failure, NotYet, eventually, until
+
+from tests.harktest.cluster import Cluster
+from tests.harktest.node import Node
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import Failure, NotYet, eventually, until
+
+from .doors import TOPIC, call, kafka_settings, pb, stub
+from .model import Message, Record
 
 
 class TransactionalProducer:
@@ -35,7 +38,7 @@ class TransactionalProducer:
             # After a refusal, the producer accepts no further messages.
             if error.args[0].code() != KafkaError._STATE:
                 raise
-        deadline = time.monotonic() + waiting.DEADLINE
+        deadline = time.monotonic() + OPTIONS.deadline
         # After an error, the remaining messages stay queued until they are purged.
         while (unsent := self._producer.flush(0.1)) and time.monotonic() < deadline and not any(error for error, _ in reports):
             pass
@@ -79,7 +82,7 @@ def _over_grpc(node: Node, name: str, messages: list[Message]) -> tuple[list[tup
     fields = [pb.PublishRequest(topic=TOPIC, key=it.key.encode(), message=it.value.encode()) for it in messages]
     request = pb.TransactRequest(id=name, messages=fields)
     try:
-        response = stub(node.address).Transact(request, timeout=waiting.DEADLINE, wait_for_ready=True)
+        response = stub(node.address).Transact(request, timeout=OPTIONS.deadline, wait_for_ready=True)
     except grpc.RpcError as error:
         raise NotYet(f"a gRPC transaction: {error}") from None
     return [(it.partition, it.offset) for it in response.receipts], response.duplicate
@@ -88,7 +91,7 @@ def _over_grpc(node: Node, name: str, messages: list[Message]) -> tuple[list[tup
 def _retry(request: Callable[[float], None]) -> None:
     def attempt() -> None:
         try:
-            request(waiting.DEADLINE)
+            request(OPTIONS.deadline)
         except KafkaException as error:
             raise (NotYet if error.args[0].retriable() else Failure)(f"a Kafka transaction: {error}") from None
 

@@ -6,14 +6,18 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-import processes
-import waiting
-from cluster import Cluster, Node, request
 from confluent_kafka import Producer
-from devices import ExactPublisher, Publisher
-from doors import TOPIC, call, kafka_settings, pb, stub
-from model import Message, Record
-from waiting import Failure, NotYet, eventually, expect
+
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.node import Node
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import Failure, NotYet, eventually, expect
+
+from .devices import ExactPublisher, Publisher
+from .doors import TOPIC, call, kafka_settings, pb, stub
+from .model import Message, Record
 
 
 class Writers:
@@ -92,7 +96,7 @@ class Writers:
         reports: list[tuple[Any, Any]] = []
         for message in messages:
             self._producer.produce(TOPIC, message.value, message.key, on_delivery=lambda *report: reports.append(report))
-        if self._producer.flush(waiting.DEADLINE) or any(error for error, _ in reports):
+        if self._producer.flush(OPTIONS.deadline) or any(error for error, _ in reports):
             raise Failure(f"a Kafka producer failed: {[error for error, _ in reports]}")
         known = [it for _, it in reports if it.offset() is not None and it.offset() >= 0]
         return [Record(it.partition(), it.offset(), it.value().decode()) for it in known]
@@ -105,7 +109,7 @@ def send(door: str, node: Node, message: Message, **options: object) -> tuple[Re
         return Record(fields.get("partition", -1), fields.get("offset", -1), message.value), fields.get("duplicate", False)
     publish = pb.PublishRequest(topic=TOPIC, key=message.key.encode(), message=message.value.encode(), **options)
     try:
-        receipt = stub(node.address).Publish(publish, timeout=waiting.DEADLINE, wait_for_ready=True)
+        receipt = stub(node.address).Publish(publish, timeout=OPTIONS.deadline, wait_for_ready=True)
     except grpc.RpcError as error:
         raise NotYet(f"gRPC publish: {error}") from None
     return Record(receipt.partition, receipt.offset, message.value), receipt.duplicate

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable
 from typing import Any, Self
 
-from waiting import Failure
+from tests.harktest.waiting import Failure
 
 TIMEOUT_S = 60
 

@@ -6,14 +6,16 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any
 
-import packets
-from connection import Connection, Refused
-from device import Device
-from flood import FACTOR, Case, Check, expect_between, flood, long_name
-from node import MIB, Node
-from packets import V5, Kind
-from transports import Stream
-from waiting import expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.mqtt.transports import Stream
+from tests.harktest.waiting import expect
+
+from .connection import Connection, Refused
+from .flood import FACTOR, Check, expect_between, flood, long_name
+from .node import MIB, LimitedNode
+from .suite import add, scenario
 
 # For stored sessions and retained names, and as much again for the subscriptions of connected clients.
 BUDGET_BYTES = 64 * MIB
@@ -22,7 +24,8 @@ QUOTA_EXCEEDED = "MQTT reason 0x97$"
 PERSISTENT = {"clean": False, "session_expiry": 3600}
 
 
-def sessions(node: Node) -> Check:
+@scenario()
+def sessions(node: LimitedNode) -> Check:
     id_bytes = 16 << 10
 
     def client_id(number: int) -> str:
@@ -44,7 +47,8 @@ def sessions(node: Node) -> Check:
     return check
 
 
-def stored_subscriptions(node: Node) -> Check:
+@scenario()
+def stored_subscriptions(node: LimitedNode) -> Check:
     """Each session subscribes, and goes offline. A subscription counts about 512 bytes."""
     each = 500
 
@@ -65,7 +69,7 @@ def stored_subscriptions(node: Node) -> Check:
     return check
 
 
-def connected_subscriptions(levels: int, node: Node) -> Check:
+def connected_subscriptions(levels: int, node: LimitedNode) -> Check:
     """No two filters share a level. A subscription counts about 512 bytes, and 256 for each level."""
     clients = 1000
     each = FACTOR * BUDGET_BYTES // (512 + 256 * levels) // clients
@@ -86,7 +90,8 @@ def connected_subscriptions(levels: int, node: Node) -> Check:
     return partial(_round_trip, node)
 
 
-def retained_names(node: Node) -> Check:
+@scenario()
+def retained_names(node: LimitedNode) -> Check:
     name_bytes, each = 1024, 200
 
     def name(batch: int, number: int) -> str:
@@ -108,7 +113,8 @@ def retained_names(node: Node) -> Check:
     return check
 
 
-def stalled_subscribers(node: Node) -> Check:
+@scenario()
+def stalled_subscribers(node: LimitedNode) -> Check:
     """Subscribers never read. Each has messages of its own, and messages for all."""
     clients, payload = 2000, b"x" * (64 << 10)
     each = FACTOR * BUDGET_BYTES // (clients * len(payload))
@@ -134,7 +140,8 @@ def stalled_subscribers(node: Node) -> Check:
     return check
 
 
-def connections(node: Node) -> Check:
+@scenario()
+def connections(node: LimitedNode) -> Check:
     """Each accepted client stays connected."""
     with ExitStack() as stack:
 
@@ -147,7 +154,7 @@ def connections(node: Node) -> Check:
 
 
 @contextmanager
-def connect(node: Node, client_id: str, **options: Any) -> Iterator[Device]:
+def connect(node: LimitedNode, client_id: str, **options: Any) -> Iterator[Device]:
     """Raises Refused for a reason in CONNACK."""
     with closing(Stream(node.address)) as stream:
         device = Device(stream, V5, client_id)
@@ -162,22 +169,15 @@ def check_reasons(*reasons: int) -> None:
         raise Refused(f"MQTT reason {reason:#x}")
 
 
-def _expect_session(node: Node, client_id: str) -> None:
+def _expect_session(node: LimitedNode, client_id: str) -> None:
     with connect(node, client_id, **PERSISTENT) as device:
         expect(device.connack.session_present, True, "the session is present")
 
 
-def _round_trip(node: Node) -> None:
+def _round_trip(node: LimitedNode) -> None:
     with connect(node, "light") as device:
         device.drain()
 
 
-CASES: dict[str, Case] = {
-    "mqtt-sessions": sessions,
-    "mqtt-saved-filters": stored_subscriptions,
-    "mqtt-filters": partial(connected_subscriptions, 2),
-    "mqtt-deep-filters": partial(connected_subscriptions, 128),
-    "mqtt-retained": retained_names,
-    "mqtt-stalled": stalled_subscribers,
-    "mqtt-connections": connections,
-}
+add(connected_subscriptions, "filters", 2)
+add(connected_subscriptions, "deep-filters", 128)

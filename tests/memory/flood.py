@@ -6,13 +6,14 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from connection import Connection, Refused, http_request
-from node import QUICK_S, Node
-from waiting import Failure, NotYet
+from tests.harktest.waiting import Failure, NotYet
 
-# A case floods the node, and returns the check that the restarted node has what it accepted.
+from .connection import Connection, Refused, http_request
+from .node import QUICK_S, LimitedNode
+
+# A scenario floods the node, and returns the check that the restarted node has what it accepted.
 Check = Callable[[], None]
-Case = Callable[[Node], Check]
+Flood = Callable[[LimitedNode], Check]
 
 # A flood offers this many times the bound.
 FACTOR = 10
@@ -21,7 +22,7 @@ POLICY_VIOLATION = "Kafka error 44$"
 
 
 def flood(
-    node: Node, count: int, step: Callable[[Connection, int], object], *, refusal: str | None = None, connections: int = 32
+    node: LimitedNode, count: int, step: Callable[[Connection, int], object], *, refusal: str | None = None, connections: int = 32
 ) -> list[int]:
     """Calls `step` with each number below `count`, and returns the numbers that the node accepted.
 
@@ -71,19 +72,19 @@ def long_name(prefix: str, number: int) -> str:
     return f"{prefix}-{number:07}-".ljust(249, "x")
 
 
-def create_topics(node: Node, count: int, **settings: object) -> list[str]:
+def create_topics(node: LimitedNode, count: int, **settings: object) -> list[str]:
     names = [f"t{it}" for it in range(count)]
     flood(node, count, lambda connection, it: connection.post("/admin/topics", name=names[it], **settings), connections=8)
     return names
 
 
-def publish_keys(node: Node, topic: str, count: int) -> None:
+def publish_keys(node: LimitedNode, topic: str, count: int) -> None:
     """Publishes messages with distinct keys."""
     lines = b"".join(b'{"key":"%d","message":"x"}\n' % it for it in range(count))
     node.http(http_request("POST", f"/topics/{topic}/records", lines, NDJSON))
 
 
-def group_count(node: Node) -> int:
+def group_count(node: LimitedNode) -> int:
     return int(node.get("/admin/groups?max=1")["total"])
 
 

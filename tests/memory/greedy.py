@@ -11,15 +11,16 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import TypeVar
 
-import packets
-from connection import Connection, Refused, check_code, http_request, join, kafka_request, sized, varint
-from device import Closed, Device
-from devices import PERSISTENT, QUOTA_EXCEEDED, check_reasons
-from flood import POLICY_VIOLATION
-from grpc_channel import Channel, message
-from packets import V5, Kind
-from users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
-from waiting import Failure, until
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Closed, Device
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.waiting import Failure, until
+
+from .connection import Connection, Refused, check_code, http_request, join, kafka_request, sized, varint
+from .devices import PERSISTENT, QUOTA_EXCEEDED, check_reasons
+from .flood import POLICY_VIOLATION
+from .grpc_channel import Channel, message
+from .users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
 
 T = TypeVar("T")
 

@@ -3,11 +3,12 @@
 import time
 from typing import Any
 
-from connection import Connection, commit, delete_group, join, offsets
-from flood import (
+from tests.harktest.waiting import expect, until
+
+from .connection import Connection, commit, delete_group, join, offsets
+from .flood import (
     FACTOR,
     POLICY_VIOLATION,
-    Case,
     Check,
     create_topics,
     expect_between,
@@ -17,14 +18,15 @@ from flood import (
     long_name,
     publish_keys,
 )
-from node import MIB, Node
-from waiting import expect, until
+from .node import MIB, LimitedNode
+from .suite import scenario
 
 GROUP_BUDGET_BYTES = 64 * MIB
 GROUP_MEMORY = 'hark_memory_bytes{for="groups"}'
 
 
-def consumer_activity(node: Node) -> Check:
+@scenario()
+def consumer_activity(node: LimitedNode) -> Check:
     """Consumers with new names poll once and leave."""
     publish_keys(node, "t", 1)
     node.post("/poll", topic="t", group="witness", consumer="c", auto_commit=True, session_timeout_ms=1_800_000)
@@ -43,7 +45,8 @@ def consumer_activity(node: Node) -> Check:
     return lambda: expect(node.get("/admin/groups/witness")["commits"][0]["offset"], 1, "the commit")
 
 
-def ended_sessions(node: Node) -> Check:
+@scenario()
+def ended_sessions(node: LimitedNode) -> Check:
     """Consumers receive messages from several partitions, and time out without a commit."""
     node.post("/admin/topics", name="t", partitions=8)
     publish_keys(node, "t", 16)
@@ -73,7 +76,8 @@ def ended_sessions(node: Node) -> Check:
     return lambda: expect(node.get("/admin/groups/control")["lag"], 0, "the lag after the late commit")
 
 
-def shared_progress(node: Node) -> Check:
+@scenario()
+def shared_progress(node: LimitedNode) -> Check:
     """Groups commit in gossip topics and are deleted, which frees the budget for groups but not their shared progress."""
     topics = create_topics(node, 200, mode="gossip")
     flood(node, len(topics), lambda connection, it: connection.post("/publish", topic=topics[it], message="x"))
@@ -90,7 +94,8 @@ def shared_progress(node: Node) -> Check:
     return lambda: _expect_commits(node, list(range(0, count, 100)), len(topics))
 
 
-def finished_ranges(node: Node) -> Check:
+@scenario()
+def finished_ranges(node: LimitedNode) -> Check:
     """Workers of gossip queues acknowledge every second message, so that each is a range of its own."""
     queues, ranges = 20, FACTOR * 256
     node.post("/admin/topics", name="t", mode="gossip")
@@ -115,7 +120,8 @@ def finished_ranges(node: Node) -> Check:
     return check
 
 
-def commits(node: Node) -> Check:
+@scenario()
+def commits(node: LimitedNode) -> Check:
     """Each new group commits in 200 partitions."""
     positions = offsets(create_topics(node, 1, partitions=200), 200, 0)
     count = FACTOR * GROUP_BUDGET_BYTES // (1280 + 249 + 200 * 128)
@@ -126,7 +132,8 @@ def commits(node: Node) -> Check:
     return lambda: _expect_commits(node, accepted, 200)
 
 
-def members(node: Node) -> Check:
+@scenario()
+def members(node: LimitedNode) -> Check:
     """Each new group has a member with a subscription of 200 KB."""
     create_topics(node, 1)
     data = bytes(200_000)
@@ -141,7 +148,8 @@ def members(node: Node) -> Check:
     return check
 
 
-def queues(node: Node) -> Check:
+@scenario()
+def queues(node: LimitedNode) -> Check:
     publish_keys(node, "t", 10)
 
     def create(connection: Connection, number: int) -> None:
@@ -152,7 +160,8 @@ def queues(node: Node) -> Check:
     return lambda: expect(group_count(node), len(accepted), "queues")
 
 
-def open_messages(node: Node) -> Check:
+@scenario()
+def open_messages(node: LimitedNode) -> Check:
     """Workers take messages, and never answer."""
     count, budget = 40, 48 * MIB
     messages = FACTOR * budget // (256 * count)
@@ -170,7 +179,7 @@ def open_messages(node: Node) -> Check:
     return lambda: expect([it["lag"] for it in node.get("/admin/groups")["groups"]], lags, "the lags")
 
 
-def _expect_full_budget(node: Node) -> None:
+def _expect_full_budget(node: LimitedNode) -> None:
     expect_between(node.metric(GROUP_MEMORY), GROUP_BUDGET_BYTES // 2, GROUP_BUDGET_BYTES, "the memory of groups")
 
     # Kafka's response has only a code. Small groups may still fit into the rest of the budget.
@@ -181,7 +190,7 @@ def _expect_full_budget(node: Node) -> None:
     expect_refusal(subscribe, "limit_reached.*memory")
 
 
-def _expect_commits(node: Node, numbers: list[int], commits_each: int) -> None:
+def _expect_commits(node: LimitedNode, numbers: list[int], commits_each: int) -> None:
     # A request that meets the limit stores some of its commits, and reports the others as refused.
     expect_between(node.get("/admin/groups?contains=group-&max=1")["total"], len(numbers), len(numbers) + 32, "groups")
 
@@ -190,15 +199,3 @@ def _expect_commits(node: Node, numbers: list[int], commits_each: int) -> None:
         expect(len(group["commits"]), commits_each, "commits of a group")
 
     flood(node, len(numbers), check, connections=4)
-
-
-CASES: dict[str, Case] = {
-    "consumer-activity": consumer_activity,
-    "ended-sessions": ended_sessions,
-    "shared-progress": shared_progress,
-    "finished-ranges": finished_ranges,
-    "commits": commits,
-    "members": members,
-    "queues": queues,
-    "open-messages": open_messages,
-}

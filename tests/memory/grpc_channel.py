@@ -4,8 +4,9 @@ import struct
 from collections.abc import Iterator
 from itertools import islice
 
-from connection import Connection, Refused, sized, varint
-from waiting import Failure, brief
+from tests.harktest.waiting import Failure, brief
+
+from .connection import Connection, Refused, sized, varint
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
 END_STREAM = ACK = 1

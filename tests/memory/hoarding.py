@@ -3,12 +3,14 @@
 from collections.abc import Callable
 from functools import partial
 
-from connection import Refused, http_request, new_producer, produce
-from flood import NDJSON, Case, Check
-from node import Node
-from tenants import add_users
-from users import User
-from waiting import Failure, expect
+from tests.harktest.waiting import Failure, expect
+
+from .connection import Refused, http_request, new_producer, produce
+from .flood import NDJSON, Check
+from .node import LimitedNode
+from .suite import add, scenario
+from .tenants import add_users
+from .users import User
 
 # A step makes a user add this many objects to a topic.
 Step = Callable[[User, str, int], None]
@@ -18,7 +20,7 @@ PARTITIONS = 100
 REQUESTS_MAX = 20_000
 
 
-def hoarding(step: Step, sizes: list[int], refusal: str, node: Node) -> Check:
+def hoarding(step: Step, sizes: list[int], refusal: str, node: LimitedNode) -> Check:
     """Large requests fill the budget, and smaller ones take the rest."""
     first, other = add_users(node)
     topics = [_new_topic(first) for _ in range(TOPICS)]
@@ -30,7 +32,8 @@ def hoarding(step: Step, sizes: list[int], refusal: str, node: Node) -> Check:
     return check
 
 
-def queues(node: Node) -> Check:
+@scenario()
+def queues(node: LimitedNode) -> Check:
     """Workers of many queues take messages, and never answer."""
     first, other = add_users(node)
     topic, count = _new_topic(first), 20_000
@@ -90,10 +93,7 @@ def _exhaust(request: Callable[[], None], refusal: str) -> None:
     raise Failure("the node never refused")
 
 
-CASES: dict[str, Case] = {
-    "tenants-ids": partial(hoarding, partial(_publish, '"id":"#",'), [5000, 1], "ids"),
-    "tenants-producers": partial(hoarding, _produce, [20], "Kafka error"),
-    "tenants-delayed": partial(hoarding, partial(_publish, '"delay_ms":86400000,'), [5000, 100, 1], "scheduled messages"),
-    "tenants-missing": partial(hoarding, _subscribe, [100, 1], "at most 1000 subscriptions"),
-    "tenants-queues": queues,
-}
+add(hoarding, "ids", partial(_publish, '"id":"#",'), [5000, 1], "ids")
+add(hoarding, "producers", _produce, [20], "Kafka error")
+add(hoarding, "delayed", partial(_publish, '"delay_ms":86400000,'), [5000, 100, 1], "scheduled messages")
+add(hoarding, "missing", _subscribe, [100, 1], "at most 1000 subscriptions")

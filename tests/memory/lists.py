@@ -3,12 +3,13 @@
 import socket
 import time
 from contextlib import ExitStack, suppress
-from functools import partial
 
-from connection import Connection, commit, http_request, list_groups_request, metadata_request, offsets
-from flood import Case, Check, create_topics, expect_between, flood, group_count, long_name
-from node import Node
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .connection import Connection, commit, http_request, list_groups_request, metadata_request, offsets
+from .flood import Check, create_topics, expect_between, flood, group_count, long_name
+from .node import LimitedNode
+from .suite import add
 
 TOPICS = 20
 PARTITIONS = 1000
@@ -19,7 +20,7 @@ CLIENTS = 500
 STALL_S = 12
 
 
-def stall(request: bytes, entry: bytes, entries: int, node: Node, topic: str = "narrow") -> Check:
+def stall(request: bytes, entry: bytes, entries: int, node: LimitedNode, topic: str = "narrow") -> Check:
     """Sends `request` on all connections. A complete response contains `entry` at least `entries` times.
 
     Each group has a commit in the first partition of `topic`.
@@ -64,11 +65,9 @@ def _receives(client: socket.socket, flags: int) -> bool:
 # The end of a partition in Metadata: one replica and one in-sync replica, both on node 0.
 _REPLICAS = b"\0\0\0\1\0\0\0\0" * 2
 
-CASES: dict[str, Case] = {
-    "list-topics": partial(stall, http_request("GET", "/admin/topics"), b'"isr"', TOPICS * PARTITIONS),
-    "list-groups": partial(stall, http_request("GET", "/admin/groups"), b'"group-', GROUPS),
-    "list-metrics": partial(stall, http_request("GET", "/metrics"), b"hark_group_lag{", 2000),
-    "list-metrics-wide": partial(stall, http_request("GET", "/metrics"), b"hark_group_lag{", 2000, topic="t0"),
-    "list-kafka-topics": partial(stall, metadata_request(), _REPLICAS, TOPICS * PARTITIONS),
-    "list-kafka-groups": partial(stall, list_groups_request(), b"group-", GROUPS),
-}
+add(stall, "topics", http_request("GET", "/admin/topics"), b'"isr"', TOPICS * PARTITIONS)
+add(stall, "groups", http_request("GET", "/admin/groups"), b'"group-', GROUPS)
+add(stall, "metrics", http_request("GET", "/metrics"), b"hark_group_lag{", 2000)
+add(stall, "metrics-wide", http_request("GET", "/metrics"), b"hark_group_lag{", 2000, topic="t0")
+add(stall, "kafka-topics", metadata_request(), _REPLICAS, TOPICS * PARTITIONS)
+add(stall, "kafka-groups", list_groups_request(), b"group-", GROUPS)

@@ -5,7 +5,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import cache
 
-from connection import (
+from tests.harktest.waiting import expect
+
+from .connection import (
     Connection,
     array,
     check_code,
@@ -18,10 +20,9 @@ from connection import (
     sized,
     string,
 )
-from devices import PERSISTENT, check_reasons
-from grpc_channel import find, message
-from users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
-from waiting import expect
+from .devices import PERSISTENT, check_reasons
+from .grpc_channel import find, message
+from .users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
 
 # Too large to be exempt from the budgets for requests and responses.
 TEXT = "m" * (100 << 10)

@@ -1,8 +1,6 @@
 """A node with 512 MiB, and a light client that must not notice the flood."""
 
-import os
 import re
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -10,46 +8,38 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-import processes
-from connection import Connection, http_request
-from waiting import Failure, expect, until
+from tests.harktest.node import Node
+from tests.harktest.processes import Command
+from tests.harktest.waiting import Failure, expect, until
+
+from .connection import Connection, http_request
 
 MIB = 1 << 20
-LIMIT_BYTES = 512 * MIB
-# The equivalent under `ulimit -v`, which also counts memory that is only mapped; see docs/limits.md.
-ADDRESS_SPACE_BYTES = 896 * MIB
 # The longest time for a refusal, or for the light client's publish and read. It allows for a busy machine.
 QUICK_S = 5
 
 
-class Node:
-    def __init__(self, program: Path, directory: Path, limit: str, options: list[str]) -> None:
-        self.program = program
-        self.address, self.peer_address = processes.free_address(), processes.free_address()
-        # Other nodes, which end with the case.
-        self.companions: list[subprocess.Popen[str]] = []
-        self.log = directory / "log"
+class LimitedNode(Node):
+    """Sends its requests over raw connections, as the floods do."""
+
+    def __init__(self, program: Path, directory: Path, wrapper: Command, options: Command) -> None:
+        super().__init__(program, directory / "node")
+        self.wrapper = wrapper
+        self.options = [*options, "--rebalance-delay", "1ms", "--trusted-proxy", "127.0.0.1"]
+        # Other nodes, which end with the scenario.
+        self.peers: list[Node] = []
         self.peak_bytes = 0
         # The headers with which `connect` logs in.
         self.login: list[str] = []
-        self._command = [
-            *("sh", "-ec", f'ulimit -c 0; {limit}; exec "$0" "$@"', str(program), "serve", "--data", str(directory / "data")),
-            *("--http", self.address, "--peer-address", self.peer_address, *options),
-            *("--rebalance-delay", "1ms", "--trusted-proxy", "127.0.0.1"),
-        ]
 
     def start(self) -> None:
-        self.process = processes.start(self._command, self.log)
+        super().start()
         until("the node is ready", self.is_ready)
         expect(self.metric('hark_memory_max_bytes{for="groups"}'), 64 * MIB, "the budget for groups")
 
     def kill(self) -> None:
         self.measure()
-        processes.kill(self.process)
-
-    def check_alive(self) -> None:
-        if (status := self.process.poll()) is not None:
-            raise Failure(f"the node died with status {status}")
+        super().kill()
 
     def measure(self) -> None:
         """Updates the peak resident memory. The cgroup's own peak would include the page cache."""
@@ -93,7 +83,7 @@ class Node:
 class LightClient:
     """Publishes a message and reads it back, ten times a second."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: LimitedNode) -> None:
         self.node = node
         self.count = 0
         self.slowest_s = 0.0
@@ -133,28 +123,3 @@ class LightClient:
             records = connection.get(f"/poll?topic=light&from={offset}")["records"]
         expect([it["message"] for it in records], [str(self.count)], "the light client's read")
         self.count += 1
-
-
-@contextmanager
-def memory_limit() -> Iterator[str]:
-    """Yields the shell command that limits the shell's memory: with cgroup v1 or v2 if possible, else with `ulimit -v`."""
-    for root, setting in [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")]:
-        group = Path(root, f"hark-test-{os.getpid()}")
-        try:
-            if _create_cgroup(group, setting):
-                yield f"echo $$ > {group}/cgroup.procs"
-                return
-        finally:
-            with suppress(OSError):
-                group.rmdir()
-    yield f"ulimit -v {ADDRESS_SPACE_BYTES // 1024}"
-
-
-def _create_cgroup(group: Path, setting: str) -> bool:
-    with suppress(OSError):
-        group.mkdir()
-        # Unlike "w", this mode fails in an ordinary directory.
-        with (group / setting).open("r+") as file:
-            file.write(str(LIMIT_BYTES))
-        return True
-    return False

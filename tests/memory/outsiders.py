@@ -3,14 +3,17 @@
 import ipaddress
 import time
 
-import processes
-from connection import Connection, http_request
-from flood import FACTOR, Case, Check, expect_refusal, flood, long_name
-from node import Node
-from waiting import eventually, expect
+from tests.harktest.node import Node
+from tests.harktest.waiting import eventually, expect
+
+from .connection import Connection, http_request
+from .flood import FACTOR, Check, expect_refusal, flood, long_name
+from .node import LimitedNode
+from .suite import scenario
 
 
-def failed_logins(node: Node) -> Check:
+@scenario()
+def failed_logins(node: LimitedNode) -> Check:
     """Each client has another address, and a token that does not exist."""
     count = FACTOR * 65_536
     node.post("/admin/acls", principal="anonymous", effect="allow", operation="all", resource="topic", name="light")
@@ -26,20 +29,19 @@ def failed_logins(node: Node) -> Check:
     return lambda: expect_refusal(lambda: node.post("/publish", topic="other", message="x"), "not_authenticated")
 
 
-def provisional_topics(node: Node) -> Check:
+@scenario(options=["--default-mode", "gossip"])
+def provisional_topics(node: LimitedNode) -> Check:
     """The two other voters are down while first messages create gossip topics."""
-    directory, program = node.log.parent, str(node.program)
-    commands = [
-        [program, "serve", "--data", str(directory / name), "--peers", node.peer_address, "--kafka", "off", "--mqtt", "off"]
-        + ["--http", processes.free_address(), "--peer-address", processes.free_address()]
-        for name in "ab"
-    ]
-    node.companions = [processes.start(it, directory / "others") for it in commands]
+    node.peers = [Node(node.program, node.data.with_name(name)) for name in "ab"]
+    for peer in node.peers:
+        peer.options = ["--peers", node.peer_address, "--kafka", "off", "--mqtt", "off"]
+        peer.start()
     eventually(
         lambda: expect(sum(it["role"] in ("voter", "controller") for it in node.get("/admin/nodes")["nodes"]), 3, "voters")
     )
-    for other in node.companions:
-        processes.kill(other)
+
+    for peer in node.peers:
+        peer.kill()
     while node.is_ready():
         time.sleep(0.1)
 
@@ -48,13 +50,10 @@ def provisional_topics(node: Node) -> Check:
 
     accepted = flood(node, FACTOR * 1000, publish, refusal="at most 1000 topics without one", connections=8)
     expect(len(accepted), 1000, "provisional topics")
-    node.companions = [processes.start(it, directory / "others") for it in commands]
+
+    for peer in node.peers:
+        peer.start()
     names = [long_name("new", it) for it in accepted]
     return lambda: expect(
         [it["name"] for it in node.get("/admin/topics?contains=new-")["topics"] if it["records"]], names, "topics"
     )
-
-
-CASES: dict[str, Case] = {"failed-logins": failed_logins, "provisional-topics": provisional_topics}
-# Further options of the node.
-OPTIONS = {"provisional-topics": ["--default-mode", "gossip"]}

@@ -7,23 +7,24 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 
-import greedy
-import modest
-from flood import Case, Check, expect_between
-from greedy import Greedy, Step
-from node import MIB, Node
-from users import User
-from waiting import Failure, expect
+from tests.harktest.waiting import Failure, expect
+
+from . import greedy, modest
+from .flood import Check, expect_between
+from .greedy import Greedy, Step
+from .node import MIB, LimitedNode
+from .suite import add
+from .users import User
 
 PAUSE_S = 0.5
 # A real client would report an error by then. It is the default `request.timeout.ms` of Kafka's clients.
 TASK_S_MAX = 30
 
 
-def add_users(node: Node) -> tuple[User, User]:
+def add_users(node: LimitedNode) -> tuple[User, User]:
     """Returns the greedy and the modest user."""
     with node.connect() as admin:
-        admin.headers = [f"authorization: Bearer {(node.log.parent / 'data/admin.token').read_text().strip()}"]
+        admin.headers = [f"authorization: Bearer {node.use_admin_token()}"]
         # For the light client until it has a token, and the metrics.
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="all", resource="topic", name="light")
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="describe", resource="cluster")
@@ -34,7 +35,7 @@ def add_users(node: Node) -> tuple[User, User]:
         return User(node, admin, "greedy"), User(node, admin, "modest")
 
 
-def tenants(door: str, node: Node) -> Check:
+def tenants(door: str, node: LimitedNode) -> Check:
     user, other = add_users(node)
     first = Greedy(user)
     _expect_work(other)
@@ -94,4 +95,5 @@ def _expect_work(user: User) -> None:
     expect(_work(user, []), {}, "the other tenant's errors")
 
 
-CASES: dict[str, Case] = {f"tenants-{door}": partial(tenants, door) for door in greedy.STEPS}
+for door in greedy.STEPS:
+    add(tenants, door, door)

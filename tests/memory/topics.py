@@ -3,13 +3,16 @@
 import json
 import time
 
-from connection import Connection, commit, first_batch, http_request, new_producer, offsets, produce
-from flood import FACTOR, NDJSON, Case, Check, create_topics, expect_between, expect_refusal, flood, group_count, long_name
-from node import MIB, Node
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .connection import Connection, commit, first_batch, http_request, new_producer, offsets, produce
+from .flood import FACTOR, NDJSON, Check, create_topics, expect_between, expect_refusal, flood, group_count, long_name
+from .node import MIB, LimitedNode
+from .suite import scenario
 
 
-def history(node: Node) -> Check:
+@scenario()
+def history(node: LimitedNode) -> Check:
     """More topics and groups have traffic than get a history. Filling each series would take 15 minutes."""
     topics_max, groups_max = 277, 832
     topics, groups = create_topics(node, FACTOR * topics_max), FACTOR * groups_max
@@ -36,7 +39,8 @@ def history(node: Node) -> Check:
     return check
 
 
-def producers(node: Node) -> Check:
+@scenario()
+def producers(node: LimitedNode) -> Check:
     """Each new idempotent producer writes a record to 500 partitions."""
     partitions, budget = 500, 48 * MIB
     create_topics(node, 1, partitions=partitions)
@@ -63,7 +67,8 @@ def producers(node: Node) -> Check:
     return check
 
 
-def message_ids(node: Node) -> Check:
+@scenario()
+def message_ids(node: LimitedNode) -> Check:
     create_topics(node, 1)
     lines = b"".join(b'{"id":"#-%d","message":"x"}\n' % it for it in range(1000))
 
@@ -82,7 +87,8 @@ def message_ids(node: Node) -> Check:
     return check
 
 
-def keys(node: Node) -> Check:
+@scenario()
+def keys(node: LimitedNode) -> Check:
     """Each compacted topic has more keys than all indexes hold, and gets lookups."""
     budget, chunks, each = 64 * MIB, 140, 10_000
     topics = create_topics(node, FACTOR, config={"cleanup": "compact"})
@@ -106,7 +112,8 @@ def keys(node: Node) -> Check:
     return check
 
 
-def publishers(node: Node) -> Check:
+@scenario()
+def publishers(node: LimitedNode) -> Check:
     """Each publish has a new agent. There are enough topics that the limit of the node applies, not that of a topic."""
     topics, count = create_topics(node, 400), FACTOR * 10_000
 
@@ -119,7 +126,8 @@ def publishers(node: Node) -> Check:
     return lambda: expect(_records(node), count, "records")
 
 
-def missing_topics(node: Node) -> Check:
+@scenario()
+def missing_topics(node: LimitedNode) -> Check:
     """The node is subscribed to topics that do not exist."""
 
     def subscribe(connection: Connection, number: int) -> None:
@@ -131,7 +139,8 @@ def missing_topics(node: Node) -> Check:
     return lambda: expect([it["topic"] for it in node.get("/subscribers")["topics"] if it["nodes"]], names, "subscriptions")
 
 
-def partitions(node: Node) -> Check:
+@scenario()
+def partitions(node: LimitedNode) -> Check:
     """Each partition gets a record, which makes it cost most."""
     each, count = 1000, 27
 
@@ -147,7 +156,8 @@ def partitions(node: Node) -> Check:
     return lambda: expect(_records(node), len(accepted) * each, "records")
 
 
-def small_topics(node: Node) -> Check:
+@scenario()
+def small_topics(node: LimitedNode) -> Check:
     """Each publish creates a topic."""
     count = 14_000
 
@@ -159,18 +169,6 @@ def small_topics(node: Node) -> Check:
     return lambda: expect(node.metric("hark_partitions_led"), len(accepted) + 1, "partitions")
 
 
-def _records(node: Node) -> int:
+def _records(node: LimitedNode) -> int:
     """Counts the records of all topics but the light client's."""
     return sum(it["records"] for it in node.get("/admin/topics")["topics"] if it["name"].startswith("t"))
-
-
-CASES: dict[str, Case] = {
-    "history": history,
-    "producers": producers,
-    "message-ids": message_ids,
-    "keys": keys,
-    "publishers": publishers,
-    "missing-topics": missing_topics,
-    "partitions": partitions,
-    "topics": small_topics,
-}

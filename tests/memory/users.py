@@ -7,17 +7,18 @@ import uuid
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any
 
-import devices
-from connection import Connection, array, check_code, http_request, kafka_request, sized, string, varint
-from device import Device
-from grpc_channel import Channel
-from node import Node
+from tests.harktest.mqtt.device import Device
+
+from . import devices
+from .connection import Connection, array, check_code, http_request, kafka_request, sized, string, varint
+from .grpc_channel import Channel
+from .node import LimitedNode
 
 WEBSOCKET = "connection: upgrade", "upgrade: websocket", "sec-websocket-version: 13", f"sec-websocket-key: {'A' * 22}=="
 
 
 class User:
-    def __init__(self, node: Node, admin: Connection, name: str) -> None:
+    def __init__(self, node: LimitedNode, admin: Connection, name: str) -> None:
         self.node, self.name = node, name
         self._numbers = itertools.count()
         admin.post("/admin/users", name=name, password="a long password")

@@ -5,10 +5,11 @@ import secrets
 from collections.abc import Callable
 from urllib.parse import quote
 
-from policy import CLAIM, FAILED_TOPICS, MQTT_TOPICS, NAMES, TOPICS, Policy, owner
-from servers import SingleNode
-from tenant import Tenant, batch, pb
-from waiting import eventually, expect, until
+from tests.harktest.cluster import SingleNode
+from tests.harktest.waiting import eventually, expect, until
+
+from .policy import CLAIM, FAILED_TOPICS, MQTT_TOPICS, NAMES, TOPICS, Policy, owner
+from .tenant import Tenant, batch, pb
 
 SHARE = "$share/g/a/#"
 

@@ -9,12 +9,14 @@ from contextlib import ExitStack
 from typing import Any
 
 import grpc
-import packets
-from cluster import request
-from device import Device
-from packets import V5, Kind
-from transports import Stream
-from waiting import DEADLINE, NotYet, expect
+
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.mqtt.transports import Stream
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import NotYet, expect
 
 pb, services = grpc.protos_and_services("hark/v1/hark.proto")
 
@@ -31,7 +33,7 @@ class Tenant(ExitStack):
         self.response: Any = None
         self._stub = services.HarkStub(self.enter_context(grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])))
         host, port = address.split(":")
-        self._socket = self.enter_context(socket.create_connection((host, int(port)), DEADLINE))
+        self._socket = self.enter_context(socket.create_connection((host, int(port)), OPTIONS.deadline))
         self._input = self.enter_context(self._socket.makefile("rb"))
         self._kafka(17, 1, string("PLAIN"))
         expect(self._kafka(36, 0, sized(f"\0any\0{token}".encode()))[:2], b"\0\0", "the SASL login")
@@ -52,7 +54,7 @@ class Tenant(ExitStack):
     def grpc(self, method: str, message: Any) -> bool:
         try:
             self.response = getattr(self._stub, method)(
-                message, metadata=[("authorization", f"Bearer {self.token}")], timeout=DEADLINE
+                message, metadata=[("authorization", f"Bearer {self.token}")], timeout=OPTIONS.deadline
             )
             if method == "Subscribe":
                 next(self.response)

@@ -17,10 +17,10 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     run_to_end(Command::new(root.join("tests/kafka/install")).arg("programs"))?;
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     run_to_end(
-        Command::new(root.join("target/python/bin/python"))
-            .arg(root.join("tests/kafka/checker"))
-            .arg(target.join("debug/hark"))
-            .arg("--slow")
+        Command::new(root.join("target/python/bin/pytest"))
+            .current_dir(root)
+            .args(["tests/kafka", "-m", "slow"])
+            .arg(format!("--hark={}", target.join("debug/hark").display()))
             .args(args),
     )
 }

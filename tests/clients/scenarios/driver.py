@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import processes
-import waiting
-from processes import ROOT, Command
-from waiting import Failure, brief, expect
+from tests.harktest import processes
+from tests.harktest.options import OPTIONS, ROOT
+from tests.harktest.processes import Command
+from tests.harktest.waiting import Failure, brief, expect
 
 DRIVERS = ("python", "asyncio", "node", "chromium")
 # Runs a Python program with the client's sources.
@@ -42,7 +42,7 @@ class Operation:
 
     def until(self, what: str, condition: Callable[[], object]) -> None:
         with self._changed:
-            self._changed.wait_for(lambda: condition() or self._has_ended(), waiting.DEADLINE)
+            self._changed.wait_for(lambda: condition() or self._has_ended(), OPTIONS.deadline)
             if not condition():
                 raise Failure(f"{self._label} lacks {what}; its last events are {brief(self._events[-3:])}")
 

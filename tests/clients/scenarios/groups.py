@@ -2,12 +2,13 @@
 
 import json
 
-from scene import Scene, job_numbers, jobs, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .scene import Scene, job_numbers, jobs, scenario
 
 
-@scenario("groups", "leader")
-@scenario("groups", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def a_stopped_member_commits_and_leaves(scene: Scene) -> None:
     topic, group = scene.topic(2), scene.name()
     scene.fill(topic, jobs(10))
@@ -18,7 +19,7 @@ def a_stopped_member_commits_and_leaves(scene: Scene) -> None:
     scene.wait_until_finished(group)
 
 
-@scenario("groups")
+@scenario()
 def an_exception_commits_only_the_earlier_messages(scene: Scene) -> None:
     topic, group = scene.topic(), scene.name()
     scene.fill(topic, jobs(2) + jobs(1, 2, fail=1) + jobs(1, 3))
@@ -28,7 +29,7 @@ def an_exception_commits_only_the_earlier_messages(scene: Scene) -> None:
         expect(job_numbers(member), expected, "the messages")
 
 
-@scenario("groups")
+@scenario()
 def a_pattern_is_consumed(scene: Scene) -> None:
     prefix, group = scene.name(), scene.name()
     for n in range(2):
@@ -39,7 +40,7 @@ def a_pattern_is_consumed(scene: Scene) -> None:
     expect(sorted(job_numbers(member)), list(range(6)), "the messages")
 
 
-@scenario("groups", also=["asyncio", "chromium"])
+@scenario(also=["asyncio", "chromium"])
 def a_transaction_commits_its_input_once(scene: Scene) -> None:
     topic, output, group = scene.topic(2), scene.topic(), scene.name()
     scene.fill(topic, jobs(6))

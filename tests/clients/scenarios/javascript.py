@@ -4,11 +4,13 @@ import re
 import shutil
 from pathlib import Path
 
-from processes import ROOT, Command, run
-from program import Program
-from scene import Scene, jobs, scenario
-from waiting import expect
-from world import PASSWORD, USER
+from tests.harktest.options import ROOT
+from tests.harktest.processes import Command, run
+from tests.harktest.waiting import expect
+from tests.harktest.world import PASSWORD, USER
+
+from .program import Program
+from .scene import Scene, jobs, scenario
 
 SOURCES = ROOT / "clients/js"
 TOOLS = ROOT / "crates/doors/console/node_modules"
@@ -21,7 +23,7 @@ export const isTypo = (error: HarkError) => error.code === "lease_lots";
 """
 
 
-@scenario("javascript", drivers=["node"])
+@scenario(drivers=["node"])
 def the_rest_of_the_api_works(scene: Scene) -> None:
     topic = scene.topic(70)
     port = scene.cluster.nodes[0].address.rpartition(":")[2]
@@ -31,7 +33,7 @@ def the_rest_of_the_api_works(scene: Scene) -> None:
     expect((failed["attempts"], reason), (1, "Reject: no address; caused by RangeError: empty"), "the rejected job")
 
 
-@scenario("javascript", drivers=["node"])
+@scenario(drivers=["node"])
 def the_first_example_of_each_page_works(scene: Scene) -> None:
     project = new_project(scene)
     (project / "node_modules").mkdir()
@@ -40,7 +42,7 @@ def the_first_example_of_each_page_works(scene: Scene) -> None:
         run_example(scene, project, page)
 
 
-@scenario("javascript", drivers=["node"])
+@scenario(drivers=["node"])
 def tls_works_with_a_private_authority(scene: Scene) -> None:
     port = scene.cluster.nodes[0].address.rpartition(":")[2]
     settings = [f"NODE_EXTRA_CA_CERTS={scene.world.certificates / 'ca.crt'}", f"HARK_SERVER=https://localhost:{port}"]
@@ -53,7 +55,7 @@ for await (const message of messages) {{ console.log(message.text); break; }}"""
     expect(program.ends().lines, ["secure"], "the output")
 
 
-@scenario("javascript", drivers=["node"], slow=True)
+@scenario(drivers=["node"], slow=True)
 def the_client_installs_from_a_package_and_from_git(scene: Scene) -> None:
     outside = new_project(scene)
     npm: Command = ["npm", "--offline", "--no-audit", "--no-fund", "--no-update-notifier", "--cache", outside / "cache"]
@@ -73,7 +75,7 @@ def the_client_installs_from_a_package_and_from_git(scene: Scene) -> None:
         run([TOOLS / ".bin/tsc", *options, "--typeRoots", TOOLS / "@types", project / "typed.ts"])
 
 
-@scenario("javascript", drivers=["chromium"], also=["chromium"])
+@scenario(drivers=["chromium"], also=["chromium"])
 def many_readers_do_not_block_a_publish(scene: Scene) -> None:
     topic = scene.topic(prefix="private.")
     # The browser counts the connections to the relay apart from those of other scenarios.
@@ -89,7 +91,7 @@ def many_readers_do_not_block_a_publish(scene: Scene) -> None:
         expect(reader.texts(), ['{"n":0}', '{"n":1}'], "the messages")
 
 
-@scenario("javascript", drivers=["chromium"])
+@scenario(drivers=["chromium"])
 def a_refused_origin_is_named(scene: Scene) -> None:
     strict = scene.node("--allow-origin", "https://app.example")
     scene.start("last", {"servers": strict.address}, topic="news").fails("AuthError", "cross_origin")

@@ -3,13 +3,14 @@
 import json
 import time
 
-from issuers import Key
-from scene import MODES, Scene, as_messages, jobs, scenario
-from waiting import expect, until
-from world import PASSWORD, USER
+from tests.harktest.issuers import Key
+from tests.harktest.waiting import expect, until
+from tests.harktest.world import PASSWORD, USER
+
+from .scene import MODES, Scene, as_messages, jobs, scenario
 
 
-@scenario("logins")
+@scenario()
 def a_password_logs_in(scene: Scene) -> None:
     topic, messages = scene.topic(prefix="private."), as_messages("a")
     scene.start("publish", {"user": USER, "password": PASSWORD}, topic=topic, messages=messages).done()
@@ -18,7 +19,7 @@ def a_password_logs_in(scene: Scene) -> None:
     )
 
 
-@scenario("logins", *MODES, slow=True)
+@scenario(*MODES, slow=True)
 def the_rights_for_one_task_are_enough(scene: Scene) -> None:
     topic, group, queue = scene.topic(prefix="private."), scene.name(), scene.name()
     writer = user_with(scene, "write", topic)
@@ -40,7 +41,7 @@ def the_rights_for_one_task_are_enough(scene: Scene) -> None:
         scene.start(op, reader, topic=topic, group="other", queue="other").fails("AuthError", "not_authorized")
 
 
-@scenario("logins")
+@scenario()
 def a_refused_token_is_renewed(scene: Scene) -> None:
     key, topic, messages = trusted_key(scene), scene.topic(prefix="private."), as_messages("a")
     expired = key.token(exp=time.time() - 1)
@@ -49,7 +50,7 @@ def a_refused_token_is_renewed(scene: Scene) -> None:
         scene.start("publish", client, topic=topic, messages=messages).fails("AuthError", "not_authenticated")
 
 
-@scenario("logins", also=["chromium"])
+@scenario(also=["chromium"])
 def a_subscription_outlives_its_token(scene: Scene) -> None:
     key, topic, expiry = trusted_key(scene), scene.topic(prefix="private."), int(time.time()) + 3
     reader = scene.subscribe(topic, {"tokens": [key.token(exp=expiry), key.token()]})

@@ -2,16 +2,18 @@
 
 import json
 
-from publishing import expect_order_by_key
-from scene import MODES, Scene, job_numbers, jobs, numbers, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .publishing import expect_order_by_key
+from .scene import MODES, Scene, job_numbers, jobs, numbers, scenario
+from .suite import Stage
 
 # A stopped node is noticed only by its silence.
 CLIENT = {"timeout_ms": 3000}
 
 
-@scenario("killed", *MODES)
-@scenario("stopped", *MODES, slow=True)
+@scenario(*MODES, stage=Stage.KILLED)
+@scenario(*MODES, slow=True, stage=Stage.STOPPED)
 def numbered_messages_arrive_once(scene: Scene) -> None:
     topic = scene.topic(3)
     reader = scene.subscribe(topic, CLIENT)
@@ -28,8 +30,8 @@ def numbered_messages_arrive_once(scene: Scene) -> None:
     expect_order_by_key(scene.expect_stored(topic, numbers(80)))
 
 
-@scenario("killed", *MODES)
-@scenario("stopped", *MODES, slow=True)
+@scenario(*MODES, stage=Stage.KILLED)
+@scenario(*MODES, slow=True, stage=Stage.STOPPED)
 def a_group_and_a_queue_finish_their_work(scene: Scene) -> None:
     topic, group, queue = scene.topic(3), scene.name(), scene.name()
     # The input of a transaction needs its coordinator, which gossip mode does not wait for.

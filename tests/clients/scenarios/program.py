@@ -2,12 +2,13 @@
 
 from pathlib import Path
 
-import processes
-import waiting
-from processes import Command
-from scene import Scene
-from waiting import expect, until
-from world import in_background
+from tests.harktest import processes
+from tests.harktest.options import OPTIONS
+from tests.harktest.processes import Command
+from tests.harktest.threads import in_background
+from tests.harktest.waiting import expect, until
+
+from .scene import Scene
 
 
 class Program:
@@ -34,8 +35,8 @@ class Program:
         """Closes the input, and waits for the end."""
         assert self.process.stdin
         self.process.stdin.close()
-        self._reader.result(waiting.DEADLINE)
-        expect(self.process.wait(waiting.DEADLINE), status, f"the status, after {self.lines[-40:]} and {self._errors()}")
+        self._reader.result(OPTIONS.deadline)
+        expect(self.process.wait(OPTIONS.deadline), status, f"the status, after {self.lines[-40:]} and {self._errors()}")
         return self
 
     def _read(self) -> None:

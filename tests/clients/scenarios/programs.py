@@ -6,15 +6,18 @@ import signal
 import sys
 from pathlib import Path
 
-from driver import PYTHON
-from processes import ROOT, Command, run
-from program import Program
-from scene import Scene, jobs, numbers, scenario
-from waiting import expect, until
+from tests.harktest.options import ROOT
+from tests.harktest.processes import Command, run
+from tests.harktest.waiting import expect, until
+
+from .driver import PYTHON
+from .program import Program
+from .scene import Scene, jobs, numbers, scenario
+from .suite import Stage
 
 ONCE = ["python"]
 SOURCES = ROOT / "clients/python"
-# The dependencies come from the checker's environment, so that no test needs a registry.
+# The dependencies come from the tests' environment, so that no test needs a registry.
 OFFLINE = ["--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--no-compile", "--disable-pip-version-check"]
 
 PUBLISHER = """import time
@@ -31,7 +34,7 @@ for message in messages:
 """
 
 
-@scenario("killed", drivers=ONCE)
+@scenario(drivers=ONCE, stage=Stage.KILLED)
 def five_lines_lose_nothing(scene: Scene) -> None:
     python = install(scene, SOURCES)
     subscriber = start(scene, SUBSCRIBER, python)
@@ -47,7 +50,7 @@ def five_lines_lose_nothing(scene: Scene) -> None:
     expect(sorted(filter(str.isdigit, subscriber.lines)), sorted(numbers(120)), "the numbers")
 
 
-@scenario("programs", drivers=ONCE, slow=True)
+@scenario(drivers=ONCE, slow=True)
 def the_client_installs_from_a_wheel_and_from_git(scene: Scene) -> None:
     outside = scene.world.directory / scene.name()
     run([sys.executable, "-m", "pip", "wheel", *OFFLINE[:4], "--wheel-dir", outside, SOURCES])
@@ -62,14 +65,14 @@ hark.Hark().publish({scene.topic()!r}, "installed")"""
         start(scene, check, install(scene, source)).ends()
 
 
-@scenario("programs", drivers=ONCE)
+@scenario(drivers=ONCE)
 def the_first_example_of_each_page_works(scene: Scene) -> None:
     pages = ROOT / "docs/python.md", SOURCES / "README.md"
     source = "".join(re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)[0] for page in pages)
     expect(start(scene, source).ends().lines[-2:], ["{'hello': 'world'}"] * 2, "the output")
 
 
-@scenario("programs", drivers=ONCE)
+@scenario(drivers=ONCE)
 def the_client_and_generated_grpc_code_share_a_program(scene: Scene) -> None:
     topic = scene.topic()
     source = f"""import grpc, hark
@@ -81,7 +84,7 @@ print(next(messages).text)"""
     start(scene, source, ["env", f"PYTHONPATH={ROOT / 'proto'}:{SOURCES}", sys.executable]).ends().prints("both")
 
 
-@scenario("programs", drivers=ONCE)
+@scenario(drivers=ONCE)
 def ctrl_c_gives_a_job_back(scene: Scene) -> None:
     topic, queue = scene.topic(), scene.name()
     scene.fill(topic, jobs(1))
@@ -95,7 +98,7 @@ hark.Hark().work({topic!r}, {queue!r}, lambda job: (print("busy", flush=True), t
     expect([it["attempts"] for it in scene.open_jobs(queue, "ready")], [0], "the attempts of the ready jobs")
 
 
-@scenario("programs", drivers=ONCE)
+@scenario(drivers=ONCE)
 def the_rest_of_the_api_works(scene: Scene) -> None:
     scene.mode = "gossip"
     port = scene.cluster.nodes[0].address.rpartition(":")[2]

@@ -2,17 +2,18 @@
 
 from typing import Any
 
-from processes import free_address
-from relay import RETRY_AFTER, Fault
-from scene import MODES, Scene, as_messages, job_numbers, jobs, numbers, scenario
-from waiting import expect
-from world import PASSWORD, USER
+from tests.harktest.faults.relay import RETRY_AFTER, Fault
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import expect
+from tests.harktest.world import PASSWORD, USER
+
+from .scene import MODES, Scene, as_messages, job_numbers, jobs, numbers, scenario
 
 WRITES = "/publish|/topics/[^/]*/(records|batches)"
 
 
-@scenario("publishing", "leader")
-@scenario("publishing", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def values_arrive_unchanged(scene: Scene) -> None:
     topic = scene.topic()
     messages = [{"text": "größe 😀\n", "key": "ü/?&", "headers": {"a": "ä", "b": ""}}, {"json": {"a": [1, None]}}]
@@ -27,7 +28,7 @@ def values_arrive_unchanged(scene: Scene) -> None:
     expect(scene.start("last", topic=topic, key="absent").done().texts(), [], "the last of an absent key")
 
 
-@scenario("publishing")
+@scenario()
 def ids_and_delays_work(scene: Scene) -> None:
     topic = scene.topic()
     messages = [{"text": "once", "id": "a"}] * 2 + [{"text": "later", "delay_ms": 100}, {"text": "never", "delay_ms": 10**7}]
@@ -37,7 +38,7 @@ def ids_and_delays_work(scene: Scene) -> None:
     scene.start("publish", topic=topic, messages=[{"text": "other", "id": "a"}]).fails("ConflictError", "id_reused")
 
 
-@scenario("publishing", also=["asyncio"])
+@scenario(also=["asyncio"])
 def a_producer_places_keys_as_the_node_does(scene: Scene) -> None:
     topic, keys = scene.topic(3), ["", "a", "ab", "abc", "abcd", "äöü-ÿ", "a-longer-key"]
     for key in keys:
@@ -49,19 +50,19 @@ def a_producer_places_keys_as_the_node_does(scene: Scene) -> None:
     expect_order_by_key(records)
 
 
-@scenario("publishing", *MODES)
+@scenario(*MODES)
 def a_lost_response_stores_nothing_twice(scene: Scene) -> None:
     for op in "publish", "produce":
         write_through(scene, op, "lose")
 
 
-@scenario("publishing", *MODES, also=["chromium"])
+@scenario(*MODES, also=["chromium"])
 def a_retry_on_another_node_stores_nothing_twice(scene: Scene) -> None:
     for op in "publish", "produce":
         write_through(scene, op, "vanish")
 
 
-@scenario("publishing", "gossip")
+@scenario("gossip")
 def a_message_with_an_id_is_retried_on_another_node(scene: Scene) -> None:
     topic = scene.topic()
     for text, option in ("id", {"id": "b"}), ("delay", {"delay_ms": 1}):
@@ -71,8 +72,8 @@ def a_message_with_an_id_is_retried_on_another_node(scene: Scene) -> None:
     scene.expect_stored(topic, ["id", "delay"])
 
 
-@scenario("publishing", "leader")
-@scenario("publishing", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
     write_through(scene, "publish", "hang")
 
@@ -86,14 +87,14 @@ def write_through(scene: Scene, op: str, fault: Fault) -> None:
     scene.expect_stored(topic, numbers(3))
 
 
-@scenario("publishing")
+@scenario()
 def retry_after_is_obeyed(scene: Scene) -> None:
     relay, _ = scene.relay("busy", WRITES)
     scene.start("publish", {"servers": relay.address}, topic=scene.topic(), messages=as_messages("a")).done()
     expect(relay.matches[1] - relay.matches[0] >= RETRY_AFTER, True, f"a pause between the attempts {relay.matches}")
 
 
-@scenario("publishing", also=["chromium"])
+@scenario(also=["chromium"])
 def errors_have_kinds_and_codes(scene: Scene) -> None:
     for op in "publish", "produce":
         scene.start(op, topic="a b", messages=as_messages("a")).fails("InvalidError", "invalid_topic_name")
@@ -104,7 +105,7 @@ def errors_have_kinds_and_codes(scene: Scene) -> None:
     scene.start("work", nowhere, topic="a", queue="a").fails("UnavailableError", "unreachable")
 
 
-@scenario("publishing")
+@scenario()
 def a_transaction_is_whole_and_happens_once(scene: Scene) -> None:
     topics = scene.topic(), scene.topic()
     scene.start("transaction", messages=[{"topic": topics[0], "text": "aborted"}], abort=True).wait("error")
@@ -115,14 +116,14 @@ def a_transaction_is_whole_and_happens_once(scene: Scene) -> None:
         scene.expect_stored(topic, ["kept"])
 
 
-@scenario("publishing", *MODES, slow=True)
+@scenario(*MODES, slow=True)
 def a_producer_sends_more_than_its_buffer(scene: Scene) -> None:
     topic, texts = scene.topic(3), [it.zfill(2000) for it in numbers(5000)]
     scene.start("produce", topic=topic, messages=[{"text": it, "key": it[-1]} for it in texts]).done()
     scene.expect_stored(topic, texts)
 
 
-@scenario("publishing", slow=True)
+@scenario(slow=True)
 def batches_leave_room_for_stamps(scene: Scene) -> None:
     topic = scene.name("private.")
     scene.cluster.change("topic", "create", topic, "--partitions=1", "--stamp=publisher", "--max-message-bytes=4096")
@@ -130,14 +131,14 @@ def batches_leave_room_for_stamps(scene: Scene) -> None:
     expect({it["headers"]["hark-publisher"] for it in scene.expect_stored(topic, numbers(1000))}, {USER}, "the publishers")
 
 
-@scenario("publishing", slow=True)
+@scenario(slow=True)
 def an_oversized_message_fails_the_producer(scene: Scene) -> None:
     scene.start("produce", topic=scene.topic(), messages=as_messages(["x" * 2_000_000])).fails(
         "InvalidError", "message_too_large"
     )
 
 
-@scenario("publishing", *MODES, slow=True)
+@scenario(*MODES, slow=True)
 def writers_and_readers_follow_a_change_of_mode(scene: Scene) -> None:
     topic = scene.topic(2)
     reader = scene.subscribe(topic)
@@ -151,7 +152,7 @@ def writers_and_readers_follow_a_change_of_mode(scene: Scene) -> None:
     expect(sorted(reader.texts()), sorted(numbers(200)), "the messages")
 
 
-@scenario("publishing", *MODES, slow=True)
+@scenario(*MODES, slow=True)
 def groups_queues_and_cursors_follow_a_change_of_mode(scene: Scene) -> None:
     topic = scene.topic(2)
     scene.fill(topic, jobs(6))

@@ -2,13 +2,14 @@
 
 import json
 
-from processes import free_address
-from scene import Scene, jobs, scenario
-from waiting import eventually, expect, until
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import eventually, expect, until
+
+from .scene import Scene, jobs, scenario
 
 
-@scenario("queues", "leader")
-@scenario("queues", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def a_failing_job_is_retried_and_keeps_its_reason(scene: Scene) -> None:
     topic = scene.topic()
     queue = scene.queue(topic, max_attempts=2, retry_ms=100)
@@ -21,7 +22,7 @@ def a_failing_job_is_retried_and_keeps_its_reason(scene: Scene) -> None:
     expect(attempts, [(0, 1), (0, 2), (1, 1), (1, 2)], "offsets and attempts")
 
 
-@scenario("queues", also=["asyncio", "chromium"])
+@scenario(also=["asyncio", "chromium"])
 def a_stopped_worker_holds_no_lease(scene: Scene) -> None:
     topic, queue = scene.topic(), scene.name()
     scene.fill(topic, jobs(20, sleep_ms=1000))
@@ -32,7 +33,7 @@ def a_stopped_worker_holds_no_lease(scene: Scene) -> None:
     expect(len(scene.open_jobs(queue, "ready")) + len(worker.events("handled")), 20, "ready and handled jobs")
 
 
-@scenario("queues")
+@scenario()
 def a_worker_waits_for_its_topic(scene: Scene) -> None:
     topic, queue = scene.name(), scene.name()
     worker = scene.start("work", topic=topic, queue=queue)
@@ -41,7 +42,7 @@ def a_worker_waits_for_its_topic(scene: Scene) -> None:
     worker.wait("handled")
 
 
-@scenario("queues")
+@scenario()
 def a_worker_outlasts_a_proxys_page(scene: Scene) -> None:
     topic = scene.topic()
     scene.fill(topic, jobs(2))
@@ -50,7 +51,7 @@ def a_worker_outlasts_a_proxys_page(scene: Scene) -> None:
     expect(relay.has_struck, True, "the fault happened")
 
 
-@scenario("queues", also=["asyncio"])
+@scenario(also=["asyncio"])
 def each_request_gets_its_own_reply(scene: Scene) -> None:
     topic = scene.name()
     scene.start("respond", topic=topic)
@@ -64,7 +65,7 @@ def each_request_gets_its_own_reply(scene: Scene) -> None:
     )
 
 
-@scenario("queues")
+@scenario()
 def a_reply_that_cannot_be_published_is_an_error(scene: Scene) -> None:
     topic = scene.name()
     responder = scene.start("respond", topic=topic)
@@ -75,7 +76,7 @@ def a_reply_that_cannot_be_published_is_an_error(scene: Scene) -> None:
     expect([json.loads(it) for it in responder.texts()], requests, "the calls of the handler")
 
 
-@scenario("queues")
+@scenario()
 def a_transaction_acknowledges_its_job_once(scene: Scene) -> None:
     topic, output, queue = scene.topic(), scene.topic(), scene.name()
     scene.fill(topic, jobs(4))

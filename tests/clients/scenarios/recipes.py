@@ -2,12 +2,14 @@
 
 import shutil
 
-from cluster import request
-from driver import PYTHON
-from processes import ROOT, free_address
-from program import Program
-from scene import Scene, scenario
-from waiting import NotYet, until
+from tests.harktest.http import request
+from tests.harktest.options import ROOT
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import NotYet, until
+
+from .driver import PYTHON
+from .program import Program
+from .scene import Scene, scenario
 
 
 class Recipes:
@@ -31,12 +33,12 @@ class Recipes:
         return Program(self._scene, [*program, *arguments], self._directory)
 
 
-@scenario("recipes", drivers=["python"])
+@scenario(drivers=["python"])
 def all_four_work_in_python(scene: Scene) -> None:
     run_all(Recipes(scene, "python"))
 
 
-@scenario("recipes", drivers=["node"])
+@scenario(drivers=["node"])
 def all_four_work_in_javascript(scene: Scene) -> None:
     run_all(Recipes(scene, "js"))
 

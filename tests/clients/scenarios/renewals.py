@@ -1,11 +1,13 @@
 """Handlers that take longer than a lease or a session, so that the client must renew it in time."""
 
-from scene import Scene, job_numbers, jobs, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .scene import Scene, job_numbers, jobs, scenario
+from .suite import Stage
 
 
-@scenario("renewals", "leader")
-@scenario("renewals", "gossip", slow=True)
+@scenario("leader", stage=Stage.TIMED)
+@scenario("gossip", slow=True, stage=Stage.TIMED)
 def a_long_job_keeps_its_lease(scene: Scene) -> None:
     topic, queue = scene.topic(), scene.name()
     scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(3, 1))
@@ -16,7 +18,7 @@ def a_long_job_keeps_its_lease(scene: Scene) -> None:
     expect(worker.events("handled")[0]["offset"], 1, "the first job to end")
 
 
-@scenario("renewals", also=["asyncio"])
+@scenario(also=["asyncio"], stage=Stage.TIMED)
 def a_handler_outlasts_the_session(scene: Scene) -> None:
     topic, group = scene.topic(), scene.name()
     scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(1, 1))

@@ -1,90 +1,71 @@
-"""The list of scenarios, and the topics, commands and faults of one that runs."""
+"""The topics, commands and faults of a scenario that runs."""
 
 import itertools
 import json
 import secrets
-import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-import processes
-import waiting
-from cluster import Node, request
-from driver import DRIVERS, Driver, Operation
-from relay import Fault, Relay
-from waiting import eventually, expect, until
-from world import World
+from tests.harktest import waiting
+from tests.harktest.faults.relay import Fault, Relay
+from tests.harktest.http import request
+from tests.harktest.node import Node
+from tests.harktest.options import OPTIONS
+from tests.harktest.waiting import eventually, expect, until
+
+from .driver import DRIVERS, Operation
+from .suite import SUITE, ClientWorld, Stage
 
 MODES = ("leader", "gossip")
 
 Body = Callable[["Scene"], None]
 
 
-@dataclass
-class Scenario:
-    body: Body
-    driver: str
-    mode: str
-    slow: bool
-
-
-SCENARIOS: dict[str, Scenario] = {}
-
-
 def scenario(
-    group: str, *modes: str, drivers: Sequence[str] = DRIVERS, also: Sequence[str] = (), slow: bool = False
+    *modes: str, drivers: Sequence[str] = DRIVERS, also: Sequence[str] = (), stage: Stage = Stage.ORDINARY, slow: bool = False
 ) -> Callable[[Body], Body]:
-    """Registers a function for each driver and mode. Without modes, its topics are in leader mode.
+    """Declares a function for each driver and mode. Without modes, its topics are in leader mode.
 
     The drivers `asyncio` and `chromium` share most code with the other two, so they count as slow unless they are in `also`.
     """
 
-    def register(body: Body) -> Body:
+    def declare(body: Body) -> Body:
         for mode, driver in itertools.product(modes or [""], drivers):
-            name = "/".join(filter(None, [group, body.__name__.replace("_", "-"), mode, driver]))
-            SCENARIOS[name] = Scenario(body, driver, mode or "leader", slow or driver not in ("python", "node", *also))
+            declare_one(body, mode, driver)
         return body
 
-    return register
+    def declare_one(body: Body, mode: str, driver: str) -> None:
+        def run(world: ClientWorld) -> None:
+            try:
+                with Scene(world, added.name, mode or "leader", driver) as scene:
+                    body(scene)
+            finally:
+                world.outage.arrive(added.name)
 
+        is_slow = slow or driver not in ("python", "node", *also)
+        added = SUITE.add(body, run, stage.value, mode, driver, marks=["slow"] if is_slow else [])
+        SUITE.stages[added] = stage
 
-class Outage:
-    """The failure of one node, half a second after all scenarios of its group have prepared for it or have ended."""
-
-    def __init__(self, names: Iterable[str], action: Callable[[], None]) -> None:
-        self._absent = set(names)
-        self.timer = threading.Timer(0.5, action)
-        self._lock = threading.Lock()
-        self.is_near = threading.Event()
-
-    def arrive(self, name: str) -> None:
-        with self._lock:
-            self._absent.discard(name)
-            if not self._absent and not self.is_near.is_set():
-                self.timer.start()
-                self.is_near.set()
+    return declare
 
 
 class Scene(ExitStack):
-    def __init__(self, world: World, name: str, outage: Outage, page_port: str) -> None:
+    def __init__(self, world: ClientWorld, name: str, mode: str, driver: str) -> None:
         super().__init__()
         self.world = world
         self.cluster = world.cluster
-        self.mode = SCENARIOS[name].mode
+        self.mode = mode
         # Clients begin with the last node, which outages hit. The scenarios themselves use the first.
         self.servers = ",".join(node.address for node in reversed(self.cluster.nodes))
         self._name = name
-        self._outage = outage
-        driver = SCENARIOS[name].driver
-        self._driver = partial(world.once, driver, lambda: Driver(driver, world.directory, page_port))
+        self._driver = partial(world.driver, driver)
 
     def expect_outage(self) -> None:
         """Returns shortly before the node fails, so that the failure hits the work that begins now."""
-        self._outage.arrive(self._name)
-        expect(self._outage.is_near.wait(waiting.DEADLINE), True, "the other scenarios are prepared")
+        self.world.outage.arrive(self._name)
+        expect(self.world.outage.is_near.wait(OPTIONS.deadline), True, "the other scenarios are prepared")
 
     def start(self, op: str, client: dict[str, Any] | None = None, **fields: Any) -> Operation:
         operation = self._driver().start(op, {"client": {"servers": self.servers} | (client or {}), **fields})
@@ -106,8 +87,10 @@ class Scene(ExitStack):
         """Starts a node outside the shared cluster."""
         node = Node(self.world.program, self.world.directory / self.name("node"))
         node.options = options
+        # A variable, so that an option can override it.
+        node.wrapper = ["env", f"HARK_ALLOW_ORIGIN={self.world.origin}"]
         node.start()
-        self.callback(lambda: processes.kill(node.process))
+        self.callback(node.kill)
         eventually(lambda: node.get("/readyz"))
         return node
 

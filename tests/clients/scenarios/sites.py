@@ -1,11 +1,12 @@
 """Clients of an edge node, with and without its hub."""
 
-import processes
-from scene import Scene, as_messages, job_numbers, jobs, scenario
-from waiting import eventually, expect, until
+from tests.harktest import processes
+from tests.harktest.waiting import eventually, expect, until
+
+from .scene import Scene, as_messages, job_numbers, jobs, scenario
 
 
-@scenario("sites", slow=True)
+@scenario(slow=True)
 def an_edge_node_serves_its_clients_without_its_hub(scene: Scene) -> None:
     hub = scene.node("--bootstrap")
     edge = scene.node("--edge", "--default-mode=gossip", f"--peers={hub.peer_address}")

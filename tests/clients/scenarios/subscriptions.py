@@ -1,11 +1,12 @@
 """Readers without a group."""
 
-from scene import Scene, numbers, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
+
+from .scene import Scene, numbers, scenario
 
 
-@scenario("subscriptions", "leader")
-@scenario("subscriptions", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def the_position_is_fixed_before_the_first_message(scene: Scene) -> None:
     topic = scene.topic(2)
     scene.fill(topic, ["old"])
@@ -17,7 +18,7 @@ def the_position_is_fixed_before_the_first_message(scene: Scene) -> None:
     expect(sorted(reader.texts()), numbers(4), "the messages")
 
 
-@scenario("subscriptions")
+@scenario()
 def each_cursor_resumes_after_its_message(scene: Scene) -> None:
     prefix = scene.name()
     topics = [scene.topic(2, prefix), scene.topic(1, prefix)]
@@ -32,7 +33,7 @@ def each_cursor_resumes_after_its_message(scene: Scene) -> None:
         expect(set(rest.texts()), expected, "the messages after the cursor")
 
 
-@scenario("subscriptions")
+@scenario()
 def a_topic_is_read_from_its_creation(scene: Scene) -> None:
     topic = scene.name()
     reader = scene.subscribe(topic)
@@ -40,12 +41,12 @@ def a_topic_is_read_from_its_creation(scene: Scene) -> None:
     expect(reader.wait("message")[0]["text"], "first", "the message")
 
 
-@scenario("subscriptions")
+@scenario()
 def a_quiet_topic_times_out(scene: Scene) -> None:
     scene.subscribe(scene.topic(), timeout_ms=300).fails(None, "timeout")
 
 
-@scenario("subscriptions")
+@scenario()
 def deleted_messages_are_reported(scene: Scene) -> None:
     topic = scene.topic()
     scene.fill(topic, numbers(5))
@@ -57,8 +58,8 @@ def deleted_messages_are_reported(scene: Scene) -> None:
     expect([(it["from"], it["to"], it["reason"]) for it in reader.events("gap")], [(1, 5, "deleted")], "gaps")
 
 
-@scenario("subscriptions", "leader")
-@scenario("subscriptions", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def keys_select_messages(scene: Scene) -> None:
     topic = scene.topic(2)
     for key in "room.1", "room.10", "hall":
@@ -73,8 +74,8 @@ def keys_select_messages(scene: Scene) -> None:
     expect(sorted(it["text"] for it in rooms.wait("message", 2)), ["room.1 new", "room.10 new"], "a prefix")
 
 
-@scenario("subscriptions", "leader")
-@scenario("subscriptions", "gossip", slow=True)
+@scenario("leader")
+@scenario("gossip", slow=True)
 def the_newest_value_of_each_key_precedes_the_later_ones(scene: Scene) -> None:
     topic, keys = scene.topic(2), [f"room.{n}" for n in range(40)]
     for version in "old", "new":
@@ -92,8 +93,8 @@ def the_newest_value_of_each_key_precedes_the_later_ones(scene: Scene) -> None:
     expect({it["text"] for it in rest.wait("message", len(later))}, later, "the messages after a cursor in the snapshot")
 
 
-@scenario("subscriptions", "leader", also=["asyncio"])
-@scenario("subscriptions", "gossip", slow=True)
+@scenario("leader", also=["asyncio"])
+@scenario("gossip", slow=True)
 def a_snapshot_ends_when_the_state_is_complete(scene: Scene) -> None:
     topic, client = scene.topic(2), {"servers": scene.cluster.nodes[0].address}
     expect(scene.subscribe(topic, client, start="last-per-key", snapshot=True).stop().texts(), [], "an empty state")
@@ -107,7 +108,7 @@ def a_snapshot_ends_when_the_state_is_complete(scene: Scene) -> None:
     expect(reader.wait("message", len(keys) + 1)[-1]["text"], "live", "the next message")
 
 
-@scenario("subscriptions")
+@scenario()
 def a_deleted_key_has_no_last_message(scene: Scene) -> None:
     topic = scene.topic()
     scene.fill(topic, ["value", None], key="deleted")
@@ -116,7 +117,7 @@ def a_deleted_key_has_no_last_message(scene: Scene) -> None:
         expect(scene.start("last", topic=topic, key=key).done().texts(), texts, f"the last of {key!r}")
 
 
-@scenario("subscriptions", slow=True)
+@scenario(slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
     topic = scene.topic()
     relay, client = scene.relay("hang", "/publish")

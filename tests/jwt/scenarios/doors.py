@@ -6,15 +6,18 @@ from collections.abc import Callable
 from functools import partial
 
 import grpc
-from cluster import request
-from issuers import Key
 from paho.mqtt.client import Client, MQTTv5
 from paho.mqtt.enums import CallbackAPIVersion
-from scene import Scene, expect_refusal, scenario
-from waiting import DEADLINE, NotYet, eventually, expect, until
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
-from world import in_background
+
+from tests.harktest.http import request
+from tests.harktest.issuers import Key
+from tests.harktest.options import OPTIONS
+from tests.harktest.threads import in_background
+from tests.harktest.waiting import NotYet, eventually, expect, until
+
+from .scene import Scene, expect_refusal, scenario
 
 
 def event_stream(address: str, token: str) -> str:
@@ -30,11 +33,11 @@ def long_poll(address: str, token: str) -> str:
 
 def websocket(address: str, token: str) -> str:
     try:
-        with connect(f"ws://{address}/topics/t/ws?access_token={token}", proxy=None, open_timeout=DEADLINE) as socket:
+        with connect(f"ws://{address}/topics/t/ws?access_token={token}", proxy=None, open_timeout=OPTIONS.deadline) as socket:
             frames = []
             while True:
                 try:
-                    frames.append(socket.recv(DEADLINE))
+                    frames.append(socket.recv(OPTIONS.deadline))
                 except ConnectionClosed as closed:
                     return f"{frames} {closed}"
     except InvalidStatus as refusal:
@@ -44,7 +47,9 @@ def websocket(address: str, token: str) -> str:
 def grpc_stream(address: str, token: str) -> str:
     with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
         # The request's field 1, the topic, is "t".
-        call = channel.unary_stream("/hark.v1.Hark/Subscribe")(b"\x0a\x01t", DEADLINE, [("authorization", f"Bearer {token}")])
+        call = channel.unary_stream("/hark.v1.Hark/Subscribe")(
+            b"\x0a\x01t", OPTIONS.deadline, [("authorization", f"Bearer {token}")]
+        )
         try:
             return str(list(call))
         except grpc.RpcError:
@@ -67,14 +72,14 @@ class Device:
             raise NotYet(connack)
 
     def next_event(self) -> str:
-        return self._events.get(timeout=DEADLINE)
+        return self._events.get(timeout=OPTIONS.deadline)
 
 
 def mqtt(address: str, token: str) -> str:
     return Device(address, token).next_event()
 
 
-@scenario
+@scenario()
 def connections_end_when_their_token_expires(scene: Scene) -> None:
     key = scene.trusted_key()
     scene.publish(key.token(), "t")
@@ -92,7 +97,7 @@ def connections_end_when_their_token_expires(scene: Scene) -> None:
         running.result()
 
 
-@scenario
+@scenario()
 def a_device_has_its_own_names_and_leaves_its_will(scene: Scene) -> None:
     key = scene.trusted_key()
     scene.hark("acl", "allow", "role:app:devices", "write", "--mqtt", "devices/{user}/#")
@@ -100,7 +105,7 @@ def a_device_has_its_own_names_and_leaves_its_will(scene: Scene) -> None:
     expect_refusal(lambda: Device(scene.address, Key("P-256").token()), "Bad user name or password", "signature")
     expect_refusal(lambda: Device(scene.address, token, will="devices/pump/state"), "Not authorized")
     device = Device(scene.address, token, will="devices/app:pump/state")
-    device.client.publish("devices/app:pump/data", "on", qos=1).wait_for_publish(DEADLINE)
+    device.client.publish("devices/app:pump/data", "on", qos=1).wait_for_publish(OPTIONS.deadline)
     # New settings end the issuer's logins.
     scene.hark("issuer", "set", "app", "app", "--audience=other", f"--keys-file={scene.directory}/keys")
     expect(device.next_event(), "disconnected", "the device")

@@ -4,10 +4,11 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from clients import CLIENTS, Driver, Job, Message, wait_for_values
-from issuers import Key, Provider
-from scene import Scene, expect_refusal, scenario
-from world import in_background
+from tests.harktest.issuers import Key, Provider
+from tests.harktest.kafka_drivers import CLIENTS, Driver, Job, Message, wait_for_values
+from tests.harktest.threads import in_background
+
+from .scene import Scene, expect_refusal, scenario
 
 Start = Callable[..., Job]
 
@@ -27,7 +28,7 @@ def message(value: str) -> list[Message]:
     return [Message(int(time.time() * 1000), "key", value)]
 
 
-@scenario
+@scenario()
 def clients_log_in_through_the_provider(scene: Scene) -> None:
     def produce_and_consume(start: Start, name: str) -> None:
         start("produce").send(message("hello")).stop()
@@ -45,8 +46,8 @@ def clients_log_in_through_the_provider(scene: Scene) -> None:
     expect_refusal(java.start("describe", scene.address, "java", **login).wait, "SaslAuthenticationException", "audience")
 
 
-@scenario
-def slow_clients_outlive_several_tokens(scene: Scene) -> None:
+@scenario(slow=True)
+def clients_outlive_several_tokens(scene: Scene) -> None:
     def keep_working(start: Start, name: str) -> None:
         producer, consumer, values = start("produce"), start("consume", group=name), [str(n) for n in range(130)]
         for value in values:

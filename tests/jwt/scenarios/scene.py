@@ -1,14 +1,33 @@
-"""A scenario's own node, which has an administrator."""
+"""The suite of logins with tokens, and a scenario's own node, which has an administrator."""
 
 import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from cluster import request
-from issuers import Key, Provider
-from servers import SingleNode
-from waiting import Failure, NotYet
+from tests.harktest.cluster import SingleNode
+from tests.harktest.http import request
+from tests.harktest.issuers import Key, Provider
+from tests.harktest.suite import Suite
+from tests.harktest.waiting import Failure, NotYet
+from tests.harktest.world import World
+
+SUITE = Suite("jwt", World, at_once=8, longest_first=["kafka_clients", "doors"])
+
+Body = Callable[["Scene"], None]
+
+
+def scenario(*, slow: bool = False) -> Callable[[Body], Body]:
+    def declare(body: Body) -> Body:
+        def run(world: World) -> None:
+            directory = world.directory / body.__name__
+            directory.mkdir()
+            body(Scene(world.program, directory))
+
+        SUITE.add(body, run, marks=["slow"] if slow else [])
+        return body
+
+    return declare
 
 
 class Scene:
@@ -22,7 +41,7 @@ class Scene:
 
     def start_node(self, name: str, *options: str) -> SingleNode:
         server = SingleNode(self.program, self.directory, name).start(*options)
-        read_admin_token(server)
+        server.node.use_admin_token()
         return server
 
     def trust_keys(self, text: str) -> None:
@@ -52,14 +71,10 @@ class Scene:
         request(self.address, "/publish", {"topic": topic, "message": "m"}, token=token)
 
 
-def read_admin_token(server: SingleNode) -> None:
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
-
-
 def restart(server: SingleNode) -> None:
     server.kill()
     server.restart()
-    read_admin_token(server)
+    server.node.use_admin_token()
 
 
 def expect_refusal(action: Callable[[], object], *words: str) -> None:
@@ -70,11 +85,3 @@ def expect_refusal(action: Callable[[], object], *words: str) -> None:
             raise NotYet(f"expected a refusal with {words}, got: {refusal}") from None
     else:
         raise NotYet(f"expected a refusal with {words}, but it succeeded")
-
-
-SCENARIOS: dict[str, Callable[[Scene], None]] = {}
-
-
-def scenario(body: Callable[[Scene], None]) -> Callable[[Scene], None]:
-    SCENARIOS[f"{body.__module__}/{body.__name__}"] = body
-    return body

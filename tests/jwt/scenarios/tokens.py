@@ -9,13 +9,15 @@ from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import jwt
-from issuers import Key
-from processes import run
-from scene import Scene, expect_refusal, read_admin_token, restart, scenario
-from waiting import eventually, expect, until
+
+from tests.harktest.issuers import Key
+from tests.harktest.processes import run
+from tests.harktest.waiting import eventually, expect, until
+
+from .scene import Scene, expect_refusal, restart, scenario
 
 
-@scenario
+@scenario()
 def every_algorithm_works_with_jwk_and_pem(scene: Scene) -> None:
     keys = [Key(kind) for kind in ("RSA", "P-256", "P-384", "Ed25519")]
     signers = [(key, key.algorithm) for key in keys] + [(keys[0], it) for it in ("RS384", "RS512", "PS256", "PS384", "PS512")]
@@ -29,7 +31,7 @@ def every_algorithm_works_with_jwk_and_pem(scene: Scene) -> None:
     expect_refusal(lambda: scene.trust_keys(json.dumps(keys[0].jwk(private=True))), "private")
 
 
-@scenario
+@scenario()
 def a_bad_token_gets_its_reason(scene: Scene) -> None:
     key, now = scene.trusted_key(), time.time()
     claims = {"iss": "app", "aud": "hark", "sub": "ann", "exp": now + 3600}
@@ -52,7 +54,7 @@ def a_bad_token_gets_its_reason(scene: Scene) -> None:
     expect("eyJ" in log.read_text(), False, "the log has a token")
 
 
-@scenario
+@scenario()
 def rules_find_users_by_name_and_role(scene: Scene) -> None:
     key = scene.trusted_key()
     scene.hark("acl", "allow", "*", "write", "users.{user}.*")
@@ -71,7 +73,7 @@ def rules_find_users_by_name_and_role(scene: Scene) -> None:
     expect_refusal(lambda: scene.publish(key.token(), "pay"), "403")
 
 
-@scenario
+@scenario()
 def keys_rotate_and_outlast_their_provider(scene: Scene) -> None:
     old, new = Key("RSA", "old"), Key("RSA", "new")
     provider = scene.trusted_provider(old)
@@ -100,7 +102,7 @@ def keys_rotate_and_outlast_their_provider(scene: Scene) -> None:
     expect(scene.whoami(early, restored.address)["roles"], ["role:corp:writers"], "roles after a restore")
 
 
-@scenario
+@scenario()
 def keys_come_only_from_a_trusted_server(scene: Scene) -> None:
     key, files = Key("Ed25519"), scene.directory / "certificates/server-127.0.0.1"
     run([scene.program, "init", "--hosts=127.0.0.1", "--dir", files.parent])
@@ -120,13 +122,15 @@ def keys_come_only_from_a_trusted_server(scene: Scene) -> None:
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
         def trust(path: str) -> None:
-            scene.hark("issuer", "set", "app", "app", "--audience=hark", f"--keys-url=https://127.0.0.1:{server.server_port}/{path}")
+            scene.hark(
+                "issuer", "set", "app", "app", "--audience=hark", f"--keys-url=https://127.0.0.1:{server.server_port}/{path}"
+            )
 
         expect_refusal(lambda: trust("keys"), "certificate")
         scene.server.node.wrapper = ["env", f"SSL_CERT_FILE={files.parent}/ca.crt"]
         scene.server.node.stop()
         scene.server.restart()
-        read_admin_token(scene.server)
+        scene.server.node.use_admin_token()
         expect_refusal(lambda: trust("moved"), "301")
         expect_refusal(lambda: trust("huge"), "more than")
         trust("keys")

@@ -1,12 +1,15 @@
 """Sessions and retained messages in `hark backup` and `hark restore`."""
 
-from records import expect_by_name
-from scene import Scene, add, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
 
-GROUP = "model/backups"
+from .records import expect_by_name
+from .scene import Scene, scenario
+
+GROUP = "model"
 
 
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
 def devices_continue_in_a_new_cluster(scene: Scene, mode: str) -> None:
     old = scene.own_node(f"--default-mode={mode}", role="old")
     old.hark("topic", "create", "commands", "--mqtt-filter", scene.name("cmd"))
@@ -35,10 +38,6 @@ def devices_continue_in_a_new_cluster(scene: Scene, mode: str) -> None:
     scene.resume(member).expect_next("done", "waiting", "new")
     expect_by_name(scene.subscriber(), waiting)
     scene.persistent(publisher.id)
-
-
-add(f"{GROUP}/devices-continue/leader", lambda scene: devices_continue_in_a_new_cluster(scene, "leader"))
-add(f"{GROUP}/devices-continue/gossip", lambda scene: devices_continue_in_a_new_cluster(scene, "gossip"))
 
 
 @scenario(GROUP)

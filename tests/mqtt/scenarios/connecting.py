@@ -2,13 +2,14 @@
 
 import time
 
-import packets
-from packets import BRIDGE, V5, V31, V311, Kind, Will
-from scene import ALL, BOTH, Scene, scenario
-from transports import CONTINUATION, PING, TEXT, Stream, WebSocket
-from waiting import expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import BRIDGE, V5, V31, V311, Kind, Will
+from tests.harktest.mqtt.transports import CONTINUATION, PING, TEXT, Stream, WebSocket
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/connect"
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 
 @scenario(GROUP, *BOTH)

@@ -1,16 +1,18 @@
 """An ended session stays ended, a will arrives once, a resend is not lost, and a value never goes back."""
 
-import packets
-from cluster import request
 from confluent_kafka import Producer
-from outages import resume_when_available
-from packets import Kind, Will
-from records import stored
-from scene import Scene, scenario
-from servers import SingleNode
-from waiting import eventually, expect, until
 
-GROUP = "failures/convergence"
+from tests.harktest.cluster import SingleNode
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import Kind, Will
+from tests.harktest.waiting import eventually, expect, until
+
+from .outages import resume_when_available
+from .records import stored
+from .scene import Scene, scenario
+
+GROUP = "failures"
 
 
 @scenario(GROUP)

@@ -3,13 +3,13 @@
 import random
 from pathlib import Path
 
-import packets
-from cluster import Cluster
-from scene import Scene, scenario
-from servers import SingleNode
-from waiting import expect
+from tests.harktest.cluster import Cluster, SingleNode
+from tests.harktest.mqtt import packets
+from tests.harktest.waiting import expect
 
-GROUP = "model/costs"
+from .scene import Scene, scenario
+
+GROUP = "model"
 COUNT = 3000
 SIZE = 800
 

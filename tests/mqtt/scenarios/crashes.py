@@ -2,13 +2,14 @@
 
 import time
 
-import packets
-from packets import Kind, Will, acknowledgement
-from records import stored
-from scene import Scene, scenario
-from waiting import expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import Kind, Will, acknowledgement
+from tests.harktest.waiting import expect
 
-GROUP = "failures/node"
+from .records import stored
+from .scene import Scene, scenario
+
+GROUP = "failures"
 
 
 @scenario(GROUP)

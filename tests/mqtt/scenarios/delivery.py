@@ -1,12 +1,13 @@
 """Quality of service, properties, aliases and flow control."""
 
-import packets
-from device import Device
-from packets import V5, V311, Kind, Properties, acknowledgement
-from scene import ALL, BOTH, Scene, scenario
-from waiting import expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, V311, Kind, Properties, acknowledgement
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/delivery"
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 
 @scenario(GROUP, *ALL)

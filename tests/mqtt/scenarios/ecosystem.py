@@ -1,23 +1,27 @@
 """Real clients with their defaults, and Mosquitto as a bridge."""
 
 import queue
-from functools import partial
 from pathlib import Path
 from typing import Literal
 
-import waiting
-from packets import V5, V31, V311
 from paho.mqtt import client as paho
 from paho.mqtt.enums import CallbackAPIVersion
-from processes import free_address, run
-from scene import ALL, BOTH, Scene, add, scenario
-from waiting import eventually, expect, until
 
-GROUP = "clients"
+from tests.harktest.mqtt.packets import V5, V31, V311
+from tests.harktest.options import OPTIONS
+from tests.harktest.ports import free_address
+from tests.harktest.processes import run
+from tests.harktest.waiting import eventually, expect, until
+
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "ecosystem"
 ECHO = Path(__file__).parents[1] / "node/echo.js"
 
 
-def check_mosquitto_tools(scene: Scene, *, tls: bool) -> None:
+@scenario(GROUP, *ALL, label="tcp", tls=False)
+@scenario(GROUP, *BOTH, label="tls", tls=True)
+def the_tools_of_mosquitto_work(scene: Scene, *, tls: bool) -> None:
     host, port = scene.servers.address.split(":")
     options = ["-h", host, "-p", port, *{V31: ["-V", "31"], V311: [], V5: ["-V", "5"]}[scene.version]]
     options += ["--cafile", str(scene.servers.authority)] if tls else []
@@ -37,7 +41,9 @@ def check_mosquitto_tools(scene: Scene, *, tls: bool) -> None:
     expect(subscriber.poll(), None, "the exit code of mosquitto_sub")
 
 
-def check_paho(scene: Scene, transport: Literal["tcp", "websockets"]) -> None:
+@scenario(GROUP, *BOTH, transport="tcp")
+@scenario(GROUP, *BOTH, transport="websockets")
+def paho_works(scene: Scene, transport: Literal["tcp", "websockets"]) -> None:
     host, port = (scene.servers.address if transport == "tcp" else scene.servers.websocket_address).split(":")
     protocol = paho.MQTTv5 if scene.version == V5 else paho.MQTTv311
     client = paho.Client(CallbackAPIVersion.VERSION2, protocol=protocol, transport=transport)
@@ -49,27 +55,21 @@ def check_paho(scene: Scene, transport: Literal["tcp", "websockets"]) -> None:
     client.loop_start()
     scene.callback(client.loop_stop)
     scene.callback(client.disconnect)
-    expect(events.get(timeout=waiting.DEADLINE), "Success", "CONNACK")
+    expect(events.get(timeout=OPTIONS.deadline), "Success", "CONNACK")
     client.subscribe(scene.name("#"), 2)
-    expect(events.get(timeout=waiting.DEADLINE), [2], "SUBACK")
+    expect(events.get(timeout=OPTIONS.deadline), [2], "SUBACK")
     for qos in range(3):
         sent = client.publish(scene.name(), "hello", qos)
-        expect(events.get(timeout=waiting.DEADLINE), (scene.name(), b"hello", qos), "the message")
+        expect(events.get(timeout=OPTIONS.deadline), (scene.name(), b"hello", qos), "the message")
         until("the message is acknowledged", sent.is_published)
 
 
-def check_mqtt_js(scene: Scene, scheme: str) -> None:
+@scenario(GROUP, *BOTH, scheme="mqtt")
+@scenario(GROUP, *BOTH, scheme="ws")
+def mqtt_js_works(scene: Scene, scheme: str) -> None:
     url = f"ws://{scene.servers.websocket_address}/mqtt" if scheme == "ws" else f"mqtt://{scene.servers.address}"
     printed = run(["node", ECHO, url, scene.name(), str(scene.version)])
     expect(printed.splitlines(), [f"{scene.name()} {qos} sent with {qos}" for qos in range(3)], "the output of MQTT.js")
-
-
-add(f"{GROUP}/mosquitto-tools/tcp", partial(check_mosquitto_tools, tls=False), *ALL)
-add(f"{GROUP}/mosquitto-tools/tls", partial(check_mosquitto_tools, tls=True), *BOTH)
-add(f"{GROUP}/paho/tcp", partial(check_paho, transport="tcp"), *BOTH)
-add(f"{GROUP}/paho/websocket", partial(check_paho, transport="websockets"), *BOTH)
-add(f"{GROUP}/mqtt-js/tcp", partial(check_mqtt_js, scheme="mqtt"), *BOTH)
-add(f"{GROUP}/mqtt-js/websocket", partial(check_mqtt_js, scheme="ws"), *BOTH)
 
 
 @scenario(GROUP, *BOTH)

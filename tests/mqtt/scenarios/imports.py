@@ -8,15 +8,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import packets
-from cluster import Cluster
-from device import Device
-from packets import Kind, Will
-from processes import ENVIRONMENT, free_address, run
-from records import expect_refusal
-from rights import NOT_AUTHORIZED, expect_refused_filters
-from scene import BOTH, Scene, add, scenario
-from waiting import DEADLINE, eventually, expect, until
+from tests.harktest.cluster import Cluster
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import Kind, Will
+from tests.harktest.options import OPTIONS
+from tests.harktest.ports import free_address
+from tests.harktest.processes import ENVIRONMENT, run
+from tests.harktest.waiting import eventually, expect, until
+
+from .records import expect_refusal
+from .rights import NOT_AUTHORIZED, expect_refused_filters
+from .scene import BOTH, Scene, scenario
 
 GROUP = "imports"
 
@@ -84,14 +87,14 @@ def password_line(user: str, iterations: int = 101) -> str:
 
 def secure(cluster: Cluster) -> None:
     for node in cluster.nodes:
-        node.token = (node.data / "admin.token").read_text().strip()
+        node.use_admin_token()
     eventually(lambda: "root" in cluster.hark("user", "list") or cluster.hark("user", "add", "root", "--admin", "--no-password"))
 
 
 def import_files(cluster: Cluster, *options: str, code: int = 0) -> tuple[str, list[str]]:
     """Returns the summary, and `SUFFIX:LINE: LABEL` or the whole text of each remark."""
     command = cluster.command("mqtt", "import", *options)
-    result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, env=ENVIRONMENT, check=False)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=OPTIONS.deadline, env=ENVIRONMENT, check=False)
     expect(result.returncode, code, f"the exit code after {result.stderr}")
     return result.stdout.strip(), [re.sub(r"^/.*\.(\w+:\d+: [\w ]+):.*", r"\1", it) for it in result.stderr.splitlines()]
 
@@ -131,6 +134,8 @@ def observe(scene: Scene, address: str) -> dict[str, object]:
     return seen
 
 
+@scenario(GROUP, *BOTH, mode="leader")
+@scenario(GROUP, mode="gossip")
 def same_logins_and_names_as_on_mosquitto(scene: Scene, mode: str) -> None:
     passwords, acl, address = password_file(scene, USERS), acl_file(scene, ACL), free_address()
     host, port = address.split(":")
@@ -145,10 +150,6 @@ def same_logins_and_names_as_on_mosquitto(scene: Scene, mode: str) -> None:
     for what, value in expected.items():
         expect(actual[what], value, what)
     expect(expected["c4 retained"], ["devices/site/1/data from c4"], "the reference")
-
-
-add(f"{GROUP}/same-as-mosquitto/leader", partial(same_logins_and_names_as_on_mosquitto, mode="leader"), *BOTH)
-add(f"{GROUP}/same-as-mosquitto/gossip", partial(same_logins_and_names_as_on_mosquitto, mode="gossip"))
 
 
 @scenario(GROUP)
@@ -222,7 +223,7 @@ def hashes_reach_all_nodes_and_survive_a_restore(scene: Scene) -> None:
     cluster.hark("backup", str(scene.file("-backup")))
     for node in cluster.nodes:
         node.process.kill()
-    edge.node.token = (edge.node.data / "admin.token").read_text().strip()
+    edge.node.use_admin_token()
     eventually(lambda: check(edge.address, "till-6", "till-7"))
     expect(scene.try_connect(at=edge.address, **login("office")).connack.reason, 0x86, "the reason for another user")
 
@@ -231,6 +232,8 @@ def hashes_reach_all_nodes_and_survive_a_restore(scene: Scene) -> None:
     check(restored.address, *users)
 
 
+@scenario(GROUP, count=6000)
+@scenario("scale", slow=True, count=100_000)
 def a_large_fleet_is_imported(scene: Scene, count: int) -> None:
     """Each device has two rules of its own, which is more than the limit on other rules."""
     hark, names = scene.own_node(), [f"device-{n}" for n in range(count)]
@@ -247,7 +250,3 @@ def a_large_fleet_is_imported(scene: Scene, count: int) -> None:
     device = scene.connect(**login(names[-1])).subscribe("#")
     expect([send(device, f"up/{it}", it) for it in names[-2:]], [0x80, 0], "the reasons")
     device.expect_next(names[-1])
-
-
-add(f"{GROUP}/a-fleet-with-12000-rules", partial(a_large_fleet_is_imported, count=6000))
-add("scale/an-import-of-100000-users", partial(a_large_fleet_is_imported, count=100_000), slow=True)

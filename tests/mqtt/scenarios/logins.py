@@ -8,18 +8,20 @@ from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import quote
 
-import packets
-from imports import GROUP, import_files, login, password_line, secure
-from packets import Will
-from processes import ENVIRONMENT, run
-from scene import Scene, scenario
-from waiting import DEADLINE, Failure, NotYet, expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import Will
+from tests.harktest.options import OPTIONS
+from tests.harktest.processes import ENVIRONMENT, run
+from tests.harktest.waiting import Failure, NotYet, expect
+
+from .imports import GROUP, import_files, login, password_line, secure
+from .scene import Scene, scenario
 
 MAC = "aa:bb:cc:00:11:22"
 
 
 def with_basic(address: str, target: str, user: str, password: str) -> Any:
-    connection = HTTPConnection(address, timeout=DEADLINE)
+    connection = HTTPConnection(address, timeout=OPTIONS.deadline)
     connection.request(
         "GET", target, headers={"authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
     )

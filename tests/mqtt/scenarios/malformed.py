@@ -1,10 +1,9 @@
 """Packets that break the protocol. Each must end its own connection, and no other."""
 
 from collections.abc import Callable
-from functools import partial
 
-from device import Closed
-from packets import (
+from tests.harktest.mqtt.device import Closed
+from tests.harktest.mqtt.packets import (
     NO_LOCAL,
     V5,
     V311,
@@ -20,10 +19,11 @@ from packets import (
     unsubscribe,
     varint,
 )
-from scene import BOTH, Scene, add, scenario
-from waiting import expect
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/malformed"
+from .scene import BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 # Malformed Packet and Protocol Error. The standard often leaves open which applies.
 GENERAL_REASONS = (0x81, 0x82)
@@ -106,7 +106,7 @@ LATER_PACKETS: list[tuple[str, str, tuple[int, ...], Encoder]] = [
 ]
 
 
-def check_first(scene: Scene, encode: Encoder) -> None:
+def a_bad_first_packet_ends_the_connection(scene: Scene, encode: Encoder) -> None:
     """Version 5 may state a reason (MQTT-3.1.4-1). Version 3.1.1 may not accept the connection either."""
     packet = encode(scene.version, scene.prefix)
     device = scene.open() if packet[0] == Kind.CONNECT << 4 else scene.open(at=scene.servers.mqtt_only_address)
@@ -115,7 +115,7 @@ def check_first(scene: Scene, encode: Encoder) -> None:
     expect(responses in ([], [(Kind.CONNACK, True)]), True, f"a refusal in {device.pending}")
 
 
-def check_later(scene: Scene, encode: Encoder, more_reasons: tuple[int, ...]) -> None:
+def a_bad_later_packet_ends_the_connection(scene: Scene, encode: Encoder, more_reasons: tuple[int, ...]) -> None:
     """MQTT-4.13.1-1. The will shows that the server took the packet for an error."""
     watcher, device = scene.subscriber(), scene.connect(will=Will(scene.name("will")))
     device.send(encode(scene.version, scene.prefix))
@@ -124,10 +124,10 @@ def check_later(scene: Scene, encode: Encoder, more_reasons: tuple[int, ...]) ->
 
 
 for name, _, versions, encoder in FIRST_PACKETS:
-    add(f"{GROUP}/{name}", partial(check_first, encode=encoder), *versions)
+    scenario(GROUP, *versions, label=name, encode=encoder)(a_bad_first_packet_ends_the_connection)
 for name, _, versions, encoder in LATER_PACKETS:
     specific = tuple(code for word, code in {"filter": 0x8F, "name": 0x90, "topic": 0x90, "alias": 0x94}.items() if word in name)
-    add(f"{GROUP}/{name}", partial(check_later, encode=encoder, more_reasons=specific), *versions)
+    scenario(GROUP, *versions, label=name, encode=encoder, more_reasons=specific)(a_bad_later_packet_ends_the_connection)
 
 
 @scenario(GROUP, *BOTH)
@@ -161,17 +161,17 @@ def an_oversized_packet_is_refused_by_its_header(scene: Scene) -> None:
     device.expect_closed(0x95)
 
 
-def check_wrong_acknowledgement(scene: Scene, qos: int, wrong: Kind) -> None:
+@scenario(GROUP, *BOTH, label="pubrec-for-qos-1", qos=1, wrong=Kind.PUBREC)
+@scenario(GROUP, *BOTH, label="pubcomp-for-qos-1", qos=1, wrong=Kind.PUBCOMP)
+@scenario(GROUP, *BOTH, label="puback-for-qos-2", qos=2, wrong=Kind.PUBACK)
+@scenario(GROUP, *BOTH, label="pubcomp-for-qos-2", qos=2, wrong=Kind.PUBCOMP)
+def a_wrong_acknowledgement_ends_the_connection(scene: Scene, qos: int, wrong: Kind) -> None:
     """Sections 4.3.2 and 4.3.3. The session keeps the message."""
     device = scene.persistent().subscribe(scene.name(), qos)
     scene.connect().publish(scene.name(), "kept", qos)
     device.send(acknowledgement(wrong, device.take(Kind.PUBLISH).id))
     device.expect_closed(0x82)
     scene.resume(device).expect_only("kept")
-
-
-for qos, wrong in (1, Kind.PUBREC), (1, Kind.PUBCOMP), (2, Kind.PUBACK), (2, Kind.PUBCOMP):
-    add(f"{GROUP}/{wrong.name.lower()}-for-qos-{qos}", partial(check_wrong_acknowledgement, qos=qos, wrong=wrong), *BOTH)
 
 
 @scenario(GROUP, *BOTH)

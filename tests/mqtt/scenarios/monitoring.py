@@ -8,17 +8,20 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-import packets
-import processes
-from cluster import Cluster, Node, request
-from device import Device
-from packets import V5, Kind, Will
-from processes import free_address
-from records import expect_refusal
-from rights import NOT_AUTHORIZED, User, administrator
-from scene import ALL, BOTH, Scene, add, scenario
-from transports import Stream, WebSocket
-from waiting import Failure, NotYet, eventually, expect, until
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind, Will
+from tests.harktest.mqtt.transports import Stream, WebSocket
+from tests.harktest.node import Node
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import Failure, NotYet, eventually, expect, until
+
+from .records import expect_refusal
+from .rights import NOT_AUTHORIZED, User, administrator
+from .scene import ALL, BOTH, Scene, scenario
 
 GROUP = "monitoring"
 TOPIC = "mqtt-events"
@@ -95,7 +98,7 @@ def each_end_has_its_reason_in_the_log_the_metrics_and_the_events(scene: Scene) 
 @scenario(GROUP, *ALL)
 def refusals_are_reported_with_their_client(scene: Scene) -> None:
     server = scene.own_node("--mqtt-events")
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.node.use_admin_token()
     server.hark("user", "add", "pump", "--password-file=-", text="pump-secret")
     server.hark("acl", "allow", "pump", "read,write", "--mqtt", "own/#")
     scene.try_connect("pump-7", user="pump", password="wrong-secret")
@@ -161,7 +164,9 @@ def a_session_remembers_its_connection_across_restarts(scene: Scene) -> None:
     expect(all(it in text for it in ("address: 127.0.0.1:", "keep-alive: 45s", "ago (shutdown)")), True, text)
 
 
-def check_dead_node(scene: Scene, *, mode: str) -> None:
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
+def the_last_event_is_true_after_a_node_dies(scene: Scene, *, mode: str) -> None:
     """The dead node also coordinates some of the sessions, and leads the topic in one run of three."""
     cluster = scene.own_cluster("--failure-timeout=3s", "--mqtt-events", f"--default-mode={mode}")
     first, second, victim = cluster.nodes
@@ -199,10 +204,6 @@ def check_dead_node(scene: Scene, *, mode: str) -> None:
     expect_states(cluster, expected | {"late": ONLINE}, by_time=mode == "gossip")
 
 
-for name in "leader", "gossip":
-    add(f"{GROUP}/the-last-event-is-true-after-a-node-dies/{name}", partial(check_dead_node, mode=name))
-
-
 @scenario(GROUP)
 def an_offline_edge_node_has_events_and_corrects_its_hub(scene: Scene) -> None:
     hub = scene.own_node("--mqtt-events", role="hub")
@@ -235,7 +236,7 @@ def an_offline_edge_node_has_events_and_corrects_its_hub(scene: Scene) -> None:
 def events_need_rights_of_their_own(scene: Scene) -> None:
     server = scene.own_node()
     server.hark("topic", "create", TOPIC, "--mqtt-filter", "$SYS/events/#")
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.node.use_admin_token()
     server.hark("user", "add", "ann", "--no-password")
     token = server.hark("token", "add", "device", "--for", "ann").strip()
     server.hark("acl", "allow", "ann", "read,write", "mqtt", "--mqtt", "#")

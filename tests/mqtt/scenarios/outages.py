@@ -6,17 +6,20 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-import packets
-import processes
-from cluster import Cluster, Node, request
-from device import Device
-from packets import V311, Kind, Will
-from records import stored
-from scene import Scene, scenario
-from sharing import expect_between
-from waiting import Failure, NotYet, eventually, expect, until
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V311, Kind, Will
+from tests.harktest.node import Node
+from tests.harktest.waiting import Failure, NotYet, eventually, expect, until
 
-GROUP = "failures/cluster"
+from .records import stored
+from .scene import Scene, scenario
+from .sharing import expect_between
+
+GROUP = "failures"
 
 
 @scenario(GROUP)
@@ -282,13 +285,13 @@ def a_confined_edge_node_serves_its_claim_and_forgets_a_user_deleted_while_it_wa
     scene.connect().publish("elsewhere", "in the default topic", retain=True)
     hub.hark("topic", "create", "shop", "--mode=gossip", "--mqtt-filter", scene.name("#"))
     edge = scene.own_node("--edge", "--id=1", "--peers", hub.node.peer_address, role="edge")
-    hub.node.token = (hub.node.data / "admin.token").read_text().strip()
+    hub.node.use_admin_token()
     hub.hark("node", "confine", "1", "shop")
     logins: dict[str, dict[str, Any]] = {}
     for user in "ann", "bob":
         hub.hark("user", "add", user, "--admin", "--no-password")
         logins[user] = {"user": user, "password": hub.hark("token", "add", "device", "--for", user).strip()}
-    edge.node.token = (edge.node.data / "admin.token").read_text().strip()
+    edge.node.use_admin_token()
     until("the edge node knows both users", lambda: "device" in edge.hark("token", "list", "--for", "bob"))
 
     device = scene.persistent("till", **logins["ann"])
@@ -309,7 +312,7 @@ def a_restarted_edge_node_drops_the_wills_of_deleted_users(scene: Scene) -> None
     hub.create_topic("mqtt", mode="gossip")
     edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
     for node in hub.node, edge.node:
-        node.token = (node.data / "admin.token").read_text().strip()
+        node.use_admin_token()
     status = scene.name("status")
 
     def add_user(user: str) -> dict[str, Any]:
@@ -328,7 +331,7 @@ def a_restarted_edge_node_drops_the_wills_of_deleted_users(scene: Scene) -> None
     edge.node.start()
     eventually(lambda: edge.node.get_bytes("/healthz"))
     hub.node.signal(signal.SIGCONT)
-    edge.node.token = (edge.node.data / "admin.token").read_text().strip()
+    edge.node.use_admin_token()
     until("the hub has a will", lambda: bool(stored(hub, "mqtt", status)))
     expect({it for _, it in stored(edge, "mqtt", status)}, {"bob"}, "the wills")
     eventually(lambda: scene.persistent("eve", **successor))

@@ -2,14 +2,15 @@
 
 import ssl
 
-from cluster import request
-from processes import free_address
-from scene import Scene, scenario
-from servers import CERTIFIED_USER
-from transports import Stream, WebSocket
-from waiting import Failure, expect, until
+from tests.harktest.http import request
+from tests.harktest.mqtt.transports import Stream, WebSocket
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import Failure, expect, until
 
-GROUP = "model/ports"
+from .scene import Scene, scenario
+from .servers import CERTIFIED_USER
+
+GROUP = "model"
 
 BAD_LOGIN = 0x86
 
@@ -79,7 +80,7 @@ def a_foreign_page_needs_a_password_or_token(scene: Scene) -> None:
     files = servers.authority.parent / "server-127.0.0.1"
     certificates = [f"--tls-cert={files}/server.crt", f"--tls-key={files}/server.key", f"--tls-client-ca={servers.authority}"]
     server = scene.own_node("--mqtt", address, *certificates)
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.node.use_admin_token()
     server.hark("user", "add", CERTIFIED_USER, "--admin", "--password-file=-", text="correct-horse")
     server.hark("acl", "allow", "anonymous", "read,write", "mqtt")
     foreign = page("https://other.example", "broker.local")

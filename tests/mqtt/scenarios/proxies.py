@@ -1,16 +1,17 @@
 """The PROXY protocol on all doors, behind the real HAProxy. Each client has its own loopback address."""
 
 import time
-from functools import partial
 from pathlib import Path
 
-import packets
-from packets import V5, Kind
-from processes import free_address
-from scene import Scene, add, scenario
-from servers import CERTIFIED_USER, SingleNode
-from transports import Stream, WebSocket
-from waiting import expect, until
+from tests.harktest.cluster import SingleNode
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.mqtt.transports import Stream, WebSocket
+from tests.harktest.ports import free_address
+from tests.harktest.waiting import expect, until
+
+from .scene import Scene, scenario
+from .servers import CERTIFIED_USER
 
 GROUP = "proxies"
 
@@ -53,7 +54,9 @@ def exchange(scene: Scene, stream: Stream, request: bytes) -> Stream:
     return stream
 
 
-def check_all_doors(scene: Scene, sending: str) -> None:
+@scenario(GROUP, label="v1", sending="send-proxy")
+@scenario(GROUP, label="v2", sending="send-proxy-v2 proxy-v2-options crc32c,unique-id")
+def all_doors_know_the_clients_behind_haproxy(scene: Scene, sending: str) -> None:
     mqtt, tls = free_address(), scene.servers.tls(certified=True)
     files = scene.servers.authority.parent / "server-127.0.0.1"
     certificates = [f"--tls-cert={files}/server.crt", f"--tls-key={files}/server.key"]
@@ -71,16 +74,12 @@ def check_all_doors(scene: Scene, sending: str) -> None:
                 scene.connect(at=streams[-1]).expect_only()
     expect({address_of(it) for it in streams} - set(listed_clients(server)), set(), "the clients that are not listed")
 
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.node.use_admin_token()
     server.hark("user", "add", CERTIFIED_USER, "--admin", "--no-password")
     scene.connect(at=Stream(fronts[1883], tls)).expect_only()
     scene.try_connect(at=Stream(fronts[1883], source="127.0.0.9"), user=CERTIFIED_USER, password="wrong")
     until("the log names the client", lambda: "login failed client=127.0.0.9 " in log_of(server))
     expect([it for it in log_of(server).splitlines() if "=127.0.0.1:" in it and "refused" in it], [], "refused checks")
-
-
-add(f"{GROUP}/haproxy-with-version-1", partial(check_all_doors, sending="send-proxy"))
-add(f"{GROUP}/haproxy-with-version-2", partial(check_all_doors, sending="send-proxy-v2 proxy-v2-options crc32c,unique-id"))
 
 
 @scenario(GROUP)

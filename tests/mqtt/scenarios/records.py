@@ -4,16 +4,18 @@ import time
 from functools import partial
 from typing import Any
 
-import packets
-from cluster import Cluster, request
-from device import Device
-from packets import V5, Kind
-from processes import run
-from scene import BOTH, Scene, scenario
-from waiting import NotYet, eventually, expect, until
-from world import in_background
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.processes import run
+from tests.harktest.threads import in_background
+from tests.harktest.waiting import NotYet, eventually, expect, until
 
-GROUP = "model/records"
+from .scene import BOTH, Scene, scenario
+
+GROUP = "model"
 
 # By default kcat waits only five seconds for metadata.
 KCAT = ["kcat", "-m60"]
@@ -209,7 +211,7 @@ def retained_messages_end_with_the_default_topic(scene: Scene) -> None:
     scene.subscriber().expect_only("new")
 
 
-@scenario("model/operators")
+@scenario("model")
 def the_figures_follow_subscriptions_and_deletions(scene: Scene) -> None:
     server, subscriber = scene.own_node(), scene.subscriber()
     scene.connect().publish_all([(scene.name(it), it) for it in "abc"], retain=True)

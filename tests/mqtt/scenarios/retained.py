@@ -2,12 +2,13 @@
 
 import time
 
-from packets import NO_RETAINED, RETAIN_AS_PUBLISHED, RETAINED_IF_NEW, V5, Kind
-from scene import ALL, BOTH, Scene, scenario
-from waiting import expect
-from world import in_background
+from tests.harktest.mqtt.packets import NO_RETAINED, RETAIN_AS_PUBLISHED, RETAINED_IF_NEW, V5, Kind
+from tests.harktest.threads import in_background
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/retained"
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 
 @scenario(GROUP, V5)

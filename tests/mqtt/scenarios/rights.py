@@ -2,16 +2,17 @@
 
 from typing import Any
 
-from cluster import request
-from device import Device
-from packets import V5, Kind, Will
-from records import expect_refusal
-from scene import BOTH, Scene, scenario
-from servers import CERTIFIED_USER
-from transports import Stream, WebSocket
-from waiting import Failure, NotYet, eventually, expect
+from tests.harktest.http import request
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind, Will
+from tests.harktest.mqtt.transports import Stream, WebSocket
+from tests.harktest.waiting import Failure, NotYet, eventually, expect
 
-GROUP = "model/rights"
+from .records import expect_refusal
+from .scene import BOTH, Scene, scenario
+from .servers import CERTIFIED_USER
+
+GROUP = "model"
 
 NOT_AUTHORIZED = 0x87
 
@@ -221,7 +222,7 @@ def a_client_that_loses_both_rights_at_once_leaves_no_will(scene: Scene) -> None
 @scenario(GROUP)
 def a_denial_of_create_holds_for_the_default_topic(scene: Scene) -> None:
     server, name = scene.own_node(), scene.name()
-    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.node.use_admin_token()
     server.hark("user", "add", "root", "--admin", "--no-password")
     server.hark("acl", "allow", "anonymous", "read,write", "--mqtt", "#")
     server.hark("acl", "deny", "anonymous", "create", "*")
@@ -259,7 +260,11 @@ def subscribers_get_only_a_verified_publisher(scene: Scene) -> None:
         user.connect().publish(name, "mqtt", retain=True, user=claims)
         for device in live, shared, user.connect().subscribe(name):
             expect(device.expect_next("mqtt")[0].properties["user"], [("a", "1"), *verified], f"the properties at {name}")
-    record = {"key": plain, "message": "http", "headers": {"hark-publisher": "root", "mqtt-user-hark-publisher": "root", "a": "1"}}
+    record = {
+        "key": plain,
+        "message": "http",
+        "headers": {"hark-publisher": "root", "mqtt-user-hark-publisher": "root", "a": "1"},
+    }
     for topic in f"{user.name}-plain", f"{user.name}-plain.retained":
         request(server.address, "/publish", {"topic": topic, **record}, token=server.node.token)
     for device in live, shared, user.connect().subscribe(plain):

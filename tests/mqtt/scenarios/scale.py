@@ -2,13 +2,14 @@
 
 import resource
 
-import packets
-from device import Device
-from node import memory_limit
-from packets import Kind
-from retained import check_matches
-from scene import Scene, scenario
-from waiting import expect
+from tests.harktest.faults.memory_limit import memory_limit
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import Kind
+from tests.harktest.waiting import expect
+
+from .retained import check_matches
+from .scene import Scene, scenario
 
 GROUP = "scale"
 
@@ -18,8 +19,7 @@ def ten_thousand_connections_fit_in_512_mib(scene: Scene) -> None:
     count = 10_000
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    limit = scene.enter_context(memory_limit())
-    server = scene.own_node(wrapper=["sh", "-ec", f'{limit}; exec "$0" "$@"'])
+    server = scene.own_node(wrapper=scene.enter_context(memory_limit()))
     devices: list[Device] = []
     while len(devices) < count:
         batch = [scene.open() for _ in range(100)]

@@ -1,4 +1,4 @@
-"""The list of scenarios, and the names, clients and processes of one that runs."""
+"""The suite of the MQTT door, and the names, clients and processes of a scenario that runs."""
 
 import itertools
 import secrets
@@ -6,19 +6,21 @@ import subprocess
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
-import packets
-import processes
-from cluster import Cluster
-from device import Device
-from packets import V5, V31, V311, Kind
-from processes import Command
-from servers import Servers, SingleNode
-from transports import Stream
-from waiting import expect
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster, SingleNode
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, V31, V311, Kind
+from tests.harktest.mqtt.transports import Stream
+from tests.harktest.processes import Command
+from tests.harktest.suite import Suite
+from tests.harktest.waiting import expect
+
+from .servers import Servers
 
 BOTH = (V311, V5)
 ALL = (V31, V311, V5)
@@ -27,32 +29,38 @@ VERSION_NAMES = {V31: "3.1", V311: "3.1.1", V5: "5"}
 # Even idle nodes need processor time, so more clusters at once would only take longer.
 CLUSTER_SLOTS = threading.Semaphore(5)
 
-Body = Callable[["Scene"], None]
+SUITE = Suite(
+    "mqtt",
+    Servers,
+    at_once=16,
+    longest_first=["sites", "states", "outages", "convergence", "monitoring", "backups", "crashes", "wills", "sessions"],
+)
+
+F = TypeVar("F", bound=Callable[..., None])
 
 
-@dataclass
-class Scenario:
-    body: Body
-    version: int
-    slow: bool = False
+def scenario(group: str, *versions: int, label: str = "", slow: bool = False, **arguments: object) -> Callable[[F], F]:
+    """Declares a function that takes a `Scene` and these arguments, once for each version of the protocol.
+
+    Without versions, its clients use version 5. The group becomes a mark of pytest. The scenario's name shows the label, or
+    else the arguments.
+    """
+    label = label or "-".join(map(str, arguments.values()))
+    marks = [group, "slow"] if slow else [group]
+
+    def declare(function: F) -> F:
+        for version in versions or [V5]:
+            labels = [label, VERSION_NAMES[version] if versions else ""]
+            name = "-".join(filter(None, [function.__name__, *labels]))
+            SUITE.add(function, partial(_run, partial(function, **arguments), name, version), *labels, marks=marks)
+        return function
+
+    return declare
 
 
-SCENARIOS: dict[str, Scenario] = {}
-
-
-def scenario(group: str, *versions: int, slow: bool = False) -> Callable[[Body], Body]:
-    """Registers a function once for each version. Without versions, its clients use version 5."""
-
-    def register(body: Body) -> Body:
-        add(f"{group}/{body.__name__.replace('_', '-')}", body, *versions, slow=slow)
-        return body
-
-    return register
-
-
-def add(name: str, body: Body, *versions: int, slow: bool = False) -> None:
-    for version in versions or [V5]:
-        SCENARIOS[f"{name}/{VERSION_NAMES[version]}" if versions else name] = Scenario(body, version, slow)
+def _run(body: Callable[["Scene"], None], name: str, version: int, servers: Servers) -> None:
+    with Scene(servers, name, version) as scene:
+        body(scene)
 
 
 class Scene(ExitStack):
@@ -64,7 +72,7 @@ class Scene(ExitStack):
         self.prefix = f"t{secrets.token_hex(5)}"
         # The server of new clients, if it is not the shared one.
         self.address: str | None = None
-        self._label = name.replace("/", "-").replace(".", "")
+        self._label = name.replace(".", "")
         self._numbers = itertools.count()
 
     def name(self, levels: str = "a") -> str:
@@ -109,17 +117,17 @@ class Scene(ExitStack):
 
     def own_node(self, *options: str, role: str = "node", wrapper: Command = ()) -> SingleNode:
         """Starts a node for this scenario alone. New clients connect to it."""
-        server = SingleNode(self.servers.program, self.servers.directory, f"{self._label}-{role}")
+        server = self.servers.new_node(f"{self._label}-{role}")
         server.node.wrapper = wrapper
-        self.callback(_kill, server)
+        self.callback(server.kill)
         self.address = server.address
         return server.start(*options)
 
     def own_cluster(self, *options: str) -> Cluster:
         """Starts three nodes for this scenario alone. New clients connect to the first. Call it only once."""
         self.enter_context(CLUSTER_SLOTS)
-        cluster = Cluster(self.servers.program, self.servers.directory, self._label)
-        self.callback(_kill, cluster)
+        cluster = self.servers.new_cluster(self._label)
+        self.callback(cluster.kill)
         self.address = cluster.nodes[0].address
         return cluster.start(*options)
 
@@ -131,9 +139,3 @@ class Scene(ExitStack):
         process = processes.start(command, self.file(".log"))
         self.callback(processes.kill, process)
         return process
-
-
-def _kill(cluster: Cluster) -> None:
-    for node in cluster.nodes:
-        if hasattr(node, "process"):
-            processes.kill(node.process)

@@ -2,14 +2,15 @@
 
 import time
 
-import packets
-from delivery import expect_window_full
-from device import Closed, Device
-from packets import V5, V311, Kind, acknowledgement
-from scene import ALL, BOTH, Scene, scenario
-from waiting import eventually, expect
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Closed, Device
+from tests.harktest.mqtt.packets import V5, V311, Kind, acknowledgement
+from tests.harktest.waiting import eventually, expect
 
-GROUP = "conformance/sessions"
+from .delivery import expect_window_full
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 # In seconds. An interval of one second has certainly passed after this time. Connecting to find out would renew a session.
 PAST_ONE_SECOND = 2.5

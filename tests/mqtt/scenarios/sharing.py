@@ -1,13 +1,12 @@
 """Shared subscriptions. A sentinel of a client's own takes another path than their messages, so it proves no absence."""
 
-from functools import partial
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import V5, Kind
+from tests.harktest.waiting import eventually, expect
 
-from device import Device
-from packets import V5, Kind
-from scene import ALL, BOTH, Scene, add, scenario
-from waiting import eventually, expect
+from .scene import ALL, BOTH, Scene, scenario
 
-GROUP = "conformance/shared"
+GROUP = "conformance"
 
 
 def shared(scene: Scene, group: str = "g", levels: str = "+") -> str:
@@ -101,7 +100,9 @@ def a_group_ends_with_its_last_member(scene: Scene) -> None:
     member.expect_next("after")
 
 
-def check_burst(scene: Scene, mode: str) -> None:
+@scenario("model", mode="leader")
+@scenario("model", mode="gossip")
+def a_small_burst_is_spread_over_the_nodes(scene: Scene, mode: str) -> None:
     """A member whose window is full holds only its own message."""
     cluster = scene.own_cluster()
     cluster.create_topic("mqtt", mode=mode)
@@ -125,7 +126,3 @@ def check_burst(scene: Scene, mode: str) -> None:
     eventually(lambda: expect(min(burst(100)) > 0, True, "all members take"))
     counts = burst(8)
     expect(max(counts) <= 4, True, f"an even spread in {counts}")
-
-
-for mode in "leader", "gossip":
-    add(f"model/shared/a-small-burst-is-spread-over-the-nodes-in-{mode}-mode", partial(check_burst, mode=mode))

@@ -5,17 +5,21 @@ import signal
 import socket
 from functools import partial
 
-import packets
-import processes
-from cluster import Cluster, Node, request
-from device import Device
-from outages import resume_when_available
-from packets import Kind, Will
-from records import stored
-from scene import Scene, add, scenario
-from servers import SingleNode
-from states import gossip_cluster, retained
-from waiting import eventually, expect, until
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster, SingleNode
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import Kind, Will
+from tests.harktest.node import Node
+from tests.harktest.waiting import eventually, expect, until
+
+from .outages import resume_when_available
+from .records import stored
+from .scene import Scene, scenario
+from .states import gossip_cluster, retained
+
+GROUP = "failures"
 
 
 class Inbox:
@@ -36,7 +40,7 @@ class Inbox:
                 self.received.append(packet.text)
 
 
-@scenario("failures/sites")
+@scenario(GROUP)
 def moves_and_restarts_repeat_nothing(scene: Scene) -> None:
     cluster = gossip_cluster(scene, "--failure-timeout=3s")
     edge = scene.own_node("--edge", "--peers", cluster.nodes[1].peer_address, role="edge")
@@ -49,7 +53,7 @@ def moves_and_restarts_repeat_nothing(scene: Scene) -> None:
     check_restarts(scene, cluster, edge.node)
 
 
-@scenario("failures/sites")
+@scenario(GROUP)
 def an_id_that_an_isolated_node_has_reused_hides_no_message(scene: Scene) -> None:
     """The first message is lost on its way from both nodes. The second gets its packet id, in a new session."""
     hub = scene.own_node(role="hub")
@@ -77,7 +81,10 @@ def an_id_that_an_isolated_node_has_reused_hides_no_message(scene: Scene) -> Non
     inbox.receive_up_to(resume_when_available(scene, device), "first")
 
 
-def check_reused_id(scene: Scene, *, begins_on_edge: bool, is_healed: bool) -> None:
+@scenario(GROUP, label="hub", begins_on_edge=False, is_healed=False)
+@scenario(GROUP, label="edge", begins_on_edge=True, is_healed=False)
+@scenario(GROUP, label="back", begins_on_edge=False, is_healed=True)
+def a_reused_id_loses_no_publish(scene: Scene, *, begins_on_edge: bool, is_healed: bool) -> None:
     """A client completes a publish across a broken link, and publishes the same again with its packet id. That packet is lost, so
     the client resends it to its first node. The two nodes run in turns."""
     hub = scene.own_node(role="hub")
@@ -106,12 +113,7 @@ def check_reused_id(scene: Scene, *, begins_on_edge: bool, is_healed: bool) -> N
     eventually(lambda: expect(len(stored(first, "mqtt", name)), 2, "the records"))
 
 
-add("failures/sites/a-reused-id-loses-no-publish/hub", partial(check_reused_id, begins_on_edge=False, is_healed=False))
-add("failures/sites/a-reused-id-loses-no-publish/edge", partial(check_reused_id, begins_on_edge=True, is_healed=False))
-add("failures/sites/a-reused-id-loses-no-publish/back", partial(check_reused_id, begins_on_edge=False, is_healed=True))
-
-
-@scenario("failures/sites")
+@scenario(GROUP)
 def a_resend_is_stored_once_while_all_sites_are_online(scene: Scene) -> None:
     """The edge nodes have no link to each other."""
     hub = scene.own_node(role="hub")
@@ -212,7 +214,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
         watcher.expect_next("restarted")
 
 
-@scenario("failures/sites")
+@scenario(GROUP)
 def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
     """The two nodes run in turns. Meanwhile one device reconnects, one goes to sleep, one fails, and one falls silent."""
     hub = scene.own_node(role="hub")
@@ -263,7 +265,9 @@ def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
         eventually(check)
 
 
-def check_abandoned_connect(scene: Scene, mode: str) -> None:
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
+def an_abandoned_connect_takes_no_session(scene: Scene, mode: str) -> None:
     """A stalled node finds a CONNECT whose client has given up, and is connected to another node."""
     cluster = scene.own_cluster("--failure-timeout=30s", f"--default-mode={mode}")
     # A node answers soonest for the client ids that it coordinates itself.
@@ -284,7 +288,3 @@ def abandon_connect(scene: Scene, stalled: Node) -> None:
     abandoned.until_closed()
     device.publish(scene.name(device.id), "still connected", 2)
     device.expect_next("still connected")
-
-
-add("failures/sites/an-abandoned-connect-takes-no-session/leader", lambda it: check_abandoned_connect(it, "leader"))
-add("failures/sites/an-abandoned-connect-takes-no-session/gossip", lambda it: check_abandoned_connect(it, "gossip"))

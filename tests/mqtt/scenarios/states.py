@@ -4,17 +4,19 @@ import signal
 import time
 from functools import partial
 
-import packets
-import processes
-from cluster import Cluster, Node
-from device import Device
-from outages import resume_when_available
-from packets import Kind, Will
-from records import stored
-from scene import Scene, add, scenario
-from waiting import eventually, expect, until
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.device import Device
+from tests.harktest.mqtt.packets import Kind, Will
+from tests.harktest.node import Node
+from tests.harktest.waiting import eventually, expect, until
 
-GROUP = "failures/states"
+from .outages import resume_when_available
+from .records import stored
+from .scene import Scene, scenario
+
+GROUP = "failures"
 
 
 def gossip_cluster(scene: Scene, *options: str) -> Cluster:
@@ -92,7 +94,9 @@ def live_subscribers_end_with_the_retained_values(scene: Scene) -> None:
         eventually(check)
 
 
-def check_late_wills(scene: Scene, mode: str) -> None:
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
+def a_late_will_spares_a_device_that_is_back(scene: Scene, mode: str) -> None:
     """One device is back under a new client id. Two others stay away, and share the name of their wills. One is retired."""
     cluster = scene.own_cluster("--failure-timeout=3s", f"--default-mode={mode}")
     victim, refuge, _ = cluster.nodes
@@ -128,11 +132,9 @@ def check_late_wills(scene: Scene, mode: str) -> None:
     expect((values[back], values[away] in ("one", "two")), ("online again", True), "the retained messages")
 
 
-add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/leader", lambda it: check_late_wills(it, "leader"))
-add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/gossip", lambda it: check_late_wills(it, "gossip"))
-
-
-def check_stall(scene: Scene, mode: str) -> None:
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
+def a_stalled_node_spares_the_devices_that_left_it(scene: Scene, mode: str) -> None:
     """Devices leave a stalled node, with their client ids and with new ones. It finds their connections closed when it continues."""
     cluster = scene.own_cluster("--failure-timeout=3s", f"--default-mode={mode}")
     stalled, refuge, _ = cluster.nodes
@@ -161,10 +163,6 @@ def check_stall(scene: Scene, mode: str) -> None:
 
     for node in cluster.nodes:
         eventually(partial(check, node))
-
-
-add(f"{GROUP}/a-stalled-node-spares-the-devices-that-left-it/leader", lambda it: check_stall(it, "leader"))
-add(f"{GROUP}/a-stalled-node-spares-the-devices-that-left-it/gossip", lambda it: check_stall(it, "gossip"))
 
 
 @scenario(GROUP)
@@ -278,7 +276,9 @@ def the_hub_publishes_a_delayed_will_only_for_an_edge_node_that_died(scene: Scen
 def a_refused_message_is_not_retained(scene: Scene) -> None:
     """Neither a new value, nor a new name, nor a deletion."""
     server = scene.own_node()
-    server.hark("topic", "create", "small", "--mqtt-filter", scene.name("#"), "--retention-policy=consumed", "--retention-bytes=1MiB")
+    server.hark(
+        "topic", "create", "small", "--mqtt-filter", scene.name("#"), "--retention-policy=consumed", "--retention-bytes=1MiB"
+    )
     before = {scene.name("kept"): "old", scene.name("deleted"): "old"}
     scene.connect().publish_all(before.items(), retain=True)
 
@@ -287,7 +287,9 @@ def a_refused_message_is_not_retained(scene: Scene) -> None:
         device.send(packets.publish(scene.version, scene.name(levels), payload, 1, 1, retain=retain), packets.disconnect(0))
         return not any(it.kind == Kind.PUBACK and it.reason < 0x80 for it in device.until_closed())
 
-    until("the topic is full", lambda: is_refused("filler", "x" * 300_000, retain=False) and is_refused("filler", "", retain=False))
+    until(
+        "the topic is full", lambda: is_refused("filler", "x" * 300_000, retain=False) and is_refused("filler", "", retain=False)
+    )
     for levels, payload in ("kept", "new"), ("deleted", ""), ("added", "new"):
         expect(is_refused(levels, payload, retain=True), True, f"the refusal for {levels}")
     expect(retained(scene, "#"), before, "the retained messages")

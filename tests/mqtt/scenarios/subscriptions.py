@@ -1,10 +1,11 @@
 """Filters, subscription options and UNSUBSCRIBE."""
 
-from packets import NO_LOCAL, V5, Kind
-from scene import ALL, BOTH, Scene, scenario
-from waiting import expect
+from tests.harktest.mqtt.packets import NO_LOCAL, V5, Kind
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/subscriptions"
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 
 @scenario(GROUP, *BOTH)

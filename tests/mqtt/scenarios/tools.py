@@ -6,20 +6,21 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from functools import partial
 from itertools import takewhile
 from typing import Any
 
-import packets
-import processes
-from cluster import Cluster, request
-from packets import Kind, Will
-from rights import User, administrator
-from scene import Scene, add, scenario
-from waiting import Failure, NotYet, eventually, expect, until
-from world import in_background
+from tests.harktest import processes
+from tests.harktest.cluster import Cluster
+from tests.harktest.http import request
+from tests.harktest.mqtt import packets
+from tests.harktest.mqtt.packets import Kind, Will
+from tests.harktest.threads import in_background
+from tests.harktest.waiting import Failure, NotYet, eventually, expect, until
 
-GROUP = "model/tools"
+from .rights import User, administrator
+from .scene import Scene, scenario
+
+GROUP = "model"
 
 
 def result(server: Cluster, *arguments: str) -> Any:
@@ -142,6 +143,8 @@ def a_subscriber_outlives_its_node(scene: Scene, cluster: Cluster) -> None:
     eventually(lambda: expect(printed(), ["state", "before", *texts], "the printed messages"))
 
 
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
 def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
     cluster = scene.own_cluster(f"--default-mode={mode}")
     watcher = scene.connect("watcher").subscribe(scene.name())
@@ -172,6 +175,8 @@ def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
     a_subscriber_outlives_its_node(scene, cluster)
 
 
+@scenario(GROUP, mode="leader")
+@scenario(GROUP, mode="gossip")
 def a_client_that_returns_during_a_deletion_keeps_its_session(scene: Scene, mode: str) -> None:
     cluster = scene.own_cluster(f"--default-mode={mode}")
     ids = [f"pump-{n:03}" for n in range(90)]
@@ -192,8 +197,3 @@ def a_client_that_returns_during_a_deletion_keeps_its_session(scene: Scene, mode
     until("all are online", lambda: len(result(cluster, "sessions", "--state=online")["sessions"]) == len(ids))
     for device in returned:
         device.ping()
-
-
-for _mode in "leader", "gossip":
-    for _body in sessions_are_selected_and_deleted, a_client_that_returns_during_a_deletion_keeps_its_session:
-        add(f"{GROUP}/{_body.__name__.replace('_', '-')}/{_mode}", partial(_body, mode=_mode))

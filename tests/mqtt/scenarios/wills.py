@@ -2,11 +2,12 @@
 
 import time
 
-from packets import V5, Will
-from scene import ALL, BOTH, Scene, scenario
-from waiting import expect
+from tests.harktest.mqtt.packets import V5, Will
+from tests.harktest.waiting import expect
 
-GROUP = "conformance/wills"
+from .scene import ALL, BOTH, Scene, scenario
+
+GROUP = "conformance"
 
 
 def delayed(scene: Scene, seconds: int, text: str = "gone") -> Will:

@@ -64,14 +64,8 @@ impl Node {
     }
 
     pub fn command(&self) -> Command {
-        let mut serve = self.program.command();
-        serve
-            .arg("serve")
-            .arg("--data")
-            .arg(&self.data)
-            .args(["--http", &self.http.to_string()])
-            .args(["--peer-address", &self.peer.to_string()])
-            .args(&self.options);
+        let mut serve = self.program.serve(&self.data, self.http, self.peer);
+        serve.args(&self.options);
         if let Some(timeout) = self.failure_timeout {
             // A variable, because earlier releases refuse the option.
             serve.env("HARK_FAILURE_TIMEOUT", format!("{}ms", timeout.as_millis()));

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -59,6 +60,15 @@ impl Program {
                 command.env_remove(name);
             }
         }
+        command
+    }
+
+    /// Returns the command that starts a node with this data directory, client address and peer address.
+    pub fn serve(&self, data: &Path, http: SocketAddr, peer: SocketAddr) -> Command {
+        let mut command = self.command();
+        command.arg("serve").arg("--data").arg(data);
+        command.args(["--http", &http.to_string()]);
+        command.args(["--peer-address", &peer.to_string()]);
         command
     }
 }

@@ -8,9 +8,7 @@
 #![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
 mod backup;
-mod clients;
 mod cluster;
-mod combinations;
 mod connections;
 mod console;
 mod consumption;
@@ -21,14 +19,11 @@ mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
-mod jwt;
-mod kafka_clients;
 mod library;
 mod login;
 mod memory;
-mod mqtt;
 mod proxy;
-mod webhooks;
+mod scenarios;
 
 use std::time::{Duration, Instant};
 

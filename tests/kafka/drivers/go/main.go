@@ -139,7 +139,7 @@ func number(text string) int64 {
 	return must(strconv.ParseInt(text, 10, 64))
 }
 
-// must is for errors that only a mistake in the checker can cause.
+// must is for errors that only a mistake in a scenario can cause.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)

@@ -28,7 +28,7 @@ final class FlinkCopy {
         settings.setString("execution.checkpointing.interval", "2s");
         settings.setString("execution.checkpointing.dir", "file://" + directory);
         settings.setString("execution.checkpointing.externalized-checkpoint-retention", "RETAIN_ON_CANCELLATION");
-        // The checker restarts the job, so that it notices every failure.
+        // The scenario restarts the job, so that it notices every failure.
         settings.setString("restart-strategy.type", "none");
         settings.setString("io.tmp.dirs", directory);
         for (String name : new String[] {"rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host"}) {

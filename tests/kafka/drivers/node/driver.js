@@ -126,7 +126,7 @@ const COMMANDS = {
 	create: (job) =>
 		administer(job, async (admin) => {
 			const topic = { topic: job.topic, numPartitions: Number(job.options.partitions), configEntries: retention(job) };
-			// kafkajs fails instead of waiting if a broker does not know the new topic yet. The checker waits instead.
+			// kafkajs fails instead of waiting if a broker does not know the new topic yet. The scenario waits instead.
 			if (!(await admin.createTopics({ topics: [topic], waitForLeaders: false }))) throw new Error("the topic exists");
 		}),
 

@@ -54,7 +54,7 @@ class Job:
     def run(self, command: Callable[["Job"], None]) -> None:
         try:
             command(self)
-        except Exception as error:  # noqa: BLE001 - the checker decides whether an error was expected
+        except Exception as error:  # noqa: BLE001 - the scenario decides whether an error was expected
             traceback.print_exc()
             self.report("failed", repr(error))
         else:

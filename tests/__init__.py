@@ -1,0 +1,1 @@
+"""Tests that use a `hark` program from outside. See README.md."""

@@ -1,0 +1,1 @@
+"""Tests of the Python and JavaScript clients. See README.md."""

@@ -1,0 +1,1 @@
+"""The scenarios for the clients. `scene.py` says how they run."""

@@ -1,0 +1,1 @@
+"""The kit for tests with real processes. See ../README.md."""

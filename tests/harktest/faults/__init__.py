@@ -1,0 +1,1 @@
+"""Faults of networks, disks and memory. `Node` itself has the signals."""

@@ -1,0 +1,1 @@
+"""An MQTT client that sends raw packets."""

@@ -1,0 +1,1 @@
+"""Tests of logins with JSON Web Tokens. See README.md."""

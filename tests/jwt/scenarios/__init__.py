@@ -1,0 +1,1 @@
+"""The scenarios with tokens. `scene.py` says how they run."""

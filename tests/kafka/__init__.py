@@ -1,0 +1,1 @@
+"""Tests with real Kafka clients. See README.md."""

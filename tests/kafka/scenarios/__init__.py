@@ -1,0 +1,1 @@
+"""The scenarios with Kafka clients. `suite.py` says how they run."""

@@ -1,0 +1,1 @@
+"""Tests of the MQTT door. See README.md."""

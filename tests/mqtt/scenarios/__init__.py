@@ -1,0 +1,1 @@
+"""The MQTT scenarios. `scene.py` says how they run."""
