@@ -5,7 +5,6 @@ import time
 import uuid
 from functools import partial
 
-from tests.harktest import processes
 from tests.harktest.faults.small_disks import SmallDisks
 from tests.harktest.http import request
 from tests.harktest.node import Node
@@ -35,7 +34,7 @@ class Disks(Fixture):
             eventually(partial(checks.retained, self.model, it))
         self.cluster.wait_until_healthy()
 
-        processes.kill(node.process)
+        node.kill()
         self._erase(node)
         self.cluster.change("node", "replace", f"0d{number}", "--yes")
         node.start()

@@ -35,7 +35,7 @@ class Edge:
 
     def close(self) -> None:
         if self.is_running:
-            processes.kill(self.node.process)
+            self.node.kill()
 
     def start(self) -> None:
         if not self.is_running:

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 
-from tests.harktest import processes
 from tests.harktest.cluster import Cluster
 from tests.harktest.faults.small_disks import SmallDisks
 from tests.harktest.node import Node
@@ -65,7 +64,7 @@ class Fixture(ABC):
         for reader in self.readers.values():
             reader.close()
         for node in self.cluster.nodes:
-            processes.kill(node.process)
+            node.kill()
         self.edge.close()
         if self.small_disks:
             self.small_disks.close()
@@ -82,7 +81,7 @@ class Fixture(ABC):
     def restart(self, number: str, how: str) -> None:
         self.heal()
         node = self._node(number)
-        processes.kill(node.process) if how == "kill" else node.stop()
+        node.kill() if how == "kill" else node.stop()
         node.start()
         self._note_fault()
         self.cluster.wait_until_healthy()

@@ -5,7 +5,6 @@ import uuid
 from contextlib import suppress
 from functools import partial
 
-from tests.harktest import processes
 from tests.harktest.mqtt.device import Closed
 from tests.harktest.mqtt.packets import V311, Will
 from tests.harktest.node import Node
@@ -40,7 +39,7 @@ class Presence(Fixture):
         model.end_transaction([will], commits=True)
         model.retained[name] = will.value
         if end == "kill":
-            processes.kill(node.process)
+            node.kill()
             node.start()
         elif end == "pause":
             node.signal(signal.SIGSTOP)

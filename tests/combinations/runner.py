@@ -7,7 +7,6 @@ from functools import partial
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, ResourceType
 
-from tests.harktest import processes
 from tests.harktest.waiting import Failure, eventually, expect
 
 from . import checks, consumption
@@ -272,7 +271,7 @@ class Run(Disks, Presence, Retries, Timestamps):
         backup = str(self.directory / f"backup-{self.era}")
         self.cluster.change("backup", backup)
         for node in self.cluster.nodes:
-            processes.kill(node.process)
+            node.kill()
             self._erase(node)
         if self.edge.has_joined and self.model.mode == "gossip":
             # The backup lacks these, so the edge node must upload them. NDJSON has no receipts, whose offsets would be reused.

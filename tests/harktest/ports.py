@@ -1,7 +1,6 @@
 """Free ports."""
 
 import fcntl
-import itertools
 import socket
 import tempfile
 import threading
@@ -10,6 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from .waiting import Failure
+
+FIRST_PORT = 20_000
+BLOCKS = 20
+BLOCK_SIZE = 600
 
 _ports_lock = threading.Lock()
 
@@ -21,12 +24,23 @@ def free_address() -> str:
 
 
 def _free_ports() -> Iterator[int]:
-    """Locks a block of ports, in the same way as crates/testing/test-support/src/port.rs."""
-    for block in range(20):
-        with (Path(tempfile.gettempdir()) / f"hark-test-ports-{block}").open("a") as lock, suppress(BlockingIOError):
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            yield from filter(_is_free, itertools.islice(itertools.count(20_000 + 600 * block), 600))
-    raise Failure("no block of ports is free")
+    """Yields the free ports of all blocks, and then starts again. By then, the scenarios with the first ports have long ended."""
+    while True:
+        found = 0
+        for block in range(BLOCKS):
+            for port in _free_ports_of(block):
+                found += 1
+                yield port
+        if not found:
+            raise Failure("no block of ports is free")
+
+
+def _free_ports_of(block: int) -> Iterator[int]:
+    """Locks the block while it yields, in the same way as crates/testing/test-support/src/port.rs."""
+    first = FIRST_PORT + BLOCK_SIZE * block
+    with (Path(tempfile.gettempdir()) / f"hark-test-ports-{block}").open("a") as lock, suppress(BlockingIOError):
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield from filter(_is_free, range(first, first + BLOCK_SIZE))
 
 
 def _is_free(port: int) -> bool:

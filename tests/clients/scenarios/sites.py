@@ -1,6 +1,5 @@
 """Clients of an edge node, with and without its hub."""
 
-from tests.harktest import processes
 from tests.harktest.waiting import eventually, expect, until
 
 from .scene import Scene, as_messages, job_numbers, jobs, scenario
@@ -29,7 +28,7 @@ def an_edge_node_serves_its_clients_without_its_hub(scene: Scene) -> None:
     scene.start("transaction", messages=[{"topic": "leader", "text": "forwarded"}]).done()
     expect(scene.start("last", topic="leader").done().texts(), ["forwarded"], "the last message")
 
-    processes.kill(hub.process)
+    hub.kill()
     late = scene.subscribe("gossip")
     exchange(4)
     expect(sorted(it["text"] for it in late.wait("message", 4)), sorted(readers[0].texts()[4:]), "a new reader's messages")

@@ -67,7 +67,7 @@ def count_through_kills(
     load.advance()
     catch_up()
     for node in victims:
-        processes.kill(node.process)
+        node.kill()
         load.advance()
         catch_up()
         node.start()
@@ -107,7 +107,7 @@ def uncommitted(cluster: Cluster, topic: str) -> int:
 
 def kill_nodes(cluster: Cluster) -> None:
     for node in cluster.nodes:
-        processes.kill(node.process)
+        node.kill()
 
 
 @scenario(slow=True)

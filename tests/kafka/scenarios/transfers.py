@@ -182,7 +182,7 @@ def faults(cluster: Cluster, network: Network, workers: list[Worker]) -> Iterato
 
 @contextmanager
 def node_killed(node: Node) -> Iterator[None]:
-    processes.kill(node.process)
+    node.kill()
     yield
     node.start()
 
@@ -206,7 +206,7 @@ def node_isolated(cluster: Cluster, network: Network, node: Node) -> Iterator[No
 @contextmanager
 def cluster_killed(cluster: Cluster) -> Iterator[None]:
     for node in cluster.nodes:
-        processes.kill(node.process)
+        node.kill()
     for node in cluster.nodes:
         node.start()
     yield

@@ -193,7 +193,7 @@ def the_last_event_is_true_after_a_node_dies(scene: Scene, *, mode: str) -> None
     expect_states(cluster, expected, by_time=mode == "gossip")
     expect(describe(second, "c15")["last_disconnect_reason"], "taken_over", "the last disconnect")
 
-    processes.kill(victim.process)
+    victim.kill()
     for n in range(8):
         connect(f"c{n}", second, clean=n % 2 == 0)
     expected |= {f"c{n}": "node_lost" for n in range(8, 16)}

@@ -42,7 +42,7 @@ def a_device_resumes_on_another_node(scene: Scene) -> None:
             publisher.publish(name, str(n), 2)
         subscriber.expect_next(*"01234")
         publisher.send(packets.publish(scene.version, name, "10", 2, 7))
-        processes.kill(victim.process)
+        victim.kill()
 
         scene.address = refuge.address
         finish_publishing(scene, publisher, name)
@@ -115,7 +115,7 @@ def a_node_without_its_cluster_sends_its_clients_away(scene: Scene) -> None:
     listing = "/admin/mqtt/sessions"
     until("all are saved", lambda: sum(it["subscription_count"] for it in cluster.nodes[0].get(listing)["sessions"]) == 8)
     for node in cluster.nodes[1:]:
-        processes.kill(node.process)
+        node.kill()
     for device in devices:
         device.expect_closed(0x89)
 
@@ -161,7 +161,7 @@ def a_session_that_an_isolated_node_has_deleted_stays_deleted(scene: Scene) -> N
     device.disconnect()
     eventually(lambda: expect_copy(online=False, subscriptions=1))
     for node in others:
-        processes.kill(node.process)
+        node.kill()
     # The cluster's copy is now older than either of the deleted sessions.
     scene.resume(device, at=alone.address)
     for _ in range(2):
@@ -183,7 +183,7 @@ def an_isolated_node_remembers_its_deletions_after_a_crash(scene: Scene) -> None
     devices = [scene.persistent(at=alone.address, will=Will(status)).subscribe(scene.name()) for _ in range(12)]
     eventually(lambda: expect_copies(others[0], devices, 1))
     for node in others:
-        processes.kill(node.process)
+        node.kill()
     with ThreadPoolExecutor(len(devices)) as pool:
         list(pool.map(lambda it: request(alone.address, "/admin/mqtt/sessions/delete", {"client_id": it.id}), devices))
     for device in devices[:2]:
@@ -210,7 +210,7 @@ def a_session_that_its_client_ends_on_an_isolated_node_does_not_return(scene: Sc
     with_will = scene.persistent(will=Will(status, properties={"will_delay": 3600})).subscribe(scene.name())
     eventually(lambda: expect_copies(others[0], [*devices, with_will], 1))
     for node in others:
-        processes.kill(node.process)
+        node.kill()
     shortened.disconnect(session_expiry=0)
     scene.connect(replaced.id, session_expiry=3600).disconnect()
     scene.resume(resumed, session_expiry=0).disconnect()

@@ -204,7 +204,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
         # Each change but the last starts an upload, so that the last one finds the uploads busy.
         for levels in "a", "b", "kept":
             mover.subscribe(scene.name(levels))
-        processes.kill(node.process)
+        node.kill()
         movers.append(mover)
     expect_wills(wills[edge] + wills[hub])
     for mover in movers:

@@ -4,7 +4,6 @@ import signal
 import time
 from functools import partial
 
-from tests.harktest import processes
 from tests.harktest.cluster import Cluster
 from tests.harktest.mqtt import packets
 from tests.harktest.mqtt.device import Device
@@ -115,7 +114,7 @@ def a_late_will_spares_a_device_that_is_back(scene: Scene, mode: str) -> None:
         return len(refuge.get("/admin/mqtt/sessions")["sessions"])
 
     until("the cluster has the sessions", lambda: count_sessions() >= 6)
-    processes.kill(victim.process)
+    victim.kill()
     scene.address = refuge.address
     eventually(lambda: scene.connect().publish(back, "online again", retain=True))
     eventually(lambda: scene.connect().publish(retired, "", retain=True))
