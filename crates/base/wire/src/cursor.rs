@@ -160,6 +160,15 @@ impl Cursor {
         self
     }
 
+    /// Moves the cursor up to `other` in the partitions where it is behind or has no position. Does not compare the topics.
+    pub fn advance_to(&mut self, other: &Self) {
+        for &(partition, next) in other.positions() {
+            if self.position(partition) < Some(next) {
+                self.set(partition, next);
+            }
+        }
+    }
+
     pub fn set(&mut self, partition: PartitionIndex, offset: Offset) {
         let found = self
             .positions

@@ -336,6 +336,15 @@ pub fn truncate_records(
     }
 }
 
+/// Returns the record limit for the next step of a scan that filters records. The first step reads as many records as the reader
+/// has asked for. Later steps grow, so that a long run without a match takes few reads.
+pub fn next_scan_step(records: usize) -> usize {
+    const STEP_RECORDS_MAX: usize = 4096;
+    const STEP_GROWTH: usize = 4;
+
+    records.max(STEP_RECORDS_MAX.min(records * STEP_GROWTH))
+}
+
 /// Returns the deadline of a wait that starts now, capped at `POLL_TIMEOUT_MAX`.
 pub fn deadline(wait: Duration) -> Instant {
     Instant::now() + wait.min(POLL_TIMEOUT_MAX)

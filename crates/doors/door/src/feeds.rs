@@ -62,7 +62,8 @@ impl FeedKey {
     }
 }
 
-/// Returns true if `cursor` is at or after `earlier` in every partition.
+/// Returns true if `cursor` is at or after `earlier` in every partition. Unlike with [`Cursor::has_reached`], a partition that
+/// `cursor` lacks does not count as offset 0, so a reader also receives a chunk that only adds a partition.
 pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
     earlier.topic() == cursor.topic()
         && (earlier.positions() == cursor.positions()
@@ -76,13 +77,4 @@ pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
     !cursor.awaits_topic()
         && !cursor.is_in_snapshot()
         && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
-}
-
-/// Moves the cursor up to `end` in the partitions where it is behind.
-pub(crate) fn advance(cursor: &mut Cursor, end: &Cursor) {
-    for &(partition, next) in end.positions() {
-        if cursor.position(partition) < Some(next) {
-            cursor.set(partition, next);
-        }
-    }
 }

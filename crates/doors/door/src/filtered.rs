@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use broker::{
     Delivered, FetchError, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
-    MultiReadStart, PollRequest, PollResponse, ReadStart, TopicRecords, deadline, truncate_records,
-    truncated_copy,
+    MultiReadStart, PollRequest, PollResponse, ReadStart, TopicRecords, deadline, next_scan_step,
+    truncate_records, truncated_copy,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -30,9 +30,6 @@ use crate::{Door, ReadOptions, Refusal, memory_cost};
 pub const FILTER_IN_GROUP: &str = "a group or queue cannot filter by key, because its members share one position, and \
                                    would skip each other's messages";
 const FILTER_BYTES_MAX: usize = 1024;
-/// The limit up to which the steps of a scan grow, in records. The first step reads as many records as the reader asked for.
-const STEP_RECORDS_MAX: usize = 4096;
-const STEP_GROWTH: usize = 4;
 /// The number of steps that a poll may take even if its time is up.
 const STEPS_MIN: usize = 16;
 /// The shortest wait for which a poll uses a feed. A shorter poll must see every acknowledged record, and a feed may lag a
@@ -253,7 +250,7 @@ impl<'a> KeyScan<'a> {
     async fn next_step(&mut self, door: &Door) -> (usize, Duration) {
         door.budget().take_turns(&mut self.bytes).await;
         let records = self.step_records;
-        self.step_records = records.max(STEP_RECORDS_MAX.min(records * STEP_GROWTH));
+        self.step_records = next_scan_step(records);
         self.steps += 1;
         (
             records,

@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 use sorted::SortedSet;
 
 use super::all_arguments;
-use super::printed::{files, joined, root};
+use super::printed::{KEY_LABELS, files, joined, root};
 use super::{Cli, help};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
@@ -22,14 +22,8 @@ const NOT_MESSAGES: [&str; 6] = [
     "/cli/",
     "/advice.rs",
 ];
-/// Code spans that begin with `hark` but are not commands: key derivation labels, Python, and a synopsis.
-const NOT_COMMANDS: [&str; 5] = [
-    "hark batch 1",
-    "hark storage key 1",
-    "hark peer proof",
-    "hark = ",
-    "hark COMMAND",
-];
+/// Code spans that begin with `hark` but are neither commands nor [`KEY_LABELS`]: Python, and a synopsis.
+const NOT_COMMANDS: [&str; 2] = ["hark = ", "hark COMMAND"];
 
 fn pages() -> Vec<(String, String)> {
     let mut paths = vec![root().join("README.md")];
@@ -147,7 +141,8 @@ fn every_command_is_accepted_by_the_parser() {
             let is_synopsis = is_prose
                 && line.starts_with("hark ")
                 && (line.contains("\\|") || line.contains(" ["));
-            if is_synopsis || NOT_COMMANDS.iter().any(|it| line.starts_with(it)) {
+            let mut exempt = NOT_COMMANDS.iter().chain(&KEY_LABELS);
+            if is_synopsis || exempt.any(|it| line.starts_with(it)) {
                 continue;
             }
 

@@ -10,12 +10,7 @@ use local::{LocalCluster, try_out};
 use super::Cli;
 
 /// Key derivation labels, which look like commands.
-const PURPOSES: [&str; 4] = [
-    "hark batch 1",
-    "hark key",
-    "hark peer proof",
-    "hark storage key 1",
-];
+pub(super) const KEY_LABELS: [&str; 3] = ["hark batch 1", "hark peer proof", "hark storage key 1"];
 
 /// Asserts that the parser accepts a shell command, after replacing placeholders with sample values.
 pub(crate) fn assert_works(line: &str) {
@@ -163,7 +158,10 @@ fn every_command_that_is_mentioned_exists() {
     for path in &sources {
         let text = fs::read_to_string(path).unwrap();
         let is_command = |line: &String| {
-            !PURPOSES.iter().any(|it| line.starts_with(it)) || line.starts_with("hark key ")
+            // One more label begins like the commands of `hark key`.
+            let is_like_key_command =
+                line.starts_with("hark key") && !line.starts_with("hark key ");
+            !is_like_key_command && !KEY_LABELS.iter().any(|it| line.starts_with(it))
         };
         for line in mentioned(&text).into_iter().filter(is_command) {
             seen += 1;

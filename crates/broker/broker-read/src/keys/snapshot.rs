@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline, truncate_records,
+    DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline, next_scan_step,
+    truncate_records,
 };
 use futures_util::future::BoxFuture;
 use model::TopicName;
@@ -23,10 +24,6 @@ use wire::cursor::{Cursor, Snapshot};
 
 use super::{INDEXING_TIME, IndexFreshness};
 use crate::ReadService;
-
-/// The records of one step. The first step reads as many as the reader wants, and later ones grow.
-const STEP_RECORDS_MAX: usize = 4096;
-const STEP_GROWTH: usize = 4;
 
 impl ReadService {
     /// Returns the cursor at which a snapshot of the topic begins.
@@ -135,7 +132,7 @@ impl ReadService {
             cursor = polled.cursor;
             // The first step has brought the index past the snapshot's end.
             freshness = IndexFreshness::Known;
-            max_records = max_records.max(STEP_RECORDS_MAX.min(max_records * STEP_GROWTH));
+            max_records = next_scan_step(max_records);
         }
     }
 

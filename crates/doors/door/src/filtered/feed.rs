@@ -23,7 +23,7 @@ use wire::cursor::Cursor;
 
 use super::KeyScan;
 use super::recent::{Chunk, RecentRecords};
-use crate::feeds::{FeedKey, advance, is_passed, is_shareable};
+use crate::feeds::{FeedKey, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
 /// The long-poll timeout of each read of a feed, and the time for which a feed keeps running after its last reader has left. A
@@ -119,7 +119,7 @@ impl<'a> KeySubscriber<'a> {
                 biased;
                 (passed, at, _) = select_all(waiting.iter_mut().map(|it| &mut it.woken)) => {
                     if let Some((cursor, passed)) = cursors.get_mut(at).zip(passed.ok()) {
-                        advance(cursor, &passed);
+                        cursor.advance_to(&passed);
                     }
                     false
                 }
@@ -129,7 +129,7 @@ impl<'a> KeySubscriber<'a> {
 
             for (cursor, mut waiting) in cursors.iter_mut().zip(waiting) {
                 if let Some(passed) = waiting.passed() {
-                    advance(cursor, &passed);
+                    cursor.advance_to(&passed);
                 }
             }
             if is_interrupted {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 use super::detached;
-use crate::feeds::{KEPT_BYTES_MAX, KEPT_FOR, advance, is_passed};
+use crate::feeds::{KEPT_BYTES_MAX, KEPT_FOR, is_passed};
 use crate::memory_cost;
 
 /// The estimated memory of a chunk without records.
@@ -121,7 +121,7 @@ impl RecentRecords {
                 }
             }
 
-            advance(cursor, end);
+            cursor.advance_to(end);
             Some(found)
         })?
     }

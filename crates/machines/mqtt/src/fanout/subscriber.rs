@@ -174,14 +174,10 @@ impl Subscriber {
 
 /// Moves a cursor forward to `to`, which is in its topic or in a later one.
 pub(super) fn advance(cursor: &mut Cursor, to: &Cursor) {
-    if cursor.topic() != to.topic() {
-        return cursor.clone_from(to);
-    }
-    for (index, at) in to.positions() {
-        cursor.set(
-            *index,
-            cursor.position(*index).map_or(*at, |it| it.max(*at)),
-        );
+    if cursor.topic() == to.topic() {
+        cursor.advance_to(to);
+    } else {
+        cursor.clone_from(to);
     }
 }
 
