@@ -23,6 +23,14 @@ use crate::rpc;
 const SEARCHED_AT_ONCE: usize = 4;
 const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
 
+/// The newest record of a key, according to a topic's index.
+enum IndexedRecord {
+    Found(Delivered),
+    Absent,
+    /// The index cannot tell. The caller then searches the logs, which also decides how to treat an unavailable partition.
+    Unknown,
+}
+
 impl ReadService {
     /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
     /// have it.
@@ -36,9 +44,12 @@ impl ReadService {
             let current = self.topic_to_read(name, mode).await?;
             if let Some(key) = key
                 && self.node.catalog().is_compacted(current.id)
-                && let Some(indexed) = self.last_by_index(&current, key, mode).await
             {
-                return Ok(indexed.found);
+                match self.last_by_index(&current, key, mode).await {
+                    IndexedRecord::Found(record) => return Ok(Some(record)),
+                    IndexedRecord::Absent => return Ok(None),
+                    IndexedRecord::Unknown => {}
+                }
             }
 
             // The record may predate a change of mode.
@@ -62,22 +73,24 @@ impl ReadService {
         })
     }
 
-    /// Looks up a key in the topic's index. Returns `None` if the index cannot tell. The caller then searches the logs, which
-    /// also decides how to treat an unavailable partition.
+    /// Looks up a key in the topic's index.
     async fn last_by_index(
         &self,
         topic: &Arc<Topic>,
         key: &Bytes,
         mode: ReadMode,
-    ) -> Option<SearchResult> {
+    ) -> IndexedRecord {
         let until = Instant::now() + INDEXING_TIME;
         let mut removed = Vec::new();
         loop {
             let index = self.lock_keys(topic, mode, IndexFreshness::Current, until);
-            let lookup = index.await.ok()??.look_up(key);
+            let lookup = match index.await {
+                Ok(Some(index)) => index.look_up(key),
+                Ok(None) | Err(_) => KeyLookup::Unknown,
+            };
             let (link, mut versions) = match lookup {
-                KeyLookup::Unknown => return None,
-                KeyLookup::Absent => return Some(SearchResult::default()),
+                KeyLookup::Unknown => return IndexedRecord::Unknown,
+                KeyLookup::Absent => return IndexedRecord::Absent,
                 KeyLookup::In(link, versions) => (link, versions),
             };
             versions.retain(|it| !removed.contains(it));
@@ -85,18 +98,23 @@ impl ReadService {
                 // The index does not keep the key's records in earlier links, so its answer is final only if there are no such
                 // links.
                 let is_only_link = self.topics.predecessors_of(topic).is_empty();
-                return is_only_link.then(SearchResult::default);
+                return if is_only_link {
+                    IndexedRecord::Absent
+                } else {
+                    IndexedRecord::Unknown
+                };
             };
 
-            let link = self.with_subscription(self.topics.by_id(link)?, mode).await;
-            if let Some(found) = self.record_at(&link, key, version).await.ok()? {
-                return Some(SearchResult {
-                    found: Some(found),
-                    before: None,
-                });
+            let Some(link) = self.topics.by_id(link) else {
+                return IndexedRecord::Unknown;
+            };
+            let link = self.with_subscription(link, mode).await;
+            match self.record_at(&link, key, version).await {
+                Ok(Some(found)) => return IndexedRecord::Found(found),
+                // Retention has removed the record, or compaction has just replaced it with a newer one.
+                Ok(None) => removed.push(version),
+                Err(_) => return IndexedRecord::Unknown,
             }
-            // Retention has removed the record, or compaction has just replaced it with a newer one.
-            removed.push(version);
         }
     }
 

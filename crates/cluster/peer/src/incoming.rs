@@ -167,7 +167,8 @@ async fn serve_connection(
     };
 
     let (session, transport) = match session {
-        Ok(Ok(session)) => session,
+        Ok(Ok(Some(session))) => session,
+        Ok(Ok(None)) => return tracing::debug!(%address, "a port lookup was answered"),
         // Other nodes and load balancers connect only to see that the port is open.
         Ok(Err(HandshakeError::Io(error))) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
             return tracing::debug!(%address, "a connection was closed before its handshake");
@@ -191,13 +192,15 @@ async fn serve_connection(
     tracing::debug!(%address, %end, "a peer connection was closed");
 }
 
+/// Returns `None` if the connection was only a port lookup, which has been answered.
 async fn authenticate(
     mut stream: TcpStream,
     server: &Server,
-) -> Result<(Session, Transport), HandshakeError> {
+) -> Result<Option<(Session, Transport)>, HandshakeError> {
     if port_lookup::respond(&mut stream).await? {
-        return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
+        return Ok(None);
     }
+
     let shared = &server.shared;
     let mut transport = transport::accept(stream, &shared.security).await?;
     let keys = shared.security.keys();
@@ -212,7 +215,7 @@ async fn authenticate(
         binding: transport.binding,
     };
     let session = handshake::answer(&mut transport.stream, local).await?;
-    Ok((session, transport))
+    Ok(Some((session, transport)))
 }
 
 fn stopping() -> Rejection {

@@ -85,30 +85,18 @@ impl ReadService {
             let next = cursor.with_snapshot(Some(snapshot));
 
             // Building the index may take long, so it must not begin while this read holds records.
-            if let Some(Snapshot::Skipping(_)) = next.snapshot()
-                && let Some(topic) = self.topics.by_name(&request.topic)
-                && (self
-                    .lock_keys(&topic, request.mode, freshness, until)
-                    .await?)
-                    .is_none()
-            {
+            if !self.prepare_index(request, &next, freshness, until).await? {
                 return Ok(unchanged);
             }
 
             // If the snapshot has just completed, respond without waiting, so that the client learns of it at once.
             let has_completed = unchanged.cursor.is_in_snapshot() && !next.is_in_snapshot();
-            let step = ReadRequest {
-                positions: ReadStart::Cursor(next.clone().with_snapshot(None)).into(),
-                max_records,
-                is_repeated: true,
-                duplicates: DuplicatePolicy::AllWithKeys,
-                wait: if has_completed {
-                    Duration::ZERO
-                } else {
-                    wait_until.saturating_duration_since(Instant::now())
-                },
-                ..request.clone()
+            let wait = if has_completed {
+                Duration::ZERO
+            } else {
+                wait_until.saturating_duration_since(Instant::now())
             };
+            let step = step_request(request, &next, max_records, wait);
             let mut polled = self.poll(step).await?;
 
             let Some(next) = self.catch_up(next, &mut polled, until).await else {
@@ -134,6 +122,23 @@ impl ReadService {
             freshness = IndexFreshness::Known;
             max_records = next_scan_step(max_records);
         }
+    }
+
+    /// Updates the index if the step at `cursor` needs it. Returns false if the index is not ready by `until`.
+    async fn prepare_index(
+        &self,
+        request: &ReadRequest,
+        cursor: &Cursor,
+        freshness: IndexFreshness,
+        until: Instant,
+    ) -> Result<bool, FetchError> {
+        if let Some(Snapshot::Skipping(_)) = cursor.snapshot()
+            && let Some(topic) = self.topics.by_name(&request.topic)
+        {
+            let index = self.lock_keys(&topic, request.mode, freshness, until);
+            return Ok(index.await?.is_some());
+        }
+        Ok(true)
     }
 
     /// Returns the snapshot under which a reader continues at this cursor.
@@ -167,5 +172,22 @@ impl ReadService {
         } else {
             self.ids_ahead_of(cursor.topic()).contains(&end.topic())
         }
+    }
+}
+
+/// Returns the request for one step of a snapshot: a plain read whose records do not count as delivered yet.
+fn step_request(
+    request: &ReadRequest,
+    cursor: &Cursor,
+    max_records: usize,
+    wait: Duration,
+) -> ReadRequest {
+    ReadRequest {
+        positions: ReadStart::Cursor(cursor.clone().with_snapshot(None)).into(),
+        max_records,
+        is_repeated: true,
+        duplicates: DuplicatePolicy::AllWithKeys,
+        wait,
+        ..request.clone()
     }
 }
