@@ -62,11 +62,10 @@ impl Groups {
         request: TransactionRequest,
     ) -> Result<(), GroupError> {
         let group: GroupName = name(request.group())?;
-        let queue = coordinator.queues.get(&group);
         let (transaction, input) = match request {
             TransactionRequest::Stage(transaction, input) => (transaction, input),
             TransactionRequest::End(transaction, _, outcome) => {
-                return match queue {
+                return match coordinator.queues.get(&group) {
                     Some(queue) => queue.end_transaction(transaction, outcome).await,
                     None => {
                         self.end_transaction(coordinator, group, transaction, outcome)
@@ -82,7 +81,9 @@ impl Groups {
                 let queue = queue.ok_or(GroupError::Lease(LeaseError::Foreign))?;
                 queue.stage(transaction, &leases).await
             }
-            TransactInput::Commit { .. } if queue.is_some() => Err(QueueError::IsQueue.into()),
+            TransactInput::Commit { .. } if coordinator.queues.get(&group).is_some() => {
+                Err(QueueError::IsQueue.into())
+            }
             TransactInput::Commit { from, cursor, .. } => {
                 // The group may exist only at a fallback coordinator so far. The member's next poll creates it here.
                 let is_gossip = self.topics.is_or_became_gossip(cursor.topic());
