@@ -40,6 +40,19 @@ const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
 const WILL_GRACE_SECONDS: u32 = 5;
 
+/// The facts about a copy of a session that are needed after it has been sent to the cluster.
+struct OfferedCopy {
+    id: ConnectionId,
+    handle: Option<Arc<Handle>>,
+    /// True if the connection had closed in the local log.
+    is_closed: bool,
+    /// True if the copy says so too, after [`defer_will`].
+    is_offline: bool,
+    has_will: bool,
+    /// The tombstone that the copy implies.
+    tombstone: Option<Tombstone>,
+}
+
 impl Mqtt {
     pub(crate) async fn upload_sessions(&self) {
         loop {
@@ -248,20 +261,38 @@ impl Mqtt {
             defer_will(&mut session.header, is_will_copied, time);
         }
 
-        let is_offline = !session.header.is_online();
-        let has_will = session.header.will.is_some();
-        let implied = Tombstone::implied_by(&session.header);
         let is_uploaded = |it: &Arc<Handle>| it.is_uploaded.load(SeqCst);
         let is_known = is_will_copied || handle.as_ref().is_some_and(is_uploaded);
+        let copy = OfferedCopy {
+            id,
+            handle,
+            is_closed,
+            is_offline: !session.header.is_online(),
+            has_will: session.header.will.is_some(),
+            tombstone: Tombstone::implied_by(&session.header),
+        };
+
         let request = Request::Import {
             client: client.clone(),
             session,
             is_known,
         };
+        let reply = self.call_once(index, request).await?;
+        self.apply_import_reply(&local, client, copy, reply).await
+    }
 
-        match self.call_once(index, request).await? {
+    /// Brings the local log and the connections in line with the cluster's reply to an offered copy.
+    async fn apply_import_reply(
+        &self,
+        local: &Coordinator,
+        client: &ClientId,
+        copy: OfferedCopy,
+        reply: Reply,
+    ) -> Result<(), Outage> {
+        let id = copy.id;
+        match reply {
             Reply::Full => return Err(Outage::NoLeader),
-            Reply::Lost if is_closed => self.drop_will(client, id).await?,
+            Reply::Lost if copy.is_closed => self.drop_will(client, id).await?,
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
             Reply::Fenced => self.discard_copy(client, id, None).await?,
             Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
@@ -270,20 +301,20 @@ impl Mqtt {
                 // The client's next connect downloads a merged session. Imported now, it would return to the cluster as one copy, of
                 // which a late tombstone could remove no part. Only release 0.4.0 leaves the merge to this node, or refuses an
                 // offline copy until that is merged.
-                if is_offline || earlier.header.connection != id {
+                if copy.is_offline || earlier.header.connection != id {
                     self.import_locally(client, *earlier).await?;
                 }
                 self.mirror.mark(client, None);
             }
             reply => {
-                if let Some(tombstone) = implied {
+                if let Some(tombstone) = copy.tombstone {
                     local.feed(Input::TombstoneUploaded(client.clone(), tombstone));
                 }
-                if has_will {
-                    self.record_will_copied(&local, client, id).await?;
+                if copy.has_will {
+                    self.record_will_copied(local, client, id).await?;
                 }
-                if let Some(handle) = handle {
-                    on_uploaded(&handle, has_will);
+                if let Some(handle) = copy.handle {
+                    on_uploaded(&handle, copy.has_will);
                 }
                 if let Reply::Occupied(replaced) = reply {
                     self.evict(replaced, Eviction::TakenOver).await;
