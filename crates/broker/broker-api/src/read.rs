@@ -1,5 +1,6 @@
 //! The request and response types of reads.
 
+use std::ops::AddAssign;
 use std::time::Duration;
 
 use model::limits::{POLL_RECORDS_MAX, POLL_TIMEOUT_MAX};
@@ -105,6 +106,43 @@ pub enum ReadStart {
     Time(Timestamp),
     /// The cursor of an earlier response.
     Cursor(Cursor),
+}
+
+/// The number of records in a delivery, and their bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct DeliverySize {
+    pub records: usize,
+    pub bytes: usize,
+}
+
+impl DeliverySize {
+    /// Adds up records with these sizes.
+    pub fn of_records(sizes: impl IntoIterator<Item = usize>) -> Self {
+        let mut total = Self::default();
+        for bytes in sizes {
+            total.records += 1;
+            total.bytes += bytes;
+        }
+        total
+    }
+
+    pub fn of_batches<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> Self {
+        let mut total = Self::default();
+        for batch in batches {
+            let header = batch.header();
+            total.records += header.record_count as usize;
+            total.bytes += header.size;
+        }
+        total
+    }
+}
+
+impl AddAssign for DeliverySize {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+    }
 }
 
 impl ReadStart {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{BrowsePage, BrowseRequest, ReadMode, ReadStart};
+use broker_api::{BrowsePage, BrowseRequest, DeliverySize, ReadMode, ReadStart};
 use broker_partitions::topic::{Topic, partition_in};
 use futures_util::future::BoxFuture;
 use links::prelude::*;
@@ -53,8 +53,8 @@ impl ReadService {
                 BrowseKind::Head => self.follow(request).await?,
                 BrowseKind::Newest | BrowseKind::Oldest => self.page(&request).await?,
             };
-            let bytes = browsed.records.iter().map(|it| it.delivered.record.size());
-            self.count_delivery(topic.as_deref(), (browsed.records.len(), bytes.sum()));
+            let sizes = browsed.records.iter().map(|it| it.delivered.record.size());
+            self.count_delivery(topic.as_deref(), DeliverySize::of_records(sizes));
             Ok(browsed)
         })
     }

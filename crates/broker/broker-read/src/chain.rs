@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ChainReadRequest, ChainReadResult, Isolation, ReadMode, deadline};
+use broker_api::{ChainReadRequest, ChainReadResult, DeliverySize, Isolation, ReadMode, deadline};
 use broker_topics::chain::Chain;
 use model::TopicId;
 use sorted::{Order as _, SortedMap};
@@ -223,10 +223,7 @@ impl ReadService {
         let into_counted_part = |reader: PartitionReader| {
             let topic = reader.log().map(|log| Arc::clone(&log.topic));
             let part = reader.into_part(&bounds)?;
-            let headers = part.batches.iter().map(|it| it.header());
-            let size = headers.fold((0, 0), |(records, bytes), header| {
-                (records + header.record_count as usize, bytes + header.size)
-            });
+            let size = DeliverySize::of_batches(&part.batches);
             self.count_delivery(topic.as_deref(), size);
             Ok(part)
         };

@@ -4,7 +4,9 @@ use std::borrow::Borrow;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, GapReason, Isolation, PollResponse, ReadOrder, truncated_copy};
+use broker_api::{
+    Delivered, DeliverySize, Gap, GapReason, Isolation, PollResponse, ReadOrder, truncated_copy,
+};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::partial::{CachedPartialBatch, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
@@ -265,8 +267,11 @@ impl Decoder {
         self
     }
 
-    pub const fn size(&self) -> (usize, usize) {
-        (self.found.records.len(), self.found.bytes)
+    pub const fn size(&self) -> DeliverySize {
+        DeliverySize {
+            records: self.found.records.len(),
+            bytes: self.found.bytes,
+        }
     }
 
     const fn has_share(&self) -> bool {
@@ -383,11 +388,11 @@ impl Decoder {
         self.gap(span, to, GapReason::Damaged);
     }
 
-    /// Copies the newly added records if they are a small part of the `held` bytes that they pin. `(records, bytes)` is
-    /// the response size before they were added.
-    fn detach_few(&mut self, (records, bytes): (usize, usize), held: usize) {
-        if held > 2 * (self.found.bytes - bytes) + HELD_BYTES_FREE {
-            let added = self.found.records.iter_mut().skip(records);
+    /// Copies the newly added records if they are a small part of the `held` bytes that they pin. `before` is the response size
+    /// without them.
+    fn detach_few(&mut self, before: DeliverySize, held: usize) {
+        if held > 2 * (self.found.bytes - before.bytes) + HELD_BYTES_FREE {
+            let added = self.found.records.iter_mut().skip(before.records);
             added.for_each(|found| found.record = detached(&found.record));
         }
     }

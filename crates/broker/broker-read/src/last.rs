@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, ReadMode, ReadStart};
+use broker_api::{Delivered, DeliverySize, ReadMode, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
@@ -135,7 +135,9 @@ impl ReadService {
         let remote = rpc::last(&self.remote, topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
         let found = newest(local?.into_iter().chain(remote?));
-        Ok(found.inspect(|it| self.count_delivery(Some(topic), (1, it.record.size()))))
+        Ok(found.inspect(|it| {
+            self.count_delivery(Some(topic), DeliverySize::of_records([it.record.size()]))
+        }))
     }
 
     /// Returns the newest record among partitions that this node serves.

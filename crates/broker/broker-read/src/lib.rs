@@ -51,8 +51,8 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, TopicRef};
 use broker_api::{
-    BatchesResponse, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart,
-    deadline,
+    BatchesResponse, DeliverySize, PollResponse, ReadAllowance, ReadMode, ReadPositions,
+    ReadRequest, ReadStart, deadline,
 };
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
@@ -225,11 +225,11 @@ impl ReadService {
         })
     }
 
-    pub fn count_delivery(&self, topic: Option<&Topic>, (records, bytes): (usize, usize)) {
+    pub fn count_delivery(&self, topic: Option<&Topic>, size: DeliverySize) {
         let topic = topic.map(|it| &it.state.counts);
         self.node
             .counts
-            .add_delivered(topic, records as u64, bytes as u64);
+            .add_delivered(topic, size.records as u64, size.bytes as u64);
     }
 
     /// Runs a read by topic name, following the name when the topic is recreated or changes its mode. Returns `None` if

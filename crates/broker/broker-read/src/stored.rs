@@ -6,7 +6,9 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{BatchesResponse, FetchedPartition, Gap, GapReason, PartitionBatches};
+use broker_api::{
+    BatchesResponse, DeliverySize, FetchedPartition, Gap, GapReason, PartitionBatches,
+};
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
@@ -45,15 +47,8 @@ impl BatchCollector {
         }
     }
 
-    pub(super) fn size(&self) -> (usize, usize) {
-        let headers = self
-            .runs
-            .values()
-            .flat_map(|(_, run)| run)
-            .map(Batch::header);
-        headers.fold((0, 0), |(records, bytes), it| {
-            (records + it.record_count as usize, bytes + it.size)
-        })
+    pub(super) fn size(&self) -> DeliverySize {
+        DeliverySize::of_batches(self.runs.values().flat_map(|(_, run)| run))
     }
 
     fn bytes_left(&self) -> usize {

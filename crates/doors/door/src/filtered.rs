@@ -11,9 +11,9 @@ use std::slice;
 use std::time::Duration;
 
 use broker::{
-    Delivered, FetchError, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
-    MultiReadStart, PollRequest, PollResponse, ReadStart, TopicRecords, deadline, next_scan_step,
-    truncate_records, truncated_copy,
+    Delivered, DeliverySize, FetchError, GroupError, KeyFilter, MultiPollRequest,
+    MultiPollResponse, MultiReadStart, PollRequest, PollResponse, ReadStart, TopicRecords,
+    deadline, next_scan_step, truncate_records, truncated_copy,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -125,9 +125,8 @@ impl Door {
                 poll.max_records,
             );
 
-            let bytes = polled.records.iter().map(|it| it.record.size()).sum();
-            self.client()
-                .deliver_shared(&poll.topic, (polled.records.len(), bytes))?;
+            let size = DeliverySize::of_records(polled.records.iter().map(|it| it.record.size()));
+            self.client().deliver_shared(&poll.topic, size)?;
             Ok(polled)
         })
     }
@@ -211,8 +210,7 @@ impl Door {
             truncate_records(&mut records, &mut gaps, cursor, room);
             room -= records.len();
             if !records.is_empty() {
-                let bytes = records.iter().map(|it| it.record.size()).sum();
-                let size = (records.len(), bytes);
+                let size = DeliverySize::of_records(records.iter().map(|it| it.record.size()));
                 self.client().deliver_shared(name, size).ok()?;
                 topics.push(TopicRecords {
                     name: name.clone(),

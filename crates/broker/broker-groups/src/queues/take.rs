@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::GroupError;
-use broker_api::{Delivered, LeaseRequest, LeaseResponse, LeaseResult, LeasedBatch, LeasedRecord};
+use broker_api::{
+    Delivered, DeliverySize, LeaseRequest, LeaseResponse, LeaseResult, LeasedBatch, LeasedRecord,
+};
 use broker_partitions::node::budget::ResponseMemory;
 use model::Record;
 use queue::{
@@ -149,7 +151,7 @@ impl QueueHost {
             .and_then(|it| self.services.topics.by_name(it));
         drop(state);
         let sizes = taken.records.iter().map(|it| it.delivered.record.size());
-        let size = (taken.records.len(), sizes.sum());
+        let size = DeliverySize::of_records(sizes);
         self.services.read.count_delivery(topic.as_deref(), size);
         Ok(taken)
     }

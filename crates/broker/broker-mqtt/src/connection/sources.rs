@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::task::Waker;
 
+use broker_api::DeliverySize;
 use model::TopicName;
 use mqtt::fanout::SubscriberId;
 use mqtt::session::Input;
@@ -209,7 +210,7 @@ impl MqttConnection {
             });
 
             let sizes = deliveries.iter().map(|it| it.entry.message.payload.len());
-            let size = (deliveries.len(), sizes.sum());
+            let size = DeliverySize::of_records(sizes);
             let service = self.service();
             service
                 .read

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline, next_scan_step,
-    truncate_records,
+    DeliverySize, DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline,
+    next_scan_step, truncate_records,
 };
 use futures_util::future::BoxFuture;
 use model::TopicName;
@@ -58,9 +58,9 @@ impl ReadService {
         } = &mut polled;
         truncate_records(records, gaps, cursor, request.max_records);
         if !request.is_repeated {
-            let bytes = records.iter().map(|it| it.record.size()).sum();
+            let size = DeliverySize::of_records(records.iter().map(|it| it.record.size()));
             let topic = self.topics.by_name(&request.topic);
-            self.count_delivery(topic.as_deref(), (records.len(), bytes));
+            self.count_delivery(topic.as_deref(), size);
         }
         Ok(polled)
     }

@@ -2,8 +2,8 @@
 
 use broker_api::error::{AccessDenied, FetchError};
 use broker_api::{
-    BatchesResponse, BrowsePage, BrowseRequest, Delivered, KeyFilter, PollResponse, ReadMode,
-    ReadRequest, ReadStart,
+    BatchesResponse, BrowsePage, BrowseRequest, Delivered, DeliverySize, KeyFilter, PollResponse,
+    ReadMode, ReadRequest, ReadStart,
 };
 use broker_read::SharedResponse;
 use bytes::Bytes;
@@ -61,12 +61,8 @@ impl<'a> Client {
         self.until_denied(|| self.check(Read, Topic(name))).await
     }
 
-    /// Authorizes and counts a delivery to this caller from a read that it shares. `size` is the number of records and of bytes.
-    pub fn deliver_shared(
-        &self,
-        name: &TopicName,
-        size: (usize, usize),
-    ) -> Result<(), AccessDenied> {
+    /// Authorizes and counts a delivery to this caller from a read that it shares.
+    pub fn deliver_shared(&self, name: &TopicName, size: DeliverySize) -> Result<(), AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         services
             .read

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use broker::DeliverySize;
 use bytes::Bytes;
 use listener::PIECE_BYTES;
 use memory::{Pool, Reservation};
@@ -30,8 +31,7 @@ pub(super) struct Chunk {
     pub(super) before: Cursor,
     pub(super) after: Cursor,
     items: Vec<Delivery>,
-    /// The number of records, and their bytes.
-    pub(super) size: (usize, usize),
+    pub(super) size: DeliverySize,
     /// True for a record that each subscriber sends at its own pace, instead of from a shared encoding.
     pub(super) is_large: bool,
     pub(super) read_at: Instant,
@@ -63,10 +63,7 @@ impl Chunk {
             }
 
             chunk.is_large = is_large;
-            chunk.size = (
-                chunk.size.0 + usize::from(bytes.is_some()),
-                chunk.size.1 + bytes.unwrap_or(0),
-            );
+            chunk.size += DeliverySize::of_records(bytes);
             item.advance(&mut chunk.after);
             chunk.items.push(item);
         }
@@ -146,7 +143,7 @@ impl Chunk {
             after: before.clone(),
             before,
             items: Vec::new(),
-            size: (0, 0),
+            size: DeliverySize::default(),
             is_large: false,
             read_at: Instant::now(),
             encoded: Vec::new(),
@@ -156,6 +153,6 @@ impl Chunk {
 
     fn cost(&self) -> usize {
         let overhead = self.items.len() * OVERHEAD_BYTES;
-        CHUNK_BYTES + POSITION_BYTES * self.after.positions().len() + self.size.1 + overhead
+        CHUNK_BYTES + POSITION_BYTES * self.after.positions().len() + self.size.bytes + overhead
     }
 }

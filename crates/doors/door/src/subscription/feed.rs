@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{GroupError, Operation, Resource};
+use broker::{DeliverySize, GroupError, Operation, Resource};
 use bytes::Bytes;
 use memory::{Evictable, Pool, Reservation};
 use model::TopicName;
@@ -172,7 +172,7 @@ impl Subscriber {
     ) -> Option<Bytes> {
         let mut parts = Vec::new();
         let mut bytes = 0;
-        let mut size = (0, 0);
+        let mut size = DeliverySize::default();
 
         let take = |chunks: &mut VecDeque<Chunk>| {
             let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
@@ -183,7 +183,7 @@ impl Subscriber {
                 let part = chunk.encoded(encoding, pool(&self.door));
                 bytes += part.len();
                 parts.push(part);
-                size = (size.0 + chunk.size.0, size.1 + chunk.size.1);
+                size += chunk.size;
                 last = Some(&chunk.after);
                 if bytes >= bytes_max {
                     break;
@@ -208,7 +208,7 @@ impl Subscriber {
     /// Checks that the subscriber may receive a page, and counts its records as delivered.
     pub(super) fn deliver(&self, page: &Page) -> Result<(), GroupError> {
         let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
-        let size = (sizes.clone().count(), sizes.sum());
+        let size = DeliverySize::of_records(sizes);
         Ok(self
             .door
             .client()

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use broker_api::error::GroupError;
 use broker_api::{
-    LeasedRecord, ShareFetch, ShareFetchOutcome, ShareFetchTopic, ShareTopicOutcome, Verdict,
-    deadline,
+    DeliverySize, LeasedRecord, ShareFetch, ShareFetchOutcome, ShareFetchTopic, ShareTopicOutcome,
+    Verdict, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_topics::chain::Chain;
@@ -190,10 +190,9 @@ impl QueueService {
                 let (records, batches) = running.deliver(part.selection(), memory).await;
                 let records = part.selected(records);
                 if !records.is_empty() || !batches.is_empty() {
-                    let headers = batches.iter().map(|it| it.batch.header());
-                    let sizes = records.iter().map(|it| (1, it.delivered.record.size()));
-                    let sizes = sizes.chain(headers.map(|it| (it.record_count as usize, it.size)));
-                    let size = sizes.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+                    let sizes = records.iter().map(|it| it.delivered.record.size());
+                    let mut size = DeliverySize::of_records(sizes);
+                    size += DeliverySize::of_batches(batches.iter().map(|it| &it.batch));
                     let topic = part.take.as_ref().map(|(_, chain)| &**chain.current());
                     self.read.count_delivery(topic, size);
 
