@@ -198,7 +198,7 @@ impl StateLog {
             accepted.map_err(|error| PublishError::from_append(error, self.id))?;
             return Ok(PendingAppend(Pending::Local(self.id, written)));
         };
-        let outcome = replica.append_state(store, batch, (*epoch, at), memory)?;
+        let outcome = replica.append_state(store, batch, *epoch, at, memory)?;
         Ok(PendingAppend(Pending::Replicated(outcome)))
     }
 

@@ -178,8 +178,14 @@ impl StateTopic {
         let name = self.name.parse();
         let name = name.map_err(|_| ProposeError::Refused(Refusal::UnknownTopic))?;
         let new = NewTopic::named(name);
-        let places = (self.partitions, places);
-        let command = creation(self.id, new, places, node.time(), sole_leader);
+        let command = creation(
+            self.id,
+            new,
+            self.partitions,
+            places,
+            node.time(),
+            sole_leader,
+        );
         match node.cluster.propose(command).await {
             Ok(_) => Ok(true),
             Err(ProposeError::Refused(Refusal::TopicExists(_))) => Ok(false),

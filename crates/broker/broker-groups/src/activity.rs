@@ -250,7 +250,8 @@ impl Groups {
         &self,
         group: &str,
         member: &str,
-        (address, client_id): (Option<SocketAddr>, Option<&str>),
+        address: Option<SocketAddr>,
+        client_id: Option<&str>,
         has_committed: bool,
     ) {
         let now = self.node.time();

@@ -42,11 +42,19 @@ struct GroupSlots {
     origin: Option<Origin>,
 }
 
-type GroupSync = (Arc<Notify>, Arc<tokio::sync::Mutex<()>>);
+/// The signal and the lock that the consumers of one group share.
+#[derive(Default)]
+struct GroupSync {
+    changed: Arc<Notify>,
+    beginning: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl GroupSlots {
     fn shared(&self) -> GroupSync {
-        (Arc::clone(&self.changed), Arc::clone(&self.beginning))
+        GroupSync {
+            changed: Arc::clone(&self.changed),
+            beginning: Arc::clone(&self.beginning),
+        }
     }
 }
 
@@ -255,17 +263,12 @@ impl ConsumerSlots {
 }
 
 impl ConsumerSlot {
-    fn new(
-        group: &GroupName,
-        consumer: &InstanceId,
-        (changed, beginning): GroupSync,
-        now: Instant,
-    ) -> Self {
+    fn new(group: &GroupName, consumer: &InstanceId, shared: GroupSync, now: Instant) -> Self {
         Self {
             group: group.clone(),
             consumer: consumer.clone(),
-            changed,
-            beginning,
+            changed: shared.changed,
+            beginning: shared.beginning,
             committing: tokio::sync::Mutex::default(),
             joining: Arc::default(),
             state: Mutex::new(State {

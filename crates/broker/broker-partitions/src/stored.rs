@@ -122,7 +122,7 @@ impl PartitionScan<'_> {
         let header = batch.header();
         if self.transactions.is_none() && header.transactional_producer().is_some() {
             let before = TransactionTable::empty_until(header.base_offset.max(bounds.start));
-            let mut table = match replay(self.store, (self.id, bounds), Some(before), true) {
+            let mut table = match replay(self.store, self.id, bounds, Some(before), true) {
                 Ok(table) => table,
                 Err(error) => {
                     self.record_unreadable(header.base_offset, error.to_string());

@@ -28,8 +28,13 @@ const BATCH_BYTES_MAX: usize = 64 * 1024;
 /// The longest wait for the batch in flight, which may be slow.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
-/// The partition, and whether the receipts wait for all in-sync replicas.
-type MergeKey = (PartitionId, bool);
+/// The properties that the messages of one merged batch have in common.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MergeKey {
+    partition: PartitionId,
+    /// True if the receipts wait for all in-sync replicas.
+    needs_all_acks: bool,
+}
 
 /// The partitions that have a batch in flight.
 #[derive(Debug, Default)]
@@ -87,7 +92,10 @@ impl PublishService {
         now: Timestamp,
     ) -> Result<(AppendOutcome, RecordPosition), PublishError> {
         let index = checked.choose(publish.partition, record, &mut topic.spread())?;
-        let key = (topic.partition_id(index), checked.options.acks == Acks::All);
+        let key = MergeKey {
+            partition: topic.partition_id(index),
+            needs_all_acks: checked.options.acks == Acks::All,
+        };
         let timestamp = record.timestamp.unwrap_or(now);
         let max = bytes_max(topic);
         let record = Record {
@@ -98,7 +106,7 @@ impl PublishService {
         let (outcome, index) = match self.lanes.admit(key, &record, max)? {
             Admission::Alone(_flight) => {
                 let builder = builder_with(&record, max)?;
-                let appended = self.append_built(topic, key, builder, checked.options);
+                let appended = self.append_built(topic, key.partition, builder, checked.options);
                 (Box::pin(appended).await, 0)
             }
             Admission::Merged {
@@ -142,7 +150,7 @@ impl PublishService {
         let outcome = tokio::select! {
             biased;
             () = cancelled => return,
-            outcome = self.append_built(&topic, key, merged.builder, options) => outcome,
+            outcome = self.append_built(&topic, key.partition, merged.builder, options) => outcome,
         };
         drop(flight);
 
@@ -160,7 +168,7 @@ impl PublishService {
     async fn append_built(
         &self,
         topic: &Topic,
-        (id, _): MergeKey,
+        id: PartitionId,
         builder: BatchBuilder,
         options: AppendOptions,
     ) -> AppendOutcome {

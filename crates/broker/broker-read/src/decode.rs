@@ -187,7 +187,10 @@ impl ScanOutput for Decoder {
         if scan.output.order != ReadOrder::StoredTime || scan.output.refilled_at == Some(count) {
             return None;
         }
-        let unfinished = scan.positions.iter().filter(|it| scan.has_updates_at(**it));
+        let unfinished = scan
+            .positions
+            .iter()
+            .filter(|&&(index, next)| scan.has_updates_at(index, next));
         let unfinished = Vec::from_iter(unfinished.map(|it| it.0));
         let max = Amount {
             records: scan.output.max_records,
@@ -212,7 +215,7 @@ impl ScanOutput for Decoder {
         let position = |&(partition, next): &_| by_time::Position {
             partition,
             next,
-            has_more: scan.has_updates_at((partition, next)),
+            has_more: scan.has_updates_at(partition, next),
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
         let max = Amount {

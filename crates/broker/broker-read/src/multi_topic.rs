@@ -40,6 +40,12 @@ const RESOLVES_AT_ONCE: usize = 256;
 
 type ResolvedStart = (Arc<Topic>, Result<Cursor, FetchError>);
 
+/// The mode in which a caller reads, and the check of its rights.
+struct ReadAccess<'a> {
+    mode: ReadMode,
+    may_read: ReadAuthorizer<'a>,
+}
+
 impl ReadService {
     pub fn poll_topics<'a>(
         &'a self,
@@ -87,7 +93,7 @@ impl ReadService {
                         &mut round,
                         &mut cursor,
                         &mut backoff,
-                        (mode, may_read),
+                        ReadAccess { mode, may_read },
                     ))
                     .await;
                     topics = round.found;
@@ -247,7 +253,7 @@ impl ReadService {
         round: &mut ReadRound,
         cursor: &mut MultiCursor,
         backoff: &mut TopicBackoff,
-        (mode, may_read): (ReadMode, ReadAuthorizer<'_>),
+        access: ReadAccess<'_>,
     ) {
         let _reading = poll.max_bytes.reading();
         while let Some((at, max_records, max_bytes)) = round.next_share()
@@ -260,7 +266,7 @@ impl ReadService {
                 max_records,
                 order: poll.order,
                 copy: poll.prefer,
-                mode,
+                mode: access.mode,
                 ..ReadRequest::new(topic.name.clone(), start.into(), Duration::ZERO)
             };
             // Merging by time needs a record from every partition.
@@ -270,7 +276,7 @@ impl ReadService {
 
             let mut polled = match self.poll(request).await {
                 // The right may have been revoked since the topic was matched.
-                _ if !may_read(&topic.name) => continue,
+                _ if !(access.may_read)(&topic.name) => continue,
                 Ok(polled) => polled,
                 Err(error) => {
                     backoff.fail(lane, error);

@@ -160,7 +160,7 @@ impl<O: ScanOutput> Scan<O> {
         }
 
         for served in 0_usize.. {
-            let (slot, position) = if let Some(&next) = ready.get(served) {
+            let (slot, (partition, next)) = if let Some(&next) = ready.get(served) {
                 self.output
                     .begin(ready.len() - served, self.max_bytes.bytes());
                 next
@@ -173,10 +173,10 @@ impl<O: ScanOutput> Scan<O> {
                 break;
             };
 
-            match self.read_partition(slot, position, reader, node) {
+            match self.read_partition(slot, partition, next, reader, node) {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
-                Err(Stop::Damaged(at)) => damaged.push((position.0, at)),
+                Err(Stop::Damaged(at)) => damaged.push((partition, at)),
                 Err(Stop::NeedsStore) => {
                     O::abort(self, before);
                     return Ok(ScanOutcome::NeedsStore);
@@ -205,10 +205,12 @@ impl<O: ScanOutput> Scan<O> {
 
     /// Returns true if a pass would find anything. Costs a few atomic loads per partition.
     pub(super) fn has_updates(&self) -> bool {
-        self.positions.iter().any(|at| self.has_updates_at(*at))
+        self.positions
+            .iter()
+            .any(|&(index, next)| self.has_updates_at(index, next))
     }
 
-    pub(super) fn has_updates_at(&self, (index, next): (PartitionIndex, Offset)) -> bool {
+    pub(super) fn has_updates_at(&self, index: PartitionIndex, next: Offset) -> bool {
         match (self.local(index), self.fetched.get(&index)) {
             (Some(replica), _) if self.may_lag(&replica, next) => {
                 is_unresolved(next) || next < replica.visible_end(self.isolation)
@@ -280,7 +282,9 @@ impl<O: ScanOutput> Scan<O> {
     /// Returns the positions that have new records, with their indexes, in serving order.
     fn ready(&self) -> Vec<(usize, (PartitionIndex, Offset))> {
         let slots = self.positions.iter().copied().enumerate();
-        let mut ready: Vec<_> = slots.filter(|(_, at)| self.has_updates_at(*at)).collect();
+        let mut ready: Vec<_> = slots
+            .filter(|&(_, (index, next))| self.has_updates_at(index, next))
+            .collect();
         if !self.purpose.is_exact() {
             let first = self.topic.first_to_read(ready.len());
             ready.rotate_left(first);
@@ -297,7 +301,8 @@ impl<O: ScanOutput> Scan<O> {
     fn read_partition(
         &mut self,
         slot: usize,
-        (partition, next): (PartitionIndex, Offset),
+        partition: PartitionIndex,
+        next: Offset,
         reader: &mut AheadReader<'_>,
         node: &Node,
     ) -> Result<(), Stop> {

@@ -77,7 +77,9 @@ impl Scheduler {
         Ok(ScheduledPage {
             messages: merge.messages.into_values().collect(),
             total: merge.total,
-            next: merge.complete_until.map(format_place),
+            next: merge
+                .complete_until
+                .map(|(position, holder)| format_place(position, holder)),
             is_incomplete,
         })
     }
@@ -205,7 +207,7 @@ impl MergedPages {
     }
 }
 
-fn format_place((position, holder): ListPosition) -> String {
+fn format_place(position: SchedulePosition, holder: LogLocation) -> String {
     let holder = holder.map_or(0, |node| u32::from(node.0) + 1);
     let time = position.deliver_at.as_millis();
     format!("{time}-{}-{holder}", position.sequence)

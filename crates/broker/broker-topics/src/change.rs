@@ -179,7 +179,7 @@ impl Topics {
             let places = places.ok_or(TopicError::NoPlace)?;
             definition(id, new, places, created, properties)
         } else {
-            creation(id, new, (partitions, places), created, None)
+            creation(id, new, partitions, places, created, None)
         };
         if needs_companion && self.can_change_companion().await? {
             command = command.with_companion();
@@ -384,7 +384,8 @@ pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
 pub fn creation(
     id: TopicId,
     new: NewTopic,
-    (partitions, places): (u32, Option<Vec<Vec<NodeId>>>),
+    partitions: u32,
+    places: Option<Vec<Vec<NodeId>>>,
     created: Timestamp,
     preferred_leader: Option<NodeId>,
 ) -> Command {

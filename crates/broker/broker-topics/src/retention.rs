@@ -148,11 +148,12 @@ impl Retention {
                 };
                 // Each node counts as the leader of its own replicas of a gossip topic, and of its copies of the predecessors.
                 let is_leader = partition.with_agreed(|it| it.is_led_by(me) || !it.is_held_by(me));
-                let bounds = (log.start(), log.synced_end());
+                let start = log.start();
+                let end = log.synced_end();
                 // Read the clock after the end offset, so that no record is dated earlier than it arrived.
                 let now = now();
                 let mut marks = log.marks.lock();
-                marks.sample(bounds, now, limits.spacing);
+                marks.sample(start, end, now, limits.spacing);
                 if let Some(source_node) = marks.source_node.take() {
                     let logs = scan.sources.entry(source_node).or_default();
                     logs.push(Arc::clone(&log));

@@ -207,8 +207,8 @@ impl Transactions {
         let replica = topic.led(log.partition.index)?;
         self.node.registration.check().ok()?;
         self.topics.note_transactions(&replica).await.ok()?;
-        let transaction = (log.producer, markers.serial);
-        match replica.mark(&*self.node.store, epoch, transaction, markers.outcome) {
+        let store = &*self.node.store;
+        match replica.mark(store, epoch, log.producer, markers.serial, markers.outcome) {
             Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
             Ok(None) => Some(()),
             // A closed log without batches of the transaction gets no marker. With no write to prove it, the catalog must

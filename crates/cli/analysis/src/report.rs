@@ -202,7 +202,7 @@ impl Tally {
         SenderRow {
             name: self.name(id, "sender", ""),
             node: sender.node.clone(),
-            node_name: self.node_name(id, &sender.node).cloned(),
+            node_name: self.node_name(id.0, &sender.node).cloned(),
             acknowledged: sender.acknowledged,
             unacknowledged: sender.unacknowledged,
             acknowledgement_ms: sender.waits.percentiles(),
@@ -216,7 +216,7 @@ impl Tally {
             .flat_map(|it| it.numbers.values());
         // A remark may follow the node, as in `node 2, again`.
         let node = receiver.name.split(',').next().unwrap_or_default();
-        let node_name = self.node_name(id, node).cloned();
+        let node_name = self.node_name(id.0, node).cloned();
         let detail = match &node_name {
             Some(name) => receiver.name.replacen(node, &format!("node {name}"), 1),
             None => receiver.name.clone(),
@@ -232,12 +232,13 @@ impl Tally {
         }
     }
 
-    fn node_name(&self, (run, _): Id, node: &str) -> Option<&String> {
+    fn node_name(&self, run: u32, node: &str) -> Option<&String> {
         self.runs.get(&run)?.start.node_names.get(node)
     }
 
     /// Returns the display name of a sender or receiver, prefixed with its log if there are several runs.
-    pub(crate) fn name(&self, (run, number): Id, role: &str, detail: &str) -> String {
+    pub(crate) fn name(&self, id: Id, role: &str, detail: &str) -> String {
+        let (run, number) = id;
         let name = match detail {
             "" => format!("{role} {number}"),
             _ => format!("{role} {number} ({detail})"),

@@ -116,7 +116,7 @@ impl Sender<'_> {
                 return Ok(());
             }
             tokio::select! {
-                Some(delivery) = self.in_flight.next() => self.on_delivery(delivery)?,
+                Some((load, since, outcome)) = self.in_flight.next() => self.on_delivery(load, since, outcome)?,
                 () = pause_until(self.due.min(self.run.ends.get())), if may_make => {}
             }
         }
@@ -185,7 +185,12 @@ impl Sender<'_> {
         }
     }
 
-    fn on_delivery(&mut self, (load, since, outcome): Delivery) -> Outcome {
+    fn on_delivery(
+        &mut self,
+        load: ClosedBatch,
+        since: u64,
+        outcome: Result<BatchReceipt, DeliveryError>,
+    ) -> Outcome {
         let id = self.id;
         let partition = load.partition.0;
         let receipt = outcome.map_err(|undelivered| {

@@ -46,6 +46,6 @@ pub use peers::{PeerOptions, PeerTimings, Peers, Target};
 pub use relay::{DirectLinks, ForwardedCall, RelayRequest, Routes, answer_passed};
 pub use release::Release;
 pub use security::{PeerSecurity, SecurityError};
-pub use service::{Lane, Service};
+pub use service::{Lane, Service, ServiceLane};
 pub use sockets::bind;
 pub use traits::{Admission, Caller, Services};

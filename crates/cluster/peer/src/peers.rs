@@ -21,7 +21,7 @@ use crate::incoming::{self, Server};
 use crate::link_meter::{LinkMeter, LinkSpeed};
 use crate::outgoing::Outgoing;
 use crate::sources::{KnownSources, Source};
-use crate::{Admission, Lane, PeerSecurity, Release, Service, Services};
+use crate::{Admission, PeerSecurity, Release, Service, ServiceLane, Services};
 
 #[derive(Debug, Clone)]
 pub struct PeerOptions {
@@ -275,7 +275,7 @@ impl Peers {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
-        let on = (service.lane(), service);
+        let on = ServiceLane::from(service);
         self.call_on(to, on, body, deadline, &SentFlag::default())
             .await
     }
@@ -284,16 +284,15 @@ impl Peers {
     pub async fn call_on(
         &self,
         to: &Target,
-        on: (Lane, Service),
+        on: ServiceLane,
         body: Bytes,
         deadline: Duration,
         dispatch: &SentFlag,
     ) -> Result<Bytes, CallError> {
-        let (lane, service) = on;
         let deadline = Instant::now() + deadline;
         self.0
             .outgoing
-            .call(to, lane, service, body, deadline, dispatch)
+            .call(to, on.lane, on.service, body, deadline, dispatch)
             .await
     }
 

@@ -34,7 +34,9 @@ use tokio::time::{Instant, timeout_at};
 pub use self::message::{ForwardedCall, RelayRequest};
 use self::message::{decode_response, encode_failure, encode_response};
 use self::path::{InFlight, Path, Route};
-use crate::{Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, Services};
+use crate::{
+    Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, ServiceLane, Services,
+};
 
 /// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
@@ -47,7 +49,7 @@ pub trait DirectLinks: Clone + Send + Sync + 'static {
     fn call<'a>(
         &'a self,
         to: NodeId,
-        on: (Lane, Service),
+        on: ServiceLane,
         body: Bytes,
         timeout: Duration,
         dispatch: &'a SentFlag,
@@ -243,7 +245,10 @@ impl Routes {
             timeout: call.time_left(),
             body: call.body.clone(),
         };
-        let on = (call.service.lane(), Service::Relay);
+        let on = ServiceLane {
+            lane: call.service.lane(),
+            service: Service::Relay,
+        };
         let sent = direct.call(relay, on, relayed.encode(), relayed.timeout, dispatch);
         let answer = sent.await;
         match &answer {
@@ -279,7 +284,10 @@ impl Call {
         lane: Lane,
         dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
-        let on = (lane, self.service);
+        let on = ServiceLane {
+            lane,
+            service: self.service,
+        };
         let timeout = self.time_left();
         direct.call(self.to, on, self.body, timeout, dispatch)
     }

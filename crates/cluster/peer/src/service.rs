@@ -76,3 +76,20 @@ numbered! {
         Bulk = 3,
     }
 }
+
+/// The service that a call addresses, and the lane that carries the call.
+#[derive(Debug, Clone, Copy)]
+pub struct ServiceLane {
+    pub lane: Lane,
+    pub service: Service,
+}
+
+impl From<Service> for ServiceLane {
+    /// Chooses the service's usual lane.
+    fn from(service: Service) -> Self {
+        Self {
+            lane: service.lane(),
+            service,
+        }
+    }
+}

@@ -168,7 +168,12 @@ impl Message {
             for (name, value) in standard {
                 value.into_iter().for_each(|value| add(name, value));
             }
-            headers.extend(properties.user.iter().map(user_header));
+            headers.extend(
+                properties
+                    .user
+                    .iter()
+                    .map(|(name, value)| user_header(name, value)),
+            );
         }
 
         Record {
@@ -315,7 +320,7 @@ pub fn publisher_of(record: &Record) -> Option<&[u8]> {
     header?.value.as_deref()
 }
 
-fn user_header((name, value): &(ByteString, ByteString)) -> Header {
+fn user_header(name: &ByteString, value: &ByteString) -> Header {
     let name = name.as_bytes();
     Header {
         name: if is_reserved(name) {

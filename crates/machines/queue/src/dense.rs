@@ -207,9 +207,10 @@ fn locate<K: DenseKey>(key: K) -> (BlockId<K>, u64) {
 }
 
 fn keys<K: DenseKey>(
-    (prefix, block): BlockId<K>,
+    id: BlockId<K>,
     bits: u64,
 ) -> impl DoubleEndedIterator<Item = K> + ExactSizeIterator {
+    let (prefix, block) = id;
     Bits(bits).map(move |at| K::join(prefix, block * BLOCK_KEYS + u64::from(at)))
 }
 

@@ -18,8 +18,8 @@ use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Gossip, Liveness, MemberRow, MemberSyncClient, Membership as _};
 use peer::{
-    Admission, CallError, DeliveryState, DirectLinks, Lane, LinkSpeed, PeerOptions, PeerSecurity,
-    Peers, RejectingSide, Rejection, RejectionCode, Routes, SentFlag, Service, Target,
+    Admission, CallError, DeliveryState, DirectLinks, LinkSpeed, PeerOptions, PeerSecurity, Peers,
+    RejectingSide, Rejection, RejectionCode, Routes, SentFlag, Service, ServiceLane, Target,
 };
 use redact::escape::escaped;
 use sorted::{Order as _, SortedMap, SortedSet};
@@ -181,7 +181,7 @@ impl Links {
     async fn call_directly(
         &self,
         to: NodeId,
-        on: (Lane, Service),
+        on: ServiceLane,
         body: Bytes,
         deadline: Duration,
         dispatch: &SentFlag,
@@ -279,7 +279,7 @@ impl DirectLinks for Links {
     fn call<'a>(
         &'a self,
         to: NodeId,
-        on: (Lane, Service),
+        on: ServiceLane,
         body: Bytes,
         deadline: Duration,
         dispatch: &'a SentFlag,

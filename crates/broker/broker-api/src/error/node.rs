@@ -65,7 +65,7 @@ codes!(NodeError {
 pub enum NodeNameError {
     #[error("several nodes are named '{name}'; use one of their ids: {}", list(.ids.iter().map(ToString::to_string)))]
     Ambiguous { name: String, ids: Vec<NodeId> },
-    #[error("no node has the name or id '{}'; the nodes are {}; list them with `hark node list`", .name.escape_debug(), list(.nodes.iter().map(label)))]
+    #[error("no node has the name or id '{}'; the nodes are {}; list them with `hark node list`", .name.escape_debug(), list(.nodes.iter().map(|(id, name)| label(*id, name.as_deref()))))]
     Unknown {
         name: String,
         nodes: Vec<(NodeId, Option<String>)>,
@@ -162,7 +162,7 @@ fn list(mut items: impl Iterator<Item = String>) -> String {
     }
 }
 
-fn label((id, name): &(NodeId, Option<String>)) -> String {
+fn label(id: NodeId, name: Option<&str>) -> String {
     match name {
         Some(name) => format!("{name} ({id})"),
         None => id.to_string(),

@@ -72,12 +72,7 @@ impl AgeMarks {
     }
 
     /// Adds a mark for the log's current end, and drops the marks before its start.
-    pub fn sample(
-        &mut self,
-        (start, end): (Offset, Offset),
-        now: RunTimePoint,
-        spacing: MarkSpacing,
-    ) {
+    pub fn sample(&mut self, start: Offset, end: Offset, now: RunTimePoint, spacing: MarkSpacing) {
         let gone = self.marks.partition_point(|mark| mark.end <= start);
         if gone > 0 {
             self.marks.drain(..gone);
@@ -246,7 +241,7 @@ mod tests {
                 let start = retention.map_or(Offset::ZERO, |week| {
                     marks.before(RunTimePoint(now.0 - millis_of(week)))
                 });
-                marks.sample((start, offset(minute.unsigned_abs() + 1)), now, spacing);
+                marks.sample(start, offset(minute.unsigned_abs() + 1), now, spacing);
                 assert!(marks.marks.len() <= marks_max, "{}", marks.marks.len());
                 for age in [MINUTE, 60 * MINUTE, 6 * 24 * 60 * MINUTE] {
                     let oldest = now.0 - age;
@@ -296,7 +291,7 @@ mod tests {
             assert_eq!(pairs(&known), left, "{end}");
             // Records appended after the truncation are new.
             let near = MarkSpacing::of(Some(Duration::ZERO));
-            known.sample((Offset::ZERO, offset(40)), RunTimePoint(9), near);
+            known.sample(Offset::ZERO, offset(40), RunTimePoint(9), near);
             assert_eq!(known.before(RunTimePoint(8)).get(), end.min(20));
         }
     }

@@ -78,7 +78,7 @@ impl Replica {
 
             // Assign the offset while the buffer is unshared, which avoids a copy.
             batch = batch.placed_at(log.next, self.leader_epoch());
-            match self.store(&mut log, store, (batch.clone(), acks), Arc::clone(&budget)) {
+            match self.store(&mut log, store, batch.clone(), acks, Arc::clone(&budget)) {
                 Err(AppendError::OutOfOrder { .. }) if self.apply_losses(&mut log) > attempt => {}
                 Err(error) => return Err(PublishError::from_append(error, self.id)),
                 Ok(outcome) => {
@@ -95,7 +95,8 @@ impl Replica {
         self: &Arc<Self>,
         store: &dyn Store,
         batch: Batch,
-        (epoch, at): (LeaderEpoch, Option<Offset>),
+        epoch: LeaderEpoch,
+        at: Option<Offset>,
         budget: impl Send + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.lock_log();
@@ -104,7 +105,7 @@ impl Replica {
             return Err(deposed());
         }
         let batch = batch.placed_at(log.next, epoch);
-        let stored = self.store(&mut log, store, (batch, Acks::All), budget);
+        let stored = self.store(&mut log, store, batch, Acks::All, budget);
         stored.map_err(|error| PublishError::from_append(error, self.id))
     }
 
@@ -133,7 +134,8 @@ impl Replica {
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
-        (batch, acks): (Batch, Acks),
+        batch: Batch,
+        acks: Acks,
         budget: impl Send + 'static,
     ) -> AppendSubmission {
         let offsets = batch.header().last_offset.since(batch.header().base_offset) + 1;

@@ -194,7 +194,7 @@ mod tests {
         };
         assert_eq!(unsettled.take(), [replica.id].into());
         assert!(!replica.sleep(sleeper(offset(4))) && !replica.settle(&agreed, began, SILENCE));
-        replica.follower_synced((NodeId(1), agreed.leader_epoch), Offset::ZERO..end, began);
+        replica.follower_synced(NodeId(1), agreed.leader_epoch, Offset::ZERO..end, began);
         assert!(replica.sleep(sleeper(end)) && replica.settle(&agreed, began, SILENCE));
 
         let later = began.after(Duration::from_secs(3600));

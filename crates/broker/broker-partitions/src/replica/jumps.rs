@@ -99,7 +99,7 @@ impl Replica {
         let previous_end = std::mem::replace(&mut log.next, marker.header().base_offset);
         log.epoch_start = Some((log.next, previous_end));
         self.origin.skipped.note(&marker);
-        self.store(log, store, (marker, acks), ()).map_err(|error| {
+        self.store(log, store, marker, acks, ()).map_err(|error| {
             // Undo the jump, or the next marker would name an end that the log never reached.
             log.next = previous_end;
             PublishError::from_append(error, self.id)

@@ -269,7 +269,8 @@ impl Replica {
     /// Records a follower's report of the offsets that it has on disk, unless that concerns another epoch.
     pub fn follower_synced(
         &self,
-        (node, epoch): (NodeId, LeaderEpoch),
+        node: NodeId,
+        epoch: LeaderEpoch,
         held: Range<Offset>,
         now: Instant,
     ) {

@@ -125,7 +125,8 @@ impl TransactionTable {
 /// Damage holds readers back until the next replay, unless it `is_beyond_repair`.
 pub fn replay(
     store: &dyn StoreReader,
-    (id, bounds): (PartitionId, Bounds),
+    id: PartitionId,
+    bounds: Bounds,
     snapshot: Option<TransactionTable>,
     is_beyond_repair: bool,
 ) -> Result<TransactionTable, ReadError> {

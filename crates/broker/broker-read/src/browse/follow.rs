@@ -67,12 +67,15 @@ impl ReadService {
         let mut surveys = SortedMap::new();
         for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
             let survey = self.survey(request, topic).await;
-            let known = survey.logs.iter().map(|(index, log)| (*index, log.end));
+            let known = survey
+                .logs
+                .iter()
+                .map(|(index, log)| position(*index, log.end));
             let unknown = survey
                 .unavailable
                 .iter()
-                .map(|it| (it.partition, UNRESOLVED_END));
-            let generation = updated(topic, None, known.chain(unknown).map(position));
+                .map(|it| position(it.partition, UNRESOLVED_END));
+            let generation = updated(topic, None, known.chain(unknown));
             if topic.id == current.id || !self.is_finished(request, topic, &generation) {
                 generations.push(generation);
             }
@@ -143,10 +146,10 @@ impl ReadService {
         for (lane, (start, top, end)) in lanes.iter_mut().zip(ends) {
             // A partition that failed before it returned any record keeps its position.
             if lane.has_failed && lane.position().offset == top {
-                positions.push(position((lane.index, start)));
+                positions.push(position(lane.index, start));
             } else {
                 page.skipped += lane.remaining();
-                positions.push(position((lane.index, end)));
+                positions.push(position(lane.index, end));
             }
         }
 
@@ -203,7 +206,7 @@ pub(super) fn head(current: &Topic, generations: Vec<BrowsedTopic>) -> BrowseCur
     }
 }
 
-const fn position((partition, offset): (PartitionIndex, Offset)) -> BrowsePosition {
+const fn position(partition: PartitionIndex, offset: Offset) -> BrowsePosition {
     BrowsePosition {
         partition,
         offset,

@@ -20,13 +20,19 @@ use crate::progress::FIRST_RESPONSE_WAIT;
 
 /// The positions to watch at each leader.
 pub(super) type WatchedPositions<'a> = SortedMap<NodeId, Vec<(&'a TopicPositions, Cursor)>>;
-/// A leader, whether the call was a long poll, and the ready topics.
-type Response = (NodeId, bool, Result<Vec<TopicId>, Outage>);
+
+/// A leader's response to a watch.
+pub(super) struct WatchResponse {
+    node: NodeId,
+    /// True if the call was a long poll.
+    has_waited: bool,
+    ready: Result<Vec<TopicId>, Outage>,
+}
 
 pub(super) struct Watches<'a> {
     shared: &'a SharedCalls,
     remote: WatchedPositions<'a>,
-    calls: FuturesUnordered<BoxFuture<'static, Response>>,
+    calls: FuturesUnordered<BoxFuture<'static, WatchResponse>>,
     /// The leaders whose first response is deferred, and those whose first response is awaited.
     joined: SortedSet<NodeId>,
     silent: SortedSet<NodeId>,
@@ -69,21 +75,22 @@ impl<'a> Watches<'a> {
     }
 
     /// Returns `None` if no call is in flight. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Response> {
+    pub(super) async fn next(&mut self) -> Option<WatchResponse> {
         self.calls.next().await
     }
 
     pub(super) fn handle(
         &mut self,
-        (node, has_waited, ready): Response,
+        response: WatchResponse,
         until: Instant,
         found: &mut ReadyTopics,
     ) {
-        if !has_waited {
+        let node = response.node;
+        if !response.has_waited {
             self.silent.remove(&node);
         }
         let wait = until.saturating_duration_since(Instant::now());
-        match ready {
+        match response.ready {
             Ok(ready) if ready.is_empty() && !wait.is_zero() => self.send(node, wait),
             Ok(ready) => found.ready.extend(ready),
             Err(why) => {
@@ -111,10 +118,12 @@ impl<'a> Watches<'a> {
     fn send(&mut self, node: NodeId, wait: Duration) {
         self.silent.extend(wait.is_zero().then_some(node));
         let call = self.shared.watch(node, self.cursors(node), wait);
-        self.calls.push(
-            call.map(move |ready| (node, !wait.is_zero(), ready))
-                .boxed(),
-        );
+        let response = call.map(move |ready| WatchResponse {
+            node,
+            has_waited: !wait.is_zero(),
+            ready,
+        });
+        self.calls.push(response.boxed());
     }
 
     fn cursors(&self, node: NodeId) -> Vec<Cursor> {

@@ -47,7 +47,7 @@ impl SessionReplica {
             return;
         };
         let FollowerLog { start, end, .. } = self.asked.extent;
-        partition.follower_synced((node, self.asked.partition.epoch), start..end, now);
+        partition.follower_synced(node, self.asked.partition.epoch, start..end, now);
     }
 
     pub(super) fn sleep(&self, session: &Arc<SessionSignal>, place: usize) -> bool {

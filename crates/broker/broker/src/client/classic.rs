@@ -269,10 +269,11 @@ impl Client {
         has_committed: bool,
     ) {
         if let Ok(services) = self.authorize(Read, Group(group.as_str())) {
-            let client = (self.caller().address, self.caller().agent.as_deref());
+            let address = self.caller().address;
+            let client_id = self.caller().agent.as_deref();
             let member = member.map_or("", MemberId::as_str);
             let groups = &services.groups;
-            groups.note_classic_request(group.as_str(), member, client, has_committed);
+            groups.note_classic_request(group.as_str(), member, address, client_id, has_committed);
         }
     }
 

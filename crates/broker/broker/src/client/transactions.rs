@@ -151,7 +151,8 @@ impl Client {
     pub fn stage_offsets<'a>(
         &'a self,
         transaction: &'a TransactionContext,
-        (group, fence): (GroupName, Option<MemberFence>),
+        group: GroupName,
+        fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicError>> {
         Box::pin(async move {

@@ -32,7 +32,8 @@ enum Client {
 async fn publish(
     broker: &Broker,
     client: Client,
-    (grant, number): (ProducerGrant, i32),
+    grant: ProducerGrant,
+    number: i32,
     topic: &TopicName,
     text: &str,
 ) -> Result<(), PublishError> {
@@ -58,7 +59,7 @@ async fn check(client: Client) {
         let broker = broker.clone();
         let topic = topic.clone();
         let text = format!("0:{number}");
-        async move { publish(&broker, client, (grant, number as i32), &topic, &text).await }
+        async move { publish(&broker, client, grant, number as i32, &topic, &text).await }
     }));
     load.until_more(20).await;
     let change = async |change| nodes[1].change_node(NodeId(0), change).await;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::limits::{PEER_FRAME_BYTES_MAX, PEER_HANDSHAKE_BYTES_MAX};
 use peer::protocol::Frame;
-use peer::{CallError, DeliveryState, Lane, SentFlag, Service};
+use peer::{CallError, DeliveryState, Lane, SentFlag, Service, ServiceLane};
 use tokio::net::TcpStream;
 
 use crate::node::{EXPIRY, Node, TIMEOUT, claim, fast_forward};
@@ -117,7 +117,10 @@ async fn an_unknown_service_or_a_wrong_lane_is_rejected() {
     let one = Node::plain(1).await;
     let target = two.target();
     let dispatch = SentFlag::default();
-    let on = (Lane::Data, Service::Control);
+    let on = ServiceLane {
+        lane: Lane::Data,
+        service: Service::Control,
+    };
     let call = one
         .peers
         .call_on(&target, on, "x".into(), TIMEOUT, &dispatch);

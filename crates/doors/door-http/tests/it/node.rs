@@ -229,7 +229,8 @@ pub(crate) async fn execute(request: Request) -> (u16, Value) {
 }
 
 #[track_caller]
-pub(crate) fn assert_error((status, body): &(u16, Value), expected: u16, code: &str) {
+pub(crate) fn assert_error(response: &(u16, Value), expected: u16, code: &str) {
+    let (status, body) = response;
     let found = (*status, body["error"]["code"].as_str());
     assert_eq!(found, (expected, Some(code)), "{body}");
 }

@@ -85,7 +85,7 @@ async fn stage(
 
     let staged = cx
         .client()
-        .stage_offsets(&transaction, (group, member), offsets);
+        .stage_offsets(&transaction, group, member, offsets);
     let mut failures = at_coordinator(cx, &request.group_id, staged)
         .await?
         .map_err(|it| enrolment_code(cx, &it))?

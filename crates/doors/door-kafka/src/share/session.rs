@@ -157,7 +157,7 @@ impl ShareSession {
                 let mut place = 0;
                 for (code, count) in range.types_of(key.1.since(first), held.count) {
                     found += if code == GAP { 0 } else { count as u64 };
-                    acks.push(held.ack(*key, AckKind::of(code)).part(place, count));
+                    acks.push(held.ack(key.0, key.1, AckKind::of(code)).part(place, count));
                     place += count;
                 }
             }
@@ -172,7 +172,7 @@ impl ShareSession {
         matches: impl Fn(&SharePartition) -> bool,
     ) -> impl Iterator<Item = Ack> {
         let held = self.held.iter().filter(move |(key, _)| matches(&key.0));
-        held.map(|(key, held)| held.ack(*key, AckKind::Release))
+        held.map(|(&(partition, offset), held)| held.ack(partition, offset, AckKind::Release))
     }
 
     /// Forgets the leases of an acknowledgement that the coordinator has processed. With `renewed`, keeps them and sets their
@@ -300,7 +300,7 @@ impl AckRange {
 }
 
 impl HeldRange {
-    const fn ack(&self, (partition, offset): Position, kind: AckKind) -> Ack {
+    const fn ack(&self, partition: SharePartition, offset: Offset, kind: AckKind) -> Ack {
         Ack {
             partition,
             offset,

@@ -31,7 +31,8 @@ fn first_partition(topic: &str) -> Vec<u8> {
 /// Repeats a request until the error code, which lies `code_at` bytes before the end of the response, is 0.
 async fn call(
     stream: &mut TcpStream,
-    (key, version): (i16, i16),
+    key: i16,
+    version: i16,
     body: &[u8],
     code_at: usize,
 ) -> Bytes {
@@ -56,7 +57,7 @@ impl Producer {
     async fn new(node: &Node, id: &str) -> Self {
         let mut stream = TcpStream::connect(node.http).await.unwrap();
         let init = [string(id), 600_000_u32.to_be_bytes().into()].concat();
-        let mut granted = call(&mut stream, (22, 0), &init, 12).await;
+        let mut granted = call(&mut stream, 22, 0, &init, 12).await;
         let identity = [string(id), granted.to_vec()].concat();
         let producer = wire::batch::Producer {
             id: ProducerId(granted.get_u64()),
@@ -73,7 +74,7 @@ impl Producer {
     /// Sends the producer's only message to a topic.
     async fn send(&mut self, topic: &str, text: &'static str) {
         let add = [self.identity.clone(), first_partition(topic)].concat();
-        call(&mut self.stream, (24, 0), &add, 2).await;
+        call(&mut self.stream, 24, 0, &add, 2).await;
         let mut builder = wire::BatchBuilder::new(Timestamp::default()).producer(self.producer);
         builder
             .push(&Record {
@@ -88,12 +89,12 @@ impl Producer {
         produce.put_slice(&first_partition(topic));
         produce.put_u32(batch.bytes().len() as u32);
         produce.put_slice(batch.bytes());
-        call(&mut self.stream, (0, 3), &produce, 22).await;
+        call(&mut self.stream, 0, 3, &produce, 22).await;
     }
 
     async fn end(mut self, commits: bool) {
         self.identity.push(commits.into());
-        call(&mut self.stream, (26, 0), &self.identity, 2).await;
+        call(&mut self.stream, 26, 0, &self.identity, 2).await;
     }
 }
 

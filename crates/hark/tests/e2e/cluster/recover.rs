@@ -142,6 +142,7 @@ fn recover(data: &Path, options: &[&str]) -> (i32, String) {
     )
 }
 
-fn is_refused((code, printed): &(i32, String), why: &str) -> bool {
+fn is_refused(outcome: &(i32, String), why: &str) -> bool {
+    let (code, printed) = outcome;
     *code == REFUSED && printed.contains(why)
 }

@@ -28,7 +28,7 @@ impl Admission for Claim {
 }
 
 /// Calls the hub with the shop's certificate, and returns the response or the error as text.
-async fn call(hubs: &Cluster, (id, is_edge): (u16, bool), service: Service, body: &[u8]) -> String {
+async fn call(hubs: &Cluster, id: u16, is_edge: bool, service: Service, body: &[u8]) -> String {
     let boot = catalog::new_boot_id([7; 16], Encryption::Off);
     let claim = PeerIdentity {
         cluster: None,
@@ -98,7 +98,7 @@ async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
         name: "thief".to_owned(),
         credential: Vec::new(),
     }));
-    for (claim, service, expected) in [
+    for ((id, is_edge), service, expected) in [
         ((SHOP, true), Service::Control, "send the request to a hub"),
         ((SHOP, true), Service::Relay, "only a hub"),
         ((SHOP, true), Service::Passed, "only a hub"),
@@ -106,7 +106,7 @@ async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
         ((SHOP, false), Service::Control, "that of an edge node"),
         ((0, true), Service::Control, "not that of node 0"),
     ] {
-        let answer = call(&hubs, claim, service, &add_user).await;
+        let answer = call(&hubs, id, is_edge, service, &add_user).await;
         assert!(answer.contains(expected), "{service:?}: {answer}");
     }
     assert!(!run(&hub, "user list").ok().contains("thief"));
@@ -119,7 +119,7 @@ async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
     // The shop still runs, as a thief would let it.
     run(&hub, "node drain 5").ok();
     run(&hub, "node remove 5 --lose-partitions --yes").ok();
-    let answer = call(&hubs, (SHOP, true), Service::Ping, b"").await;
+    let answer = call(&hubs, SHOP, true, Service::Ping, b"").await;
     assert!(answer.contains("was removed"), "{answer}");
 }
 

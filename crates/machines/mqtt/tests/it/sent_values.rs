@@ -115,7 +115,8 @@ impl Client {
         }
     }
 
-    fn entry(&self, (partition, offset, second): Value) -> Arc<SharedMessage> {
+    fn entry(&self, value: Value) -> Arc<SharedMessage> {
+        let (partition, offset, second) = value;
         let copy = RetainedCopy {
             partition: PartitionIndex(partition),
             offset: Offset::new(offset).unwrap(),

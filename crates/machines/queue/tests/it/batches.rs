@@ -32,7 +32,9 @@ fn with_batches(max_locks: Option<u32>) -> Host {
 
 fn fetch(
     host: &mut Host,
-    (max, max_with_batch, max_bytes): (usize, usize, usize),
+    max: usize,
+    max_with_batch: usize,
+    max_bytes: usize,
 ) -> Vec<GrantedLease> {
     let selection = PartitionSelection {
         links: vec![PARTITION.topic],
@@ -62,8 +64,9 @@ fn a_take_ends_with_a_whole_batch_within_its_limits() {
     ] {
         let mut host = with_batches(max_locks);
         let mut counts = Vec::new();
+        let (max, max_with_batch, max_bytes) = limits;
         while host.queue.deliverable() > 0 {
-            let grants = fetch(&mut host, limits);
+            let grants = fetch(&mut host, max, max_with_batch, max_bytes);
             let first = counts.iter().sum::<usize>() as u64;
             let offsets = grants.iter().map(|it| it.message.offset.get());
             assert!(offsets.eq(first..first + grants.len() as u64));
@@ -89,7 +92,7 @@ fn a_batch_loses_its_unreadable_and_deleted_messages() {
     let mut host = with_batches(None);
     host.feed(Input::Trimmed(PARTITION, offset(7)));
     host.feed(Input::Unreadable(PARTITION, Some(offset(18))));
-    let grants = fetch(&mut host, (100, 100, usize::MAX));
+    let grants = fetch(&mut host, 100, 100, usize::MAX);
     assert!(grants.iter().map(|it| it.message.offset.get()).eq(7..18));
     host.feed(Input::Unreadable(PARTITION, None));
     assert_eq!(host.queue.deliverable(), 17);
@@ -98,12 +101,12 @@ fn a_batch_loses_its_unreadable_and_deleted_messages() {
 #[test]
 fn order_by_key_applies_to_the_batches_that_are_open() {
     let mut host = with_batches(None);
-    let held = fetch(&mut host, (8, 100, usize::MAX));
+    let held = fetch(&mut host, 8, 100, usize::MAX);
     host.call(Request::Configure(SettingsChange {
         key_order: Some(Some(true)),
         ..SettingsChange::default()
     }));
     assert_eq!(host.queue.counts().blocked, 20);
     host.answer(&held, Verdict::Ack);
-    assert_eq!(fetch(&mut host, (8, 100, usize::MAX)).len(), 1);
+    assert_eq!(fetch(&mut host, 8, 100, usize::MAX).len(), 1);
 }

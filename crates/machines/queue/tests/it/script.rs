@@ -203,7 +203,11 @@ impl<'a> Command<'a> {
                 max: self.get("max").unwrap_or(usize::MAX),
             },
             "redrive-copies" => Request::RedriveCopies {
-                messages: self.keys().zip(0..).map(copy).collect(),
+                messages: self
+                    .keys()
+                    .zip(0..)
+                    .map(|(key, offset)| copy(key, offset))
+                    .collect(),
                 cursor: Cursor::new(FAILED_TOPIC, []),
                 is_at_end: false,
             },
@@ -289,7 +293,7 @@ impl<'a> Command<'a> {
     }
 }
 
-fn copy((key, offset): (Option<&str>, u64)) -> Message {
+fn copy(key: Option<&str>, offset: u64) -> Message {
     let topic = FAILED_TOPIC;
     Message {
         partition: PartitionId { topic, ..PARTITION },

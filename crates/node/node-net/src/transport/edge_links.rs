@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use model::ClusterId;
 use model::{Clock as _, Instant, NodeId, Timestamp};
 use peer::Rejection;
-use peer::{CallError, SentFlag, Service};
+use peer::{CallError, SentFlag, Service, ServiceLane};
 use tasks::join_all;
 
 use super::Links;
@@ -156,7 +156,7 @@ impl Links {
         if self.presence(to).is_some_and(|it| !it.is_connected) {
             return Err(unreachable("this edge node is not connected to it"));
         }
-        let on = (service.lane(), service);
+        let on = ServiceLane::from(service);
         let dispatch = SentFlag::default();
         let response = self.call_directly(to, on, body, deadline, &dispatch).await;
         if let Err(CallError::Unreachable { .. } | CallError::Lost { .. }) = response {

@@ -69,7 +69,8 @@ impl GossipNetwork {
         &mut self,
         now: Instant,
         process: Process,
-        (machine, clocks): (Machine, Clocks),
+        machine: Machine,
+        clocks: Clocks,
         me: MemberId,
     ) {
         let gossiper = GossipNode {

@@ -38,7 +38,8 @@ impl Replica {
         self: &Arc<Self>,
         store: &dyn Store,
         epoch: LeaderEpoch,
-        (producer, serial): (ProducerId, Serial),
+        producer: ProducerId,
+        serial: Serial,
         outcome: Outcome,
     ) -> MarkerAppend {
         let mut log = self.lock_log();
@@ -112,7 +113,7 @@ impl Replica {
         };
         let batch = marker.to_batch().ok_or(PublishError::Empty)?;
         let batch = batch.placed_at(log.next, self.leader_epoch());
-        let stored = self.store(log, store, (batch, Acks::All), ());
+        let stored = self.store(log, store, batch, Acks::All, ());
         stored
             .map(Some)
             .map_err(|error| PublishError::from_append(error, self.id))

@@ -55,7 +55,7 @@ impl Replica {
         let log = self.lock_log();
         if log.next == self.synced_end() {
             let bounds = store.bounds(self.id)?;
-            let table = replay(store, (self.id, bounds), snapshot, is_beyond_repair)?;
+            let table = replay(store, self.id, bounds, snapshot, is_beyond_repair)?;
             self.with_transactions(|it| it.table = table);
             self.context.waiters.notify(self.id.index);
         }
@@ -71,7 +71,7 @@ impl Replica {
         let is_void =
             |table: &TransactionTable| bounds.start == bounds.end || bounds.end < table.settled;
         if self.with_transactions(|it| is_void(&it.table)) == Some(true) {
-            let table = replay(store, (self.id, bounds), None, false)?;
+            let table = replay(store, self.id, bounds, None, false)?;
             self.with_transactions(|it| it.table = table);
             // The saved snapshot describes another log.
             self.request_snapshot();

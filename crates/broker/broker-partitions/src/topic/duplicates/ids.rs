@@ -93,7 +93,8 @@ impl GossipTopic {
 
     /// Pairs a copy with the batch at `spot`, if that is the same message. May block.
     pub fn pair_with_stored(&self, store: &dyn Store, copy: &MessageCopy, spot: CopyLocation) {
-        if let Some(other) = self.read_copy(store, spot) {
+        let (log, offset) = spot;
+        if let Some(other) = self.read_copy(store, log, offset) {
             self.pair_messages(copy, &other);
         }
     }
@@ -144,7 +145,7 @@ impl GossipTopic {
         for (message, offset) in log.remembered_ids() {
             for other in &others {
                 if let Some(there) = other.offset_of_message(message)
-                    && let Some(copy) = self.read_copy(store, (log.id.index, offset))
+                    && let Some(copy) = self.read_copy(store, log.id.index, offset)
                 {
                     self.pair_with_stored(store, &copy, (other.id.index, there));
                 }
@@ -152,7 +153,12 @@ impl GossipTopic {
         }
     }
 
-    fn read_copy(&self, store: &dyn Store, (log, offset): CopyLocation) -> Option<MessageCopy> {
+    fn read_copy(
+        &self,
+        store: &dyn Store,
+        log: PartitionIndex,
+        offset: Offset,
+    ) -> Option<MessageCopy> {
         let batch = batch_at(store, self.partition_id(log), offset).ok()??;
         MessageCopy::of(log, &batch)
     }

@@ -153,7 +153,8 @@ async fn a_plain_commit_wins_over_an_earlier_staged_one_whenever_the_marker_arri
             client
                 .stage_offsets(
                     &producer.transaction,
-                    (group.parse().unwrap(), None),
+                    group.parse().unwrap(),
+                    None,
                     offsets(&name, 5),
                 )
                 .await

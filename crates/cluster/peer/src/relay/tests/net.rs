@@ -13,8 +13,8 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Admission, CallError, Caller, DeliveryState, DirectLinks, Lane, Routes, SentFlag, Service,
-    Services, answer_passed,
+    Admission, CallError, Caller, DeliveryState, DirectLinks, Routes, SentFlag, Service,
+    ServiceLane, Services, answer_passed,
 };
 
 /// The time that a message takes on a link that is not slowed down.
@@ -153,12 +153,12 @@ impl DirectLinks for Port {
     fn call<'a>(
         &'a self,
         to: NodeId,
-        (_, service): (Lane, Service),
+        on: ServiceLane,
         body: Bytes,
         limit: Duration,
         dispatch: &'a SentFlag,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
-        let carried = timeout(limit, self.carry(to.0, service, body, dispatch));
+        let carried = timeout(limit, self.carry(to.0, on.service, body, dispatch));
         let timed_out = |_| {
             let delivery = dispatch.delivery();
             Err(CallError::TimedOut { delivery })

@@ -95,8 +95,7 @@ impl World {
             renewals: 0,
             address: address_of(on),
         };
-        let place = (on, Clocks::default());
-        self.gossips.start(self.now, id, place, me);
+        self.gossips.start(self.now, id, on, Clocks::default(), me);
         self.update_members(id);
         self.note(format_args!(
             "process {id} serves node {node} as {incarnation}"

@@ -254,7 +254,7 @@ fn serve(world: &World, process: Process, machine: Machine, me: MemberId) {
     let mut state = world.lock();
     let now = state.now();
     let clocks = state.clocks_of(process);
-    state.gossips.start(now, process, (machine, clocks), me);
+    state.gossips.start(now, process, machine, clocks, me);
     if let Some(process) = state.processes.get_mut(&process) {
         process.serves = Some((me.node, me.incarnation));
     }

@@ -92,7 +92,7 @@ async fn carry(
                 sleep(delay).await;
                 world
                     .lock()
-                    .on_brought_back((from, to), asked, &request, &answer);
+                    .on_brought_back(from, to, asked, &request, &answer);
                 return Ok(answer);
             }
             Err(refusal @ NetworkError::Unreachable(_)) => failure = failure.and(Some(refusal)),
@@ -131,7 +131,7 @@ async fn arrive(
         let answer = answer.await;
         there
             .lock()
-            .on_answer(&route, (to, arrived), &request, &answer);
+            .on_answer(&route, to, arrived, &request, &answer);
         answer
     });
     // The task is aborted if the process exits.
@@ -252,7 +252,8 @@ impl State {
 
     fn on_brought_back(
         &mut self,
-        way: (Process, RaftId),
+        from: Process,
+        to: RaftId,
         at: Instant,
         request: &[u8],
         answer: &[u8],
@@ -260,14 +261,15 @@ impl State {
         if let RaftRequest::Append { vote, last } = asked(request)
             && is_success(answer)
         {
-            self.watch.note_taken(way, vote, last, at);
+            self.watch.note_taken(from, to, vote, last, at);
         }
     }
 
     fn on_answer(
         &mut self,
         route: &Route,
-        (to, arrived): (RaftId, tokio::time::Instant),
+        to: RaftId,
+        arrived: tokio::time::Instant,
         request: &[u8],
         answer: &[u8],
     ) {

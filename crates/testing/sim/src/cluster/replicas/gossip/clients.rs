@@ -40,7 +40,7 @@ impl World {
             let batch = self.batch(Some(producer), number, records);
             self.lock().witness.origins.note_sequence(number);
             while !self
-                .publish_at(&topic, machine, (number, &batch), &mut refusing)
+                .publish_at(&topic, machine, number, &batch, &mut refusing)
                 .await
             {
                 self.think(100).await;
@@ -55,7 +55,7 @@ impl World {
         loop {
             let number = self.next_batch();
             let batch = self.batch(None, number, 1);
-            self.publish_at(&topic, machine, (number, &batch), &mut refusing)
+            self.publish_at(&topic, machine, number, &batch, &mut refusing)
                 .await;
             self.think(200).await;
         }
@@ -66,7 +66,8 @@ impl World {
         &self,
         topic: &Topic,
         machine: Machine,
-        (number, batch): (BatchNumber, &Batch),
+        number: BatchNumber,
+        batch: &Batch,
         refusing: &mut RejectingSince,
     ) -> bool {
         let Some((life, broker)) = self.broker_on(machine) else {

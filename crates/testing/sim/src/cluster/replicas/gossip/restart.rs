@@ -41,7 +41,7 @@ async fn publish(world: &World, topic: &Topic) -> Result<(), Violation> {
         let number = world.next_batch();
         let batch = world.batch(None, number, 1);
         if world
-            .publish_at(topic, ORIGIN, (number, &batch), &mut refusing)
+            .publish_at(topic, ORIGIN, number, &batch, &mut refusing)
             .await
         {
             return Ok(());

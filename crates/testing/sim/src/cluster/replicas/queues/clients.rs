@@ -167,8 +167,11 @@ impl Workload {
     fn record_result(&self, lease: Lease, verdict: &Verdict, result: LeaseResult, sent: Instant) {
         let text = format_args!("{verdict:?} for {lease}: {result:?}");
         self.world.note(text);
-        let times = (sent, self.world.now());
-        let checked = self.ledger.lock().on_result(lease, verdict, result, times);
+        let now = self.world.now();
+        let checked = self
+            .ledger
+            .lock()
+            .on_result(lease, verdict, result, sent, now);
         self.world.record_violation(checked);
     }
 

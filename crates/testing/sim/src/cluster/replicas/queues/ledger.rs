@@ -134,7 +134,8 @@ impl Ledger {
         lease: Lease,
         verdict: &Verdict,
         result: LeaseResult,
-        (sent, now): (Instant, Instant),
+        sent: Instant,
+        now: Instant,
     ) -> Result<(), Violation> {
         // A fallback coordinator refuses the retry of an ack that the regular one may have applied.
         if *verdict == Verdict::Ack && result != Err(LeaseError::Foreign) {

@@ -204,7 +204,8 @@ impl Watch {
                 // The entry is committed but has not reached this disk yet.
                 return Ok(());
             };
-            let same = compare(index, agreed, entry);
+            let (origin, payload) = entry;
+            let same = compare(index, agreed, origin, payload);
             if same.is_err() {
                 let since = *seen.differs_since.get_or_insert(self.now);
                 return if self.now.since(since) < DISK_GRACE_PERIOD {
@@ -248,7 +249,8 @@ impl Watch {
 fn compare(
     index: u64,
     agreed: &CommittedEntry,
-    (origin, payload): &(Origin, Payload),
+    origin: &Origin,
+    payload: &Payload,
 ) -> Result<(), Violation> {
     ensure(agreed.origin == *origin, E3, || {
         format!(

@@ -142,7 +142,8 @@ impl Watch {
     /// Records that a follower acknowledged entries up to `upto`, for a request sent at `asked`.
     pub(in super::super) fn note_taken(
         &mut self,
-        (from, to): (Process, RaftId),
+        from: Process,
+        to: RaftId,
         vote: Vote,
         upto: Option<u64>,
         asked: Instant,
