@@ -65,13 +65,6 @@ export type SubscribeOptions = {
 export type SubscriptionMessage = Message & {
     cursor: string;
 };
-export type Link = {
-    server: string;
-    frames: Frames;
-    controller: AbortController;
-    isBrief: boolean;
-};
 import { Message } from "./message.js";
 import type { Connection } from "./connection.js";
 import type { Gap } from "./message.js";
-import type { Frames } from "./streams.js";
