@@ -4,7 +4,7 @@
 
 use hark_fuzz::begin_with;
 use libfuzzer_sys::fuzz_target;
-use login::mosquitto::{Settings, Translation, parse_hash};
+use login::mosquitto::{ImportedAccess, Settings, parse_hash};
 
 begin_with!(|| {
     let digest = "A".repeat(86);
@@ -19,7 +19,7 @@ fuzz_target!(|input: &[u8]| {
         allows_anonymous: true,
         is_strict: false,
     };
-    let translation = Translation::new(Some(&text), Some(&text), settings);
+    let translation = ImportedAccess::new(Some(&text), Some(&text), settings);
     for (name, user) in &translation.users {
         assert_eq!(login::check_user_name(name), Ok(()));
         assert!(user.hash.is_none_or(|it| parse_hash(it).is_ok()));

@@ -178,9 +178,9 @@ fn explain(arguments: &[OsString]) -> ! {
 /// Returns the parser with its help.
 fn command(arguments: &[OsString]) -> clap::Command {
     let detail = if arguments.iter().any(|it| it == "-h") {
-        help::Detail::Summary
+        help::HelpDetail::Summary
     } else {
-        help::Detail::Full
+        help::HelpDetail::Full
     };
     help::shape(secrets::hide_in_help(parser()), detail)
 }

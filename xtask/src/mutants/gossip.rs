@@ -80,8 +80,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "reader-keeps-a-value-that-was-backdated",
         file: "broker/broker-read/src/keys/filter.rs",
-        find: "return Verdict::Repeat(value);",
-        replace: "return Verdict::LeaveOut;",
+        find: "return FilterDecision::Repeat(value);",
+        replace: "return FilterDecision::LeaveOut;",
         caught_by: &["N2"],
         why: "a record that has lost seems to change nothing",
     },

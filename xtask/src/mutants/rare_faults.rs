@@ -49,7 +49,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "late-write-is-acknowledged",
         file: "broker/broker-partitions/src/replica/outcome.rs",
         find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
-        replace: "let moved: Option<Due> = None;",
+        replace: "let moved: Option<DueOutcomes> = None;",
         caught_by: &["L1", "L2"],
         why: "once a bug in Hark: the next leader had committed another record at that offset",
     },

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::pool::{Pool, Reclaimable, Reservation};
+use crate::pool::{Pool, ReclaimSource, Reservation};
 
 #[derive(Debug)]
 pub struct Evictable<T> {
@@ -20,7 +20,7 @@ struct Entry {
     number: Option<u64>,
 }
 
-impl<T: Send> Reclaimable for Mutex<Option<(T, Reservation)>> {
+impl<T: Send> ReclaimSource for Mutex<Option<(T, Reservation)>> {
     fn reclaim(&self) {
         let value = self.lock().take();
         drop(value);
@@ -40,7 +40,7 @@ impl Pool {
         tenure: Duration,
     ) -> Evictable<T> {
         let value = Arc::new(Mutex::new(Some((value, memory))));
-        let memory = Arc::clone(&value) as Arc<dyn Reclaimable>;
+        let memory = Arc::clone(&value) as Arc<dyn ReclaimSource>;
         let number = self.enter(memory, tenure);
         Evictable {
             value,

@@ -19,7 +19,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-pub(crate) use self::holders::Reclaimable;
+pub(crate) use self::holders::ReclaimSource;
 use self::holders::{Holders, Victim};
 pub use self::reservation::Reservation;
 use self::waiters::{WaitQueueEntry, Waiters};

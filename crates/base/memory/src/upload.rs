@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::pool::{Pool, PoolFull, Reclaimable, Reservation, SMALL_BYTES};
+use crate::pool::{Pool, PoolFull, ReclaimSource, Reservation, SMALL_BYTES};
 
 /// The reservation of an upload in progress. When the pool runs out, the owner is asked to abort the upload.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct EvictionSignal {
     wake: Notify,
 }
 
-impl Reclaimable for EvictionSignal {
+impl ReclaimSource for EvictionSignal {
     fn reclaim(&self) {
         self.is_evicted.store(true, Ordering::Release);
         self.wake.notify_one();
@@ -113,7 +113,7 @@ impl UploadReservation {
         self.entry.get_or_init(|| {
             let asked = Arc::new(EvictionSignal::default());
             asked.bytes.store(self.bytes(), Ordering::Relaxed);
-            let memory = Arc::clone(&asked) as Arc<dyn Reclaimable>;
+            let memory = Arc::clone(&asked) as Arc<dyn ReclaimSource>;
             let number = self.pool.enter(memory, self.tenure);
             Entry { number, asked }
         });

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::certificate::Certificate;
 use crate::contents::{PemContents, UnusableObject};
 use crate::files::Identity;
-use crate::key::{PrivateKey, Unsupported};
+use crate::key::{PrivateKey, UnsupportedKey};
 
 const SUPPORTED_KEYS: &str = "RSA with 2048, 3072 or 4096 bits, P-256, P-384 or Ed25519";
 const NEW_KEY: &str = "create a key with `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out new.key`, \
@@ -65,10 +65,10 @@ pub(crate) fn unusable_pair(
     let leaf = certificates.iter().find(|it| !it.is_authority);
     let leaf = leaf.or_else(|| certificates.first())?;
     Some(match leaf.check_signing() {
-        Err(Unsupported::Algorithm(name)) => format!(
+        Err(UnsupportedKey::Algorithm(name)) => format!(
             "its key is of the type {name}, which is not supported. Use {SUPPORTED_KEYS}: {NEW_KEY}"
         ),
-        Err(Unsupported::Encoding) => format!(
+        Err(UnsupportedKey::Encoding) => format!(
             "its key has explicit curve parameters or a compressed point, which TLS 1.3 does not allow; convert the key \
              with `openssl ec -in {} -param_enc named_curve -conv_form uncompressed -out new.key`, and get a certificate \
              for new.key",
@@ -89,8 +89,10 @@ pub(crate) fn unusable_pair(
 /// Explains why the key of an authority cannot verify certificates.
 pub(crate) fn unusable_authority(authority: &Certificate) -> Option<String> {
     let key = match authority.check_verifying().err()? {
-        Unsupported::Algorithm(name) => format!("of the type {name}"),
-        Unsupported::Encoding => "with explicit curve parameters or a compressed point".to_owned(),
+        UnsupportedKey::Algorithm(name) => format!("of the type {name}"),
+        UnsupportedKey::Encoding => {
+            "with explicit curve parameters or a compressed point".to_owned()
+        }
     };
     Some(format!(
         "the authority {} has a key {key}, which is not supported; use an authority with RSA of 2048 to 8192 bits, \

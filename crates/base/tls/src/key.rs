@@ -44,7 +44,7 @@ pub(crate) enum PrivateKey {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unsupported {
+pub(crate) enum UnsupportedKey {
     /// The name of its algorithm, curve or size.
     Algorithm(String),
     /// Its curve is spelled out instead of named, or its point is compressed.
@@ -126,12 +126,12 @@ impl PrivateKey {
 
 impl Certificate {
     /// Checks that signatures of this certificate's key can be verified.
-    pub(crate) fn check_verifying(&self) -> Result<(), Unsupported> {
+    pub(crate) fn check_verifying(&self) -> Result<(), UnsupportedKey> {
         self.check_key(|bits| RSA_VERIFYING_BITS.contains(&bits))
     }
 
     /// Checks that this process can sign with the certificate's key.
-    pub(crate) fn check_signing(&self) -> Result<(), Unsupported> {
+    pub(crate) fn check_signing(&self) -> Result<(), UnsupportedKey> {
         self.check_key(|bits| RSA_SIGNING_BITS.contains(&bits))
     }
 
@@ -144,12 +144,14 @@ impl Certificate {
         *self.key_algorithm == *RSA_ENCRYPTION
     }
 
-    fn check_key(&self, allows_rsa_bits: fn(usize) -> bool) -> Result<(), Unsupported> {
+    fn check_key(&self, allows_rsa_bits: fn(usize) -> bool) -> Result<(), UnsupportedKey> {
         const UNCOMPRESSED: u8 = 4;
         let algorithm = &*self.key_algorithm;
         if *algorithm == *ECDSA_P256 || *algorithm == *ECDSA_P384 {
             let is_uncompressed = self.public_key.first() == Some(&UNCOMPRESSED);
-            return is_uncompressed.then_some(()).ok_or(Unsupported::Encoding);
+            return is_uncompressed
+                .then_some(())
+                .ok_or(UnsupportedKey::Encoding);
         }
         if *algorithm == *ED25519 {
             return Ok(());
@@ -157,15 +159,15 @@ impl Certificate {
         if self.has_rsa_key() {
             return match rsa_bits(&self.public_key).unwrap_or(0) {
                 bits if allows_rsa_bits(bits) => Ok(()),
-                bits => Err(Unsupported::Algorithm(format!("RSA with {bits} bits"))),
+                bits => Err(UnsupportedKey::Algorithm(format!("RSA with {bits} bits"))),
             };
         }
         let parameters = elements(algorithm).ok().and_then(|it| it.get(1).copied());
         match parameters {
             Some(it) if is_elliptic(algorithm) && it.tag() == Tag::Sequence => {
-                Err(Unsupported::Encoding)
+                Err(UnsupportedKey::Encoding)
             }
-            _ => Err(Unsupported::Algorithm(algorithm_name(algorithm))),
+            _ => Err(UnsupportedKey::Algorithm(algorithm_name(algorithm))),
         }
     }
 }

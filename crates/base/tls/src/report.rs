@@ -16,12 +16,12 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The validity periods and defects of a set of certificates.
 #[derive(Debug, Clone, Default)]
 pub struct CertificateReport {
-    periods: Vec<Period>,
+    periods: Vec<ValidityPeriod>,
     defects: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
-struct Period {
+struct ValidityPeriod {
     /// The name of the certificate and its command-line option, as the beginning of a warning.
     certificate: String,
     begins: Timestamp,
@@ -98,7 +98,7 @@ impl CertificateReport {
     }
 
     fn add_period(&mut self, name: String, certificate: &Certificate, remedy: &'static str) {
-        self.periods.push(Period {
+        self.periods.push(ValidityPeriod {
             certificate: name,
             begins: certificate.begins,
             expires: certificate.subject.expires,
@@ -107,7 +107,7 @@ impl CertificateReport {
     }
 }
 
-impl Period {
+impl ValidityPeriod {
     fn warning(&self, now: Timestamp, notice: Duration) -> Option<String> {
         let date = |time: Timestamp| date(time.as_millis().unsigned_abs() / 1000);
         let name = &self.certificate;

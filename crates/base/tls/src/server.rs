@@ -25,10 +25,10 @@ pub struct ServerFiles {
 
 /// The current configuration. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct ServerTls(Arc<Reloadable>);
+pub struct ServerTls(Arc<ReloadableConfig>);
 
 #[derive(Debug)]
-struct Reloadable {
+struct ReloadableConfig {
     files: ServerFiles,
     current: RwLock<LoadedConfig>,
     last_read: Mutex<LastRead>,
@@ -51,7 +51,7 @@ struct LoadedConfig {
 
 /// The share of clients that can accept a chain, ordered from none to all.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Usability {
+enum ChainUsability {
     InvalidLeaf,
     /// Accepted only by clients that know another path to their root.
     InvalidIssuer,
@@ -65,7 +65,7 @@ impl ServerTls {
             fingerprint: files.fingerprint(),
             pending: None,
         };
-        Ok(Self(Arc::new(Reloadable {
+        Ok(Self(Arc::new(ReloadableConfig {
             last_read: Mutex::new(last_read),
             current: RwLock::new(files.load()?),
             files,
@@ -106,17 +106,17 @@ impl ServerTls {
 }
 
 impl LoadedConfig {
-    fn usability(&self, now: Timestamp) -> Usability {
+    fn usability(&self, now: Timestamp) -> ChainUsability {
         let Chain { leaf, issuers, .. } = &self.chain;
         if !leaf.is_valid_at(now) || !leaf.allows(TlsRole::Server) {
-            Usability::InvalidLeaf
+            ChainUsability::InvalidLeaf
         } else if issuers
             .iter()
             .any(|it| !it.is_valid_at(now) && !it.is_self_issued())
         {
-            Usability::InvalidIssuer
+            ChainUsability::InvalidIssuer
         } else {
-            Usability::Valid
+            ChainUsability::Valid
         }
     }
 }

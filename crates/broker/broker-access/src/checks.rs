@@ -21,7 +21,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const STACK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum CheckPriority {
     /// The passwords of ordinary and unknown users.
     Bulk,
     /// The passwords of administrators, new passwords, and proofs that need no hashing.
@@ -47,10 +47,13 @@ impl Default for CheckQueues {
 
 impl CheckQueues {
     /// Waits for a turn, in the order of arrival.
-    pub(super) async fn turn(&self, lane: Lane) -> Result<OwnedSemaphorePermit, AccessError> {
+    pub(super) async fn turn(
+        &self,
+        lane: CheckPriority,
+    ) -> Result<OwnedSemaphorePermit, AccessError> {
         let queue = match lane {
-            Lane::Bulk => &self.bulk,
-            Lane::Express => &self.express,
+            CheckPriority::Bulk => &self.bulk,
+            CheckPriority::Express => &self.express,
         };
         match timeout(QUEUE_TIMEOUT, Arc::clone(queue).acquire_owned()).await {
             Ok(Ok(turn)) => Ok(turn),
@@ -59,7 +62,7 @@ impl CheckQueues {
     }
 }
 
-impl Lane {
+impl CheckPriority {
     pub(super) fn of(proof: &LoginProof, catalog: &Catalog) -> Self {
         match proof {
             LoginProof::Password { user, .. } if !is_administrator(catalog, user) => Self::Bulk,

@@ -40,7 +40,7 @@ pub struct IssuerDescription {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Fetches {
+pub(super) struct KeyFetches {
     fetcher: OnceLock<Box<dyn KeyFetcher>>,
     by_issuer: Mutex<HashMap<String, IssuerFetches>>,
 }
@@ -56,7 +56,7 @@ struct IssuerFetches {
     error: Option<String>,
 }
 
-impl Fetches {
+impl KeyFetches {
     /// Returns the issuer's keys in the catalog, and those that this node has fetched since.
     pub(super) fn keys_of(&self, issuer: &Arc<Issuer>) -> Keys {
         let fetched = self.read(issuer, |it| Some(it.keys.clone()));

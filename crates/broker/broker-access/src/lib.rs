@@ -40,7 +40,7 @@ use tokio::time::sleep;
 
 use self::checks::CheckQueues;
 pub use self::import::{AccessImport, ImportOutcome};
-use self::issuers::Fetches;
+use self::issuers::KeyFetches;
 pub use self::issuers::{IssuerDescription, KeyFetcher};
 use self::jwt_login::JwtSessions;
 pub use self::keys::KeyRights;
@@ -60,7 +60,7 @@ pub struct AccessControl {
     changes: watch::Sender<Arc<Catalog>>,
     logins: Logins,
     jwt_sessions: RwLock<JwtSessions>,
-    fetches: Fetches,
+    fetches: KeyFetches,
     checks: CheckQueues,
 }
 
@@ -71,7 +71,7 @@ impl AccessControl {
             rules: RwLock::default(),
             logins: Logins::default(),
             jwt_sessions: RwLock::default(),
-            fetches: Fetches::default(),
+            fetches: KeyFetches::default(),
             checks: CheckQueues::default(),
             node,
             remote,

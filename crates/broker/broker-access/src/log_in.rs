@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::AccessControl;
-use super::checks::Lane;
+use super::checks::CheckPriority;
 use super::jwt_login::jwt_in;
 use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 
@@ -107,7 +107,7 @@ impl AccessControl {
             return Box::pin(self.log_in_with_jwt(token, client)).await;
         }
 
-        let lane = Lane::of(proof, &self.node.catalog());
+        let lane = CheckPriority::of(proof, &self.node.catalog());
         let permit = loop {
             // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
@@ -234,7 +234,7 @@ impl AccessControl {
         &self,
         proof: &LoginProof,
         client: IpAddr,
-        lane: Lane,
+        lane: CheckPriority,
     ) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
@@ -301,7 +301,7 @@ impl AccessControl {
         client: IpAddr,
         keys: Option<&PasswordKeys>,
         proof: &LoginProof,
-        lane: Lane,
+        lane: CheckPriority,
     ) {
         let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();

@@ -11,19 +11,19 @@ const INLINE_MAX: usize = 11;
 
 /// Node ids in ascending order. A set of up to eleven ids needs no allocation.
 #[derive(Clone)]
-pub struct NodeSet(Storage);
+pub struct NodeSet(NodeSetStorage);
 
 #[derive(Clone)]
-enum Storage {
+enum NodeSetStorage {
     Inline(u8, [NodeId; INLINE_MAX]),
     Shared(Arc<[NodeId]>),
 }
 
 impl NodeSet {
-    pub const EMPTY: Self = Self(Storage::Inline(0, [NodeId(0); INLINE_MAX]));
+    pub const EMPTY: Self = Self(NodeSetStorage::Inline(0, [NodeId(0); INLINE_MAX]));
 
     pub const fn of(node: NodeId) -> Self {
-        Self(Storage::Inline(1, [node; INLINE_MAX]))
+        Self(NodeSetStorage::Inline(1, [node; INLINE_MAX]))
     }
 
     pub(crate) fn union(&self, other: &Self) -> Self {
@@ -53,13 +53,13 @@ impl FromIterator<NodeId> for NodeSet {
                 let mut all: Vec<NodeId> = inline.into_iter().chain([id]).chain(ids).collect();
                 all.sort_unstable();
                 all.dedup();
-                return Self(Storage::Shared(all.into()));
+                return Self(NodeSetStorage::Shared(all.into()));
             };
             *free = id;
             len += 1;
         }
         inline.split_at_mut(len.into()).0.sort_unstable();
-        Self(Storage::Inline(len, inline))
+        Self(NodeSetStorage::Inline(len, inline))
     }
 }
 
@@ -68,8 +68,8 @@ impl Deref for NodeSet {
 
     fn deref(&self) -> &[NodeId] {
         match &self.0 {
-            Storage::Inline(len, ids) => ids.split_at(usize::from(*len)).0,
-            Storage::Shared(ids) => ids,
+            NodeSetStorage::Inline(len, ids) => ids.split_at(usize::from(*len)).0,
+            NodeSetStorage::Shared(ids) => ids,
         }
     }
 }
@@ -103,7 +103,7 @@ mod tests {
             let set = |ids: &[u16]| ids.iter().copied().map(NodeId).collect::<NodeSet>();
             let expected: SortedSet<NodeId> = a.iter().chain(&b).copied().map(NodeId).collect();
             let union = set(&a).union(&set(&b));
-            prop_assert_eq!(matches!(union.0, Storage::Inline(..)), expected.len() <= INLINE_MAX);
+            prop_assert_eq!(matches!(union.0, NodeSetStorage::Inline(..)), expected.len() <= INLINE_MAX);
             prop_assert_eq!(union.to_vec(), Vec::from_iter(expected));
         }
     }

@@ -13,10 +13,10 @@ const CROWDED_BELOW_BYTES: usize = FETCH_BYTES_MAX / 4;
 /// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
 /// change while a reader waits.
 #[derive(Debug, Clone)]
-pub struct ReadAllowance(Arc<Sizes>);
+pub struct ReadAllowance(Arc<AllowanceUsage>);
 
 #[derive(Debug)]
-struct Sizes {
+struct AllowanceUsage {
     bytes: usize,
     /// The memory pool for responses. The limit shrinks while many responses wait for slow clients.
     answers: Option<Pool>,
@@ -24,7 +24,7 @@ struct Sizes {
 }
 
 #[derive(Debug)]
-pub struct ReadAllowanceGuard(Arc<Sizes>);
+pub struct ReadAllowanceGuard(Arc<AllowanceUsage>);
 
 impl Drop for ReadAllowanceGuard {
     fn drop(&mut self) {
@@ -34,7 +34,7 @@ impl Drop for ReadAllowanceGuard {
 
 impl ReadAllowance {
     pub fn new(bytes: usize) -> Self {
-        Self(Arc::new(Sizes {
+        Self(Arc::new(AllowanceUsage {
             bytes: bytes.min(FETCH_BYTES_MAX),
             answers: None,
             readers: AtomicUsize::new(0),
@@ -42,7 +42,7 @@ impl ReadAllowance {
     }
 
     pub fn of(answers: Pool) -> Self {
-        Self(Arc::new(Sizes {
+        Self(Arc::new(AllowanceUsage {
             bytes: FETCH_BYTES_MAX,
             answers: Some(answers),
             readers: AtomicUsize::new(0),

@@ -46,10 +46,10 @@ pub struct ReplayedState<S> {
 
 /// An append in flight. Dropping it does not cancel the append.
 #[derive(Debug)]
-pub struct PendingAppend(Pending);
+pub struct PendingAppend(AppendCompletion);
 
 #[derive(Debug)]
-enum Pending {
+enum AppendCompletion {
     Local(PartitionId, oneshot::Receiver<Result<(), AppendError>>),
     Replicated(oneshot::Receiver<AppendOutcome>),
 }
@@ -196,10 +196,10 @@ impl StateLog {
             let batch = batch.placed_at(at.unwrap_or_default(), LeaderEpoch(0));
             let accepted = store.append(self.id, batch, done);
             accepted.map_err(|error| PublishError::from_append(error, self.id))?;
-            return Ok(PendingAppend(Pending::Local(self.id, written)));
+            return Ok(PendingAppend(AppendCompletion::Local(self.id, written)));
         };
         let outcome = replica.append_state(store, batch, *epoch, at, memory)?;
-        Ok(PendingAppend(Pending::Replicated(outcome)))
+        Ok(PendingAppend(AppendCompletion::Replicated(outcome)))
     }
 
     pub async fn delete_before(&self, start: Offset) -> Result<(), String> {
@@ -248,11 +248,11 @@ impl PendingAppend {
     pub async fn committed(self) -> Result<u16, PublishError> {
         let gone = |_| PublishError::Stopped(StoreFailure::Gone);
         match self.0 {
-            Pending::Local(id, written) => match written.await.map_err(gone)? {
+            AppendCompletion::Local(id, written) => match written.await.map_err(gone)? {
                 Ok(()) => Ok(1),
                 Err(error) => Err(PublishError::from_append(error, id)),
             },
-            Pending::Replicated(outcome) => Ok(outcome.await.map_err(gone)??.copies),
+            AppendCompletion::Replicated(outcome) => Ok(outcome.await.map_err(gone)??.copies),
         }
     }
 }

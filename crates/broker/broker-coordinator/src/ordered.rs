@@ -43,12 +43,12 @@ pub trait LogOwner: Sync {
 /// The appends of one write, which succeeds if all of them are committed.
 #[derive(Debug)]
 struct Write {
-    purpose: Purpose,
+    purpose: WritePurpose,
     appends: Result<Vec<PendingAppend>, PublishError>,
 }
 
 #[derive(Debug)]
-enum Purpose {
+enum WritePurpose {
     Change(u64),
     /// The whole state, which replaces the records before this offset.
     Rewrite(Offset),
@@ -85,13 +85,13 @@ impl OrderedLog {
 
     /// Appends a record for each value. [`LogOwner::on_committed`] gets the number `write`.
     pub fn write(&self, write: u64, values: Values<'_>) {
-        self.append(Purpose::Change(write), values);
+        self.append(WritePurpose::Change(write), values);
     }
 
     pub fn rewrite(&self, values: Values<'_>) {
         self.growth.begin_rewrite();
         let start = *self.next.lock();
-        self.append(Purpose::Rewrite(start), values);
+        self.append(WritePurpose::Rewrite(start), values);
     }
 
     /// Reports committed writes to `owner`, and asks it to rewrite the log when that has grown enough. Returns the first
@@ -113,8 +113,8 @@ impl OrderedLog {
             append.committed().await?;
         }
         match write.purpose {
-            Purpose::Change(write) => owner.on_committed(write),
-            Purpose::Rewrite(start) => match self.log.delete_before(start).await {
+            WritePurpose::Change(write) => owner.on_committed(write),
+            WritePurpose::Rewrite(start) => match self.log.delete_before(start).await {
                 Ok(()) => self.growth.end_rewrite(),
                 Err(why) => {
                     self.growth.fail_rewrite(self.node.now());
@@ -126,7 +126,7 @@ impl OrderedLog {
         Ok(())
     }
 
-    fn append(&self, purpose: Purpose, values: Values<'_>) {
+    fn append(&self, purpose: WritePurpose, values: Values<'_>) {
         let catalog = self.node.catalog();
         let records = values.map(|it| {
             let record = Record {

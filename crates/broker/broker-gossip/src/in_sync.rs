@@ -44,9 +44,9 @@ pub(crate) struct SyncState {
     /// False while this node registers the topics that it found at startup. Afterwards, a topic that it sees for the first time
     /// is newly created.
     pub(crate) has_started: AtomicBool,
-    generations: Mutex<Generations>,
+    generations: Mutex<SyncGenerations>,
     /// The latest verdict of each hub, including this one.
-    verdicts: Mutex<SortedMap<NodeId, Verdict>>,
+    verdicts: Mutex<SortedMap<NodeId, SyncVerdict>>,
     /// The number of requests for a check of all replicas.
     requests: AtomicU64,
     last_full_check: Mutex<Option<FullCheck>>,
@@ -56,7 +56,7 @@ pub(crate) struct SyncState {
 }
 
 #[derive(Debug, Default)]
-struct Generations {
+struct SyncGenerations {
     newest: u64,
     /// The newest generation of each hub, in any topic.
     of_hub: SortedMap<NodeId, u64>,
@@ -64,7 +64,7 @@ struct Generations {
 
 /// A hub's verdict on its own replicas.
 #[derive(Debug, Clone)]
-struct Verdict {
+struct SyncVerdict {
     /// This node's newest generation before it asked for the verdict.
     generation: u64,
     at: Instant,
@@ -149,7 +149,7 @@ impl SyncState {
         self.generations.lock().newest
     }
 
-    fn verdict_of(&self, node: NodeId) -> Option<Verdict> {
+    fn verdict_of(&self, node: NodeId) -> Option<SyncVerdict> {
         self.verdicts.lock().get(&node).cloned()
     }
 }

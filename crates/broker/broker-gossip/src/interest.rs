@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 pub use self::record::reread;
-use self::record::{Reason, Subscriptions};
+use self::record::{SubscriptionReason, Subscriptions};
 use super::Gossip;
 
 /// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
@@ -224,9 +224,13 @@ impl Gossip {
         let mut explicit = Vec::new();
         for (id, why) in before.unwrap_or_default().subscriptions {
             match (why, self.topics.gossip_by_id(id)) {
-                (Reason::Explicit, Some(topic)) => explicit.push((topic.name.clone(), Some(id))),
+                (SubscriptionReason::Explicit, Some(topic)) => {
+                    explicit.push((topic.name.clone(), Some(id)));
+                }
                 // Clients read this topic here before the restart and may reconnect, so stay subscribed.
-                (Reason::Read, Some(topic)) => topic.gossip.demand.note(self.node.now()),
+                (SubscriptionReason::Read, Some(topic)) => {
+                    topic.gossip.demand.note(self.node.now());
+                }
                 (_, None) => {}
             }
         }
@@ -281,7 +285,7 @@ impl Gossip {
         };
         let mut subscriptions = self.subscriptions();
         if is_handed_off {
-            subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
+            subscriptions.insert(HANDOFF_MARKER_ID, SubscriptionReason::Read);
             self.interests.set_handed_off(true);
         }
         let before = self.interests.announced.lock().get(&own).cloned();
@@ -303,7 +307,7 @@ impl Gossip {
         let topic = self.topics.gossip_by_id(SUBSCRIPTIONS_ID)?;
         let log = topic.own_log()?;
         let mut subscriptions = self.subscriptions();
-        subscriptions.insert(HANDOFF_MARKER_ID, Reason::Read);
+        subscriptions.insert(HANDOFF_MARKER_ID, SubscriptionReason::Read);
         let end = self.append_record(&log, &record_of(&subscriptions)).await;
         Some((log.id, end.ok()?))
     }
@@ -312,21 +316,27 @@ impl Gossip {
         let markers = self
             .finished_rebuilds()
             .into_iter()
-            .map(|it| (it, Reason::Read));
+            .map(|it| (it, SubscriptionReason::Read));
         let subscribed = self.subscribed().map(|(topic, why)| (topic.id, why));
         SortedMap::from_iter(subscribed.chain(markers))
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
-    fn subscribed(&self) -> impl Iterator<Item = (GossipTopic, Reason)> {
+    fn subscribed(&self) -> impl Iterator<Item = (GossipTopic, SubscriptionReason)> {
         let topics = self.topics.gossip_topics().into_iter();
         let now = self.node.now();
         topics
             .filter(|topic| topic.name.holds_user_records())
             .filter_map(move |topic| {
-                let is_read = topic.gossip.demand.is_recent(now).then_some(Reason::Read);
+                let is_read = topic
+                    .gossip
+                    .demand
+                    .is_recent(now)
+                    .then_some(SubscriptionReason::Read);
                 let is_explicit = self.has_subscription(&topic.name);
-                let why = is_explicit.then_some(Reason::Explicit).or(is_read)?;
+                let why = is_explicit
+                    .then_some(SubscriptionReason::Explicit)
+                    .or(is_read)?;
                 Some((topic, why))
             })
     }

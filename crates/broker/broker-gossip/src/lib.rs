@@ -59,7 +59,7 @@ use std::time::Duration;
 use broker_api::environment::LinkSpeed;
 use broker_nodes::directory::NodeDirectory;
 use broker_partitions::node::Node;
-use broker_partitions::replica::origin::GrownLogs;
+use broker_partitions::replica::origin::AppendedLogs;
 use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_partitions::topic::GossipTopic;
 use broker_remote::RpcClient;
@@ -81,7 +81,7 @@ pub use self::in_sync::SyncObstacle;
 use self::in_sync::SyncState;
 use self::interest::SubscriptionTable;
 use self::pushing::LargeBatch;
-use self::signing::Signing;
+use self::signing::SigningKeyStore;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -104,7 +104,7 @@ pub struct Gossip {
     machine: Mutex<Disseminator>,
     is_edge: bool,
     edges: Edges,
-    grown: Arc<GrownLogs>,
+    grown: Arc<AppendedLogs>,
     /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
     pull_turns: Mutex<SortedMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     /// The number of the latest push of the broadcast tree to each node.
@@ -126,7 +126,7 @@ pub struct Gossip {
     own_logs_wanted: Notify,
     sync: SyncState,
     pub interests: SubscriptionTable,
-    signing: Signing,
+    signing: SigningKeyStore,
     /// Notified when `__progress` has grown.
     pub progress_changed: Arc<Notify>,
 }
@@ -170,7 +170,7 @@ impl Gossip {
             own_logs_wanted: Notify::new(),
             sync: SyncState::default(),
             interests: SubscriptionTable::default(),
-            signing: Signing::new(data),
+            signing: SigningKeyStore::new(data),
             progress_changed: Arc::default(),
             node,
             remote,

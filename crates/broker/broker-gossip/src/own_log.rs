@@ -42,7 +42,7 @@ pub struct OwnLogComparison {
 
 /// The hubs' answers about this node's origin log.
 #[derive(Debug, Default)]
-struct HubAnswers {
+struct HubLogEnds {
     /// The highest end offset beyond the local one, and its hub.
     furthest: Option<(Offset, NodeId)>,
     /// The hubs that store the topic, and did not answer.
@@ -205,7 +205,7 @@ impl Gossip {
         topic: &GossipTopic,
         log: &Arc<Replica>,
         is_outdated: bool,
-    ) -> HubAnswers {
+    ) -> HubLogEnds {
         let max_wait = if is_outdated {
             OUTDATED_RECOVERY_TIMEOUT
         } else {
@@ -229,7 +229,7 @@ impl Gossip {
                 attempts + 1
             };
             if !(is_short || is_unsure) || attempts == RECOVERY_ATTEMPTS_MAX {
-                return HubAnswers {
+                return HubLogEnds {
                     furthest,
                     ..answers
                 };
@@ -238,7 +238,7 @@ impl Gossip {
         }
     }
 
-    async fn ask_hubs(&self, topic: &GossipTopic, log: &Replica, max_wait: Duration) -> HubAnswers {
+    async fn ask_hubs(&self, topic: &GossipTopic, log: &Replica, max_wait: Duration) -> HubLogEnds {
         let hubs = self.node.other_hubs();
         let asked = hubs
             .iter()
@@ -246,7 +246,7 @@ impl Gossip {
         let ends = join_all(asked).await;
 
         let storing = self.storing_nodes(topic);
-        let mut answers = HubAnswers::default();
+        let mut answers = HubLogEnds::default();
         for (hub, end) in hubs.into_iter().zip(ends) {
             match end {
                 Some(end) => answers.furthest = answers.furthest.max(end.map(|end| (end, hub))),

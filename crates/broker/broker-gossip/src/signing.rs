@@ -21,14 +21,14 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct Signing {
+pub(crate) struct SigningKeyStore {
     dir: PathBuf,
     signer: OnceLock<Arc<Signer>>,
     /// Held while the key file is read or created, so that concurrent callers cannot create two keys.
     file: Arc<Mutex<()>>,
 }
 
-impl Signing {
+impl SigningKeyStore {
     pub(crate) fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_owned(),

@@ -24,7 +24,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 
 use super::Progress;
 use super::duplicate_names::DuplicateNames;
-use super::handover::Ledgers;
+use super::handover::DeliveryStates;
 use super::holders::with_holders;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
@@ -35,13 +35,13 @@ use crate::message::GroupRequest;
 /// The coordinator of the groups in one partition of `__groups`, while this node leads that partition.
 #[derive(Debug)]
 pub struct Coordinator {
-    pub(super) machine: Mutex<Machine>,
+    pub(super) machine: Mutex<CoordinatorState>,
     /// False while no transaction has staged a commit here, so that polls need not lock the machine to find out.
     pub(super) may_have_staged: AtomicBool,
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
-    pub(super) ledgers: Ledgers,
+    pub(super) ledgers: DeliveryStates,
     pub(super) duplicate_names: DuplicateNames,
     pub(super) node: Arc<Node>,
     pub(super) log: Arc<Log>,
@@ -62,7 +62,7 @@ pub(super) struct TaskInputs {
 }
 
 #[derive(Debug)]
-pub(super) struct Machine {
+pub(super) struct CoordinatorState {
     pub(super) coordinator: groups::Coordinator,
     answers: SortedMap<CallId, PendingRequest>,
     last_token: u64,
@@ -106,7 +106,7 @@ impl Coordinator {
 
         Self {
             may_have_staged,
-            machine: Mutex::new(Machine {
+            machine: Mutex::new(CoordinatorState {
                 coordinator,
                 answers: SortedMap::new(),
                 last_token: 0,
@@ -118,7 +118,7 @@ impl Coordinator {
             }),
             queues,
             slots: ConsumerSlots::default(),
-            ledgers: Ledgers::default(),
+            ledgers: DeliveryStates::default(),
             duplicate_names: DuplicateNames::default(),
             node,
             log,
@@ -298,7 +298,7 @@ impl Coordinator {
         self.step(&mut self.machine.lock(), input);
     }
 
-    pub(super) fn step(&self, machine: &mut Machine, input: Input) {
+    pub(super) fn step(&self, machine: &mut CoordinatorState, input: Input) {
         let before = machine.coordinator.deadline();
         let bytes = machine.coordinator.bytes();
         machine.coordinator.set_memory(machine.usage.memory());
@@ -325,7 +325,7 @@ impl Coordinator {
         }
     }
 
-    fn persist(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
+    fn persist(&self, machine: &mut CoordinatorState, ticket: WriteId, records: Vec<StateRecord>) {
         match &mut machine.held {
             Some(held) => held.push_back((ticket, records)),
             None => self.write(machine, ticket, records),
@@ -333,7 +333,12 @@ impl Coordinator {
     }
 
     /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
-    pub(super) fn write(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
+    pub(super) fn write(
+        &self,
+        machine: &mut CoordinatorState,
+        ticket: WriteId,
+        records: Vec<StateRecord>,
+    ) {
         let records = records.iter().map(|it| machine.encode(it, &self.node));
         let batches = self.log.append(self.node.clock.wall(), records);
         machine.in_flight += 1;
@@ -341,7 +346,7 @@ impl Coordinator {
     }
 }
 
-impl Machine {
+impl CoordinatorState {
     pub(super) fn encode(&self, record: &StateRecord, node: &Node) -> Record {
         let groups = &self.coordinator;
         let group = record.group();

@@ -11,7 +11,7 @@ use model::Mode;
 use sorted::SortedMap;
 use tasks::join_all;
 
-use self::rules::{Evidence, LaggingPartition};
+use self::rules::{DiagnosisInput, LaggingPartition};
 use super::Groups;
 use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 
@@ -54,7 +54,7 @@ impl Groups {
                 });
             }
 
-            let evidence = Evidence {
+            let evidence = DiagnosisInput {
                 group: &report.group,
                 lagging,
                 stalls: stalls.remove(&report.group.name).unwrap_or_default(),

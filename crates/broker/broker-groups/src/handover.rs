@@ -19,11 +19,11 @@ use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledgers(Mutex<SortedMap<GroupName, Arc<Ledger>>>);
+pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<GroupDeliveryState>>>);
 
 /// The in-memory state of one group that outlives its members' sessions.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct GroupDeliveryState {
     /// Locked before the coordinator's machine, never after it.
     deliveries: Mutex<DeliveryTracker>,
     /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
@@ -49,9 +49,9 @@ struct GroupView<'a> {
     members: OnceCell<HashSet<InstanceId>>,
 }
 
-impl Ledgers {
+impl DeliveryStates {
     /// Returns a group's ledger, or a temporary empty one if the group has none.
-    pub(super) fn of(&self, group: &GroupName) -> Arc<Ledger> {
+    pub(super) fn of(&self, group: &GroupName) -> Arc<GroupDeliveryState> {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
@@ -87,7 +87,7 @@ impl Ledgers {
     }
 }
 
-impl Ledger {
+impl GroupDeliveryState {
     /// Forgets all deliveries, so that earlier cursors can no longer be committed late.
     pub(super) fn clear(&self) {
         *self.deliveries.lock() = DeliveryTracker::default();

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::Mqtt;
-use crate::registry::{Handle, canonical};
+use crate::registry::{ConnectionHandle, canonical};
 
 /// The period of the limits on log lines.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(crate) struct Activity {
     connects: AtomicU64,
     disconnects: [AtomicU64; REASONS],
     refusals: [[AtomicU64; REASONS]; RefusedPacket::ALL.len()],
-    windows: Mutex<[RateLimitWindow; LineKind::ALL.len()]>,
+    windows: Mutex<[RateLimitWindow; LogLineKind::ALL.len()]>,
     has_omitted: Notify,
 }
 
@@ -41,7 +41,7 @@ pub struct MqttActivityStats {
 
 /// Each kind has its own limit, so that a flood of failed logins hides nothing about the clients that have logged in.
 #[derive(Debug, Clone, Copy)]
-enum LineKind {
+enum LogLineKind {
     Connect,
     Disconnect,
     RefusedConnection,
@@ -57,7 +57,7 @@ struct RateLimitWindow {
     omitted: u64,
 }
 
-impl LineKind {
+impl LogLineKind {
     const ALL: [Self; 4] = [
         Self::Connect,
         Self::Disconnect,
@@ -102,7 +102,7 @@ impl Activity {
     /// Reports the end of a connection that its own node cannot report, because that node is lost.
     pub(crate) fn report_lost(&self, event: &Event, now: Instant) {
         count(&self.disconnects, Reason::NodeLost);
-        if self.admit(LineKind::Disconnect, &event.client, now) {
+        if self.admit(LogLineKind::Disconnect, &event.client, now) {
             tracing::info!(
                 client = event.endpoint.and_then(|it| it.address).map(display),
                 id = excerpt(&event.client),
@@ -125,7 +125,7 @@ impl Activity {
 
     pub(crate) fn log_omissions(&self) {
         let omitted = (self.windows.lock().each_mut()).map(|it| std::mem::take(&mut it.omitted));
-        for (kind, lines) in LineKind::ALL.into_iter().zip(omitted) {
+        for (kind, lines) in LogLineKind::ALL.into_iter().zip(omitted) {
             if lines > 0 {
                 let kind = kind.as_str();
                 tracing::info!(
@@ -136,7 +136,7 @@ impl Activity {
     }
 
     /// Returns true if the limits allow another line.
-    fn admit(&self, kind: LineKind, client: &str, now: Instant) -> bool {
+    fn admit(&self, kind: LogLineKind, client: &str, now: Instant) -> bool {
         let hash = wire::murmur2(client.as_bytes());
         let mut windows = self.windows.lock();
         let Some(window) = windows.get_mut(kind as usize) else {
@@ -179,10 +179,10 @@ impl Mqtt {
         }
 
         let (kind, subject) = match refusal.packet {
-            RefusedPacket::Connect => (LineKind::RefusedConnection, "connection"),
-            RefusedPacket::WebSocket => (LineKind::RefusedConnection, "WebSocket"),
-            RefusedPacket::Subscribe => (LineKind::RefusedRequest, "subscription"),
-            RefusedPacket::Publish => (LineKind::RefusedRequest, "publish"),
+            RefusedPacket::Connect => (LogLineKind::RefusedConnection, "connection"),
+            RefusedPacket::WebSocket => (LogLineKind::RefusedConnection, "WebSocket"),
+            RefusedPacket::Subscribe => (LogLineKind::RefusedRequest, "subscription"),
+            RefusedPacket::Publish => (LogLineKind::RefusedRequest, "publish"),
         };
         let host = refusal.address.map(|it| it.ip().to_string());
         let client = refusal.client.or(host.as_deref()).unwrap_or_default();
@@ -203,7 +203,7 @@ impl Mqtt {
     /// Reports the refusal of a connected client's packet.
     pub(crate) fn report_request(
         &self,
-        handle: &Handle,
+        handle: &ConnectionHandle,
         packet: RefusedPacket,
         name: Option<&str>,
         refusal: &Refusal,
@@ -219,11 +219,11 @@ impl Mqtt {
         });
     }
 
-    pub(crate) fn report_connect(&self, handle: &Handle) {
+    pub(crate) fn report_connect(&self, handle: &ConnectionHandle) {
         let activity = &self.activity;
         activity.connects.fetch_add(1, Relaxed);
         self.system.note_connections(self.connections.count());
-        if activity.admit(LineKind::Connect, &handle.client, self.node.now()) {
+        if activity.admit(LogLineKind::Connect, &handle.client, self.node.now()) {
             tracing::info!(
                 client = handle.endpoint.address.map(display),
                 id = excerpt(&handle.client),
@@ -235,12 +235,17 @@ impl Mqtt {
         }
     }
 
-    pub(crate) fn report_disconnect(&self, handle: &Handle, reason: Reason, why: Option<&str>) {
+    pub(crate) fn report_disconnect(
+        &self,
+        handle: &ConnectionHandle,
+        reason: Reason,
+        why: Option<&str>,
+    ) {
         let activity = &self.activity;
         let at = self.node.time();
         handle.end.get_or_init(|| Disconnect { at, reason });
         count(&activity.disconnects, reason);
-        if activity.admit(LineKind::Disconnect, &handle.client, self.node.now()) {
+        if activity.admit(LogLineKind::Disconnect, &handle.client, self.node.now()) {
             tracing::info!(
                 client = handle.endpoint.address.map(display),
                 id = excerpt(&handle.client),

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::Cursor;
 
 use crate::lookup::local_end;
-use crate::mirror::Download;
-use crate::registry::{Eviction, Handle, Registration, canonical};
+use crate::mirror::SessionDownload;
+use crate::registry::{ConnectionHandle, Eviction, Registration, canonical};
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavailable};
 
@@ -80,7 +80,7 @@ impl Mqtt {
 
             let began = Instant::now();
             let is_abandoned = &*request.is_abandoned;
-            let mut download = Download::default();
+            let mut download = SessionDownload::default();
             if handle.is_local() {
                 let client = &handle.client;
                 let user = caller.user();
@@ -208,7 +208,10 @@ impl Mqtt {
     }
 
     /// Returns the session if an earlier coordinator has admitted the connection, and it is still open.
-    async fn find_admission(&self, handle: &Handle) -> Result<Option<Box<StoredSession>>, Refusal> {
+    async fn find_admission(
+        &self,
+        handle: &ConnectionHandle,
+    ) -> Result<Option<Box<StoredSession>>, Refusal> {
         let reply = self.call(handle.home, Request::Export(handle.client.clone()));
         Ok(match reply.await.map_err(unavailable)? {
             Reply::Session(session) => Some(session).filter(|it| it.header.is_held_by(handle.id)),
@@ -244,7 +247,7 @@ impl Mqtt {
         }
     }
 
-    async fn cancel_will(&self, handle: &Handle) {
+    async fn cancel_will(&self, handle: &ConnectionHandle) {
         let client = handle.client.clone();
         let export = Request::Export(client.clone());
         if let Ok(Reply::Session(earlier)) = self.call(handle.home, export).await

@@ -25,12 +25,12 @@ use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession, WillGuard};
 use tokio::time::{Sleep, sleep};
 
 use self::budget::ConnectionBudget;
-use self::jobs::Jobs;
+use self::jobs::SessionJobs;
 use self::membership::Memberships;
-pub(crate) use self::resumption::Resumption;
-use self::sources::Sources;
+pub(crate) use self::resumption::ResumePositions;
+use self::sources::MessageSources;
 use self::system::SystemReader;
-use crate::registry::{EVICTION_TIMEOUT, Eviction, Handle, Registration};
+use crate::registry::{ConnectionHandle, EVICTION_TIMEOUT, Eviction, Registration};
 use crate::retaining::RetainedWill;
 use crate::rights::Rights;
 use crate::store::Publisher;
@@ -43,8 +43,8 @@ pub(crate) const RESTORABLE_WILL_BYTES_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct MqttConnection {
     session: Session,
-    jobs: Jobs,
-    sources: Sources,
+    jobs: SessionJobs,
+    sources: MessageSources,
     system: SystemReader,
     memberships: Memberships,
     budget: ConnectionBudget,
@@ -109,8 +109,8 @@ impl MqttConnection {
             connected_at: service.node.time(),
             is_resumed: stored.header.is_resumed,
             session: Session::new(service.node.now(), stored, home, options),
-            jobs: Jobs::default(),
-            sources: Sources::new(service, ends),
+            jobs: SessionJobs::default(),
+            sources: MessageSources::new(service, ends),
             system: SystemReader::default(),
             memberships: Memberships::default(),
             budget: ConnectionBudget::new(service, tenant.clone()),
@@ -191,7 +191,7 @@ impl MqttConnection {
         let driven = self.run(cx);
         if driven.is_err() {
             self.state = State::Failed;
-            self.jobs = Jobs::default();
+            self.jobs = SessionJobs::default();
         }
         driven
     }
@@ -258,7 +258,7 @@ impl MqttConnection {
             };
             poll_fn(settled).await;
             self.note_cursors();
-            self.jobs = Jobs::default();
+            self.jobs = SessionJobs::default();
             let service = Arc::clone(self.service());
             let handle = Arc::clone(&self.registration.handle);
             let eviction = handle.eviction();
@@ -444,7 +444,7 @@ impl MqttConnection {
         &self.registration.service
     }
 
-    pub(crate) fn handle(&self) -> &Handle {
+    pub(crate) fn handle(&self) -> &ConnectionHandle {
         &self.registration.handle
     }
 }

@@ -30,9 +30,9 @@ use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
-use crate::registry::Handle;
+use crate::registry::ConnectionHandle;
 use crate::topics::CatalogOrder;
-use crate::tracker::Tracker;
+use crate::tracker::PresenceTracker;
 
 /// The longest sleep until a deadline. It is limited because the wall clock may be changed in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -47,16 +47,16 @@ const PARTS_HEADER: &[u8] = b"hark-parts";
 pub(crate) struct Coordinator {
     node: Arc<Node>,
     log: OrderedLog,
-    machine: Mutex<Machine>,
+    machine: Mutex<CoordinatorState>,
     timers_changed: Notify,
     pub(crate) has_events: Notify,
     stopped: SetOnce<()>,
 }
 
 #[derive(Debug)]
-struct Machine {
+struct CoordinatorState {
     coordinator: mqtt::coordinator::Coordinator,
-    tracker: Tracker,
+    tracker: PresenceTracker,
     answers: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_call: u64,
     memory: PoolShare,
@@ -70,7 +70,7 @@ impl CoordinatedService<Coordinator> for Mqtt {
     fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let index = log.index();
-            let tracker = Tracker::new(&self, index);
+            let tracker = PresenceTracker::new(&self, index);
             let (coordinator, writes, jobs) =
                 Coordinator::load(Arc::clone(&self.node), log, self.owner(), tracker).await?;
             self.coordinators.insert(index, &coordinator);
@@ -131,7 +131,7 @@ impl Coordinator {
         node: Arc<Node>,
         log: StateLog,
         own: NodeRun,
-        tracker: Tracker,
+        tracker: PresenceTracker,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
         let tombstone_bytes = node.options.memory.sessions / TOMBSTONE_MEMORY_DIVISOR;
         let table = match log.index() {
@@ -161,7 +161,7 @@ impl Coordinator {
         let (log, writes) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let (jobs, pending_jobs) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
-            machine: Mutex::new(Machine {
+            machine: Mutex::new(CoordinatorState {
                 coordinator: mqtt::coordinator::Coordinator::new(
                     replayed.state.0,
                     own,
@@ -194,7 +194,7 @@ impl Coordinator {
 
     fn submit(
         &self,
-        machine: &mut Machine,
+        machine: &mut CoordinatorState,
         request: Request,
         info: ConnectionInfo,
     ) -> oneshot::Receiver<Reply> {
@@ -215,7 +215,7 @@ impl Coordinator {
         read(self.machine.lock().coordinator.table())
     }
 
-    pub(crate) fn track<T>(&self, access: impl FnOnce(&mut Tracker) -> T) -> T {
+    pub(crate) fn track<T>(&self, access: impl FnOnce(&mut PresenceTracker) -> T) -> T {
         let machine = &mut *self.machine.lock();
         let result = access(&mut machine.tracker);
         if !self.stopped.initialized() {
@@ -271,7 +271,7 @@ impl Coordinator {
     }
 
     /// Ends a connection whose client is expected to connect again.
-    pub(crate) fn dismiss(&self, handle: &Handle, update: Option<SessionUpdate>) {
+    pub(crate) fn dismiss(&self, handle: &ConnectionHandle, update: Option<SessionUpdate>) {
         let input = Input::Dismiss {
             client: handle.client.clone(),
             connection: handle.id,
@@ -324,7 +324,7 @@ impl Coordinator {
         }
     }
 
-    fn step(&self, machine: &mut Machine, input: Input, cause: &Cause) {
+    fn step(&self, machine: &mut CoordinatorState, input: Input, cause: &Cause) {
         if self.stopped.initialized() {
             return;
         }
@@ -376,7 +376,7 @@ impl Coordinator {
     }
 }
 
-impl Machine {
+impl CoordinatorState {
     fn header_of(&self, client: &str) -> Option<&SessionHeader> {
         Some(&self.coordinator.table().get(client)?.header)
     }

@@ -10,7 +10,7 @@ use mqtt::coordinator::{HEARTBEAT_INTERVAL, Reply, Request, digest};
 use tasks::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::registry::{Eviction, Handle};
+use crate::registry::{ConnectionHandle, Eviction};
 use crate::route::all_logs;
 use crate::{Mqtt, SESSIONS};
 
@@ -96,14 +96,14 @@ impl Mqtt {
         // Also list the closed local connections whose end is not uploaded yet. Otherwise the cluster would publish their wills,
         // even if they ended properly.
         open.extend(self.mirror.closed_numbers());
-        let is_established = |it: &Arc<Handle>| it.is_established.load(SeqCst);
+        let is_established = |it: &Arc<ConnectionHandle>| it.is_established.load(SeqCst);
         let established = Vec::from_iter(handles.into_iter().filter(is_established));
         let owner = self.owner();
         let request = Request::Reconcile { owner, below, open };
         let Ok(Reply::Unknown(unknown)) = self.call_once(index, request).await else {
             return;
         };
-        let is_unknown = |it: &&Arc<Handle>| unknown.binary_search(&it.id.number).is_ok();
+        let is_unknown = |it: &&Arc<ConnectionHandle>| unknown.binary_search(&it.id.number).is_ok();
         for handle in established.iter().filter(is_unknown) {
             if handle.home == index {
                 handle.evict(Eviction::Outdated);

@@ -84,8 +84,8 @@ use self::coordinator::Coordinator;
 use self::events::Events;
 use self::feed::Feeds;
 use self::large_messages::LargeMessages;
-use self::linger::Linger;
-use self::mirror::Mirror;
+use self::linger::PublishLinger;
+use self::mirror::UploadQueue;
 use self::registry::Registry;
 use self::retained::{RetainedCache, RetainedIndexes};
 pub use self::rights::MqttCaller;
@@ -126,8 +126,8 @@ pub struct Mqtt {
     feeds: Feeds,
     retained: RetainedIndexes,
     retained_cache: RetainedCache,
-    linger: Linger,
-    mirror: Mirror,
+    linger: PublishLinger,
+    mirror: UploadQueue,
     meter: MemoryMeter,
     /// The subscriptions and aliases of connected clients. A pool of their own, so that they cannot keep other clients from connecting.
     attachments: Arc<FairPool>,
@@ -178,8 +178,8 @@ impl Mqtt {
             feeds: Feeds::default(),
             retained: RetainedIndexes::default(),
             retained_cache: RetainedCache::new(meter.clone(), node.options.memory.deliveries),
-            linger: Linger::default(),
-            mirror: Mirror::default(),
+            linger: PublishLinger::default(),
+            mirror: UploadQueue::default(),
             meter,
             attachments: FairPool::new(node.options.memory.sessions),
             lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),

@@ -40,15 +40,15 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 type PublishResult = Result<PublishOutcome, PublishError>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Linger {
-    period: Mutex<Period>,
+pub(crate) struct PublishLinger {
+    period: Mutex<LingerPeriod>,
     merging: Arc<Mutex<SortedMap<TopicName, MergedPublish>>>,
     /// The names of the retained messages that wait, by their hashes.
-    held: Mutex<SortedMap<i32, Hold>>,
+    held: Mutex<SortedMap<i32, NameHold>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Hold {
+struct NameHold {
     client_hash: i32,
     until: Instant,
     /// True while the message is being stored. It then keeps its name however long that takes.
@@ -58,14 +58,14 @@ struct Hold {
 /// Releases the names that a round's client holds when it is dropped.
 #[derive(Debug)]
 pub(crate) struct NameHoldGuard<'a> {
-    linger: &'a Linger,
+    linger: &'a PublishLinger,
     client_hash: i32,
     round: &'a [Publication],
 }
 
 /// Begins with the first publish after the end of the previous one.
 #[derive(Debug, Default)]
-struct Period {
+struct LingerPeriod {
     end: Option<Instant>,
     previous_end: Option<Instant>,
     bytes: usize,
@@ -176,16 +176,16 @@ impl Mqtt {
     }
 }
 
-impl Linger {
+impl PublishLinger {
     /// Returns false if another client holds the name.
     fn hold(&self, name: &str, client: &str, now: Instant, until: Instant) -> bool {
-        let is_current = |it: &Hold| it.is_storing || now < it.until.after(HOLD_MAX);
+        let is_current = |it: &NameHold| it.is_storing || now < it.until.after(HOLD_MAX);
         let mut held = self.held.lock();
         if held.len() >= 4 * PERIOD_BYTES_MAX / OVERHEAD_BYTES {
             held.retain(|_, it| now < it.until);
         }
         let client_hash = murmur2(client.as_bytes());
-        let new = Hold {
+        let new = NameHold {
             client_hash,
             until,
             is_storing: false,
@@ -205,7 +205,7 @@ impl NameHoldGuard<'_> {
     }
 
     /// Returns the last of the other clients' holds on the names of the round.
-    fn foreign_hold(&self) -> Option<Hold> {
+    fn foreign_hold(&self) -> Option<NameHold> {
         let held = self.linger.held.lock();
         let holds = self.names().filter_map(|it| held.get(&it));
         let foreign = holds.filter(|it| it.client_hash != self.client_hash);
@@ -236,7 +236,7 @@ impl Drop for NameHoldGuard<'_> {
     }
 }
 
-impl Period {
+impl LingerPeriod {
     /// Returns the time until which a publish waits, or `None` if the node is too busy.
     fn admit(&mut self, now: Instant, length: Duration, bytes: usize) -> Option<Instant> {
         if self.end.is_none_or(|end| end <= now) {

@@ -21,11 +21,11 @@ use mqtt::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession, 
 use tasks::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub(crate) use self::download::Download;
-pub(crate) use self::marks::Mirror;
+pub(crate) use self::download::SessionDownload;
+pub(crate) use self::marks::UploadQueue;
 use crate::Mqtt;
 use crate::coordinator::Coordinator;
-use crate::registry::{Eviction, Handle};
+use crate::registry::{ConnectionHandle, Eviction};
 use crate::route::{RETRY_INTERVAL, deletion, partition_of};
 
 const CONCURRENT_UPLOADS_MAX: usize = 64;
@@ -43,7 +43,7 @@ const WILL_GRACE_SECONDS: u32 = 5;
 /// The facts about a copy of a session that are needed after it has been sent to the cluster.
 struct OfferedCopy {
     id: ConnectionId,
-    handle: Option<Arc<Handle>>,
+    handle: Option<Arc<ConnectionHandle>>,
     /// True if the connection had closed in the local log.
     is_closed: bool,
     /// True if the copy says so too, after [`defer_will`].
@@ -261,7 +261,7 @@ impl Mqtt {
             defer_will(&mut session.header, is_will_copied, time);
         }
 
-        let is_uploaded = |it: &Arc<Handle>| it.is_uploaded.load(SeqCst);
+        let is_uploaded = |it: &Arc<ConnectionHandle>| it.is_uploaded.load(SeqCst);
         let is_known = is_will_copied || handle.as_ref().is_some_and(is_uploaded);
         let copy = OfferedCopy {
             id,
@@ -410,7 +410,7 @@ impl Mqtt {
     }
 }
 
-fn on_uploaded(handle: &Handle, has_will: bool) {
+fn on_uploaded(handle: &ConnectionHandle, has_will: bool) {
     handle.is_uploaded.store(true, SeqCst);
     // The cluster may have published the will of the client's previous connection before this upload.
     if handle.began_alone.load(SeqCst) && has_will {

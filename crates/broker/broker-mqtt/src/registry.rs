@@ -23,10 +23,10 @@ use crate::{Mqtt, rpc};
 pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<Handle>>)>);
+pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<ConnectionHandle>>)>);
 
 #[derive(Debug)]
-pub(crate) struct Handle {
+pub(crate) struct ConnectionHandle {
     pub(crate) client: ClientId,
     pub(crate) id: ConnectionId,
     /// `None` without a login, and for a node's owner.
@@ -58,7 +58,7 @@ pub(crate) struct Handle {
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) service: Arc<Mqtt>,
-    pub(crate) handle: Arc<Handle>,
+    pub(crate) handle: Arc<ConnectionHandle>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,13 +87,13 @@ impl Registry {
         })
     }
 
-    pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<Handle>> {
+    pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<ConnectionHandle>> {
         let (_, all) = &*self.0.lock();
         all.get(&id.number).filter(|it| it.id == id).cloned()
     }
 
     /// Returns the connections that a log knows, and a number above those of all present connections.
-    pub(crate) fn known_to(&self, index: PartitionIndex) -> (Vec<Arc<Handle>>, u64) {
+    pub(crate) fn known_to(&self, index: PartitionIndex) -> (Vec<Arc<ConnectionHandle>>, u64) {
         let (last, all) = &*self.0.lock();
         let known = all
             .values()
@@ -120,7 +120,7 @@ impl Registration {
         let (last, all) = &mut *service.connections.0.lock();
         *last += 1;
 
-        let handle = Arc::new(Handle {
+        let handle = Arc::new(ConnectionHandle {
             client,
             id: ConnectionId {
                 owner: service.owner(),
@@ -174,7 +174,7 @@ impl Drop for Registration {
     }
 }
 
-impl Handle {
+impl ConnectionHandle {
     pub(crate) fn is_local(&self) -> bool {
         self.home == LOCAL_PARTITION
     }
@@ -196,7 +196,7 @@ impl Handle {
     }
 }
 
-impl Wake for Handle {
+impl Wake for ConnectionHandle {
     fn wake(self: Arc<Self>) {
         self.has_deliveries.store(true, SeqCst);
         self.task.wake();

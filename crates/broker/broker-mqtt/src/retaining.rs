@@ -16,7 +16,7 @@ use quota::{Budget, Quota};
 use sorted::SortedMap;
 
 use crate::retained::IndexFreshness;
-use crate::store::{Outcome, Pending, Publisher, Receipts, is_ok, refuse};
+use crate::store::{Outcome, PendingMessage, Publisher, Receipts, is_ok, refuse};
 use crate::{Mqtt, lacking, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
@@ -35,8 +35,8 @@ pub(crate) enum RetainedWill {
 
 /// A message as the companion has it, and the record that held its name's value before the round.
 #[derive(Debug)]
-struct Replacement<'a> {
-    message: Pending<'a>,
+struct RetainedReplacement<'a> {
+    message: PendingMessage<'a>,
     previous: Option<Position>,
 }
 
@@ -46,7 +46,7 @@ impl Mqtt {
         &self,
         publisher: &Publisher,
         topic: &Topic,
-        mut messages: Vec<Pending<'_>>,
+        mut messages: Vec<PendingMessage<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         let companion = self.companion(&topic.name);
@@ -94,7 +94,7 @@ impl Mqtt {
     async fn delete_inherited(
         &self,
         topic: &TopicName,
-        retained: &mut [Replacement<'_>],
+        retained: &mut [RetainedReplacement<'_>],
         outcomes: &mut [Outcome],
     ) -> Result<(), Refusal> {
         let default = &self.routes().default;
@@ -118,7 +118,7 @@ impl Mqtt {
     async fn revert(
         &self,
         topic: &TopicName,
-        retained: &[Replacement<'_>],
+        retained: &[RetainedReplacement<'_>],
         outcomes: &[Outcome],
     ) -> Result<(), Refusal> {
         let Some(companion) = self.companion(topic) else {
@@ -131,7 +131,7 @@ impl Mqtt {
             by_name.entry(name).or_default().push(replacement);
         }
 
-        let is_stored = |it: &&&Replacement<'_>| is_ok(outcomes, it.message.index);
+        let is_stored = |it: &&&RetainedReplacement<'_>| is_ok(outcomes, it.message.index);
         for (name, all) in by_name {
             let Some(last) = all.last().filter(|it| !is_stored(it)) else {
                 continue;
@@ -174,9 +174,9 @@ fn admit<'a>(
     publisher: &Publisher,
     memory: Budget,
     topic: &Topic,
-    messages: &[Pending<'a>],
+    messages: &[PendingMessage<'a>],
     outcomes: &mut [Outcome],
-) -> Vec<Replacement<'a>> {
+) -> Vec<RetainedReplacement<'a>> {
     let tenant = &publisher.tenant;
     let mut names = 0;
     let mut bytes = 0;
@@ -220,7 +220,7 @@ fn admit<'a>(
             }
             message.record = with_tenant(message.record, tenant.name());
             message.record.value.take_if(|it| it.is_empty());
-            admitted.push(Replacement { message, previous });
+            admitted.push(RetainedReplacement { message, previous });
         }
     }
     admitted
@@ -228,12 +228,12 @@ fn admit<'a>(
 
 /// Adds a header to each retained message that points to its copy in the companion. A session uses it to tell whether the message
 /// is older than a replayed value. A message that is close to its topic's limits gets no such header.
-fn link_to_copies(messages: &mut [Pending<'_>], copies: Receipts, topic: &Topic) {
+fn link_to_copies(messages: &mut [PendingMessage<'_>], copies: Receipts, topic: &Topic) {
     let bytes_max =
         (topic.max_message_bytes()).saturating_sub(BATCH_OVERHEAD_BYTES + LATE_HEADERS_BYTES);
     for (index, receipt) in copies {
         let found = messages.binary_search_by_key(&index, |it| it.index);
-        if let Some(Pending { record, .. }) = found.ok().and_then(|at| messages.get_mut(at))
+        if let Some(PendingMessage { record, .. }) = found.ok().and_then(|at| messages.get_mut(at))
             && record.headers.len() + 2 <= RECORD_HEADERS_MAX
             && record.size() <= bytes_max
         {
@@ -248,13 +248,13 @@ fn link_to_copies(messages: &mut [Pending<'_>], copies: Receipts, topic: &Topic)
 }
 
 /// Returns the position of the value that an index has for a message's name.
-fn value_of(index: &RetainedIndex, message: &Pending<'_>) -> Option<Position> {
+fn value_of(index: &RetainedIndex, message: &PendingMessage<'_>) -> Option<Position> {
     let name = &message.publication.message.name;
     let latest = index.latest(name).filter(|_| index.has_value(name));
     latest.map(|it| it.position)
 }
 
-fn tombstone<'a>(message: &Pending<'a>) -> Pending<'a> {
+fn tombstone<'a>(message: &PendingMessage<'a>) -> PendingMessage<'a> {
     let mut tombstone = message.clone();
     tombstone.record.value = None;
     tombstone

@@ -17,7 +17,7 @@ use mqtt::{Qos, Refusal, RefusalReason, Routes, mark_as_will};
 use quota::Tenant;
 use sorted::SortedMap;
 
-use crate::registry::Handle;
+use crate::registry::ConnectionHandle;
 use crate::retaining::RetainedWill;
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
@@ -39,7 +39,7 @@ pub(crate) struct Publisher {
     pub(crate) stops_at_refusal: bool,
     pub(crate) will: Option<RetainedWill>,
     /// `None` for a will and for a client of another protocol.
-    pub(crate) connection: Option<Arc<Handle>>,
+    pub(crate) connection: Option<Arc<ConnectionHandle>>,
 }
 
 /// The places in the round of the messages that a topic has stored, with their receipts.
@@ -47,7 +47,7 @@ pub(crate) type Receipts = Vec<(usize, Receipt)>;
 
 /// A message that is not stored yet, with its place in the round.
 #[derive(Debug, Clone)]
-pub(crate) struct Pending<'a> {
+pub(crate) struct PendingMessage<'a> {
     pub(crate) index: usize,
     pub(crate) publication: &'a Publication,
     pub(crate) record: Record,
@@ -97,7 +97,7 @@ impl Mqtt {
         let time = self.node.time();
         let mut outcomes = vec![Ok(()); round.len()];
         let mut stopped = None;
-        let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
+        let mut by_topic = SortedMap::<&TopicName, Vec<PendingMessage<'_>>>::new();
         for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {
             let message = &publication.message;
             let topic = routes.topic_of(&message.name);
@@ -135,7 +135,7 @@ impl Mqtt {
                     continue;
                 }
 
-                by_topic.entry(topic).or_default().push(Pending {
+                by_topic.entry(topic).or_default().push(PendingMessage {
                     index,
                     publication,
                     record,
@@ -166,13 +166,13 @@ impl Mqtt {
         &self,
         name: &TopicName,
         publisher: &Publisher,
-        mut messages: Vec<Pending<'_>>,
+        mut messages: Vec<PendingMessage<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         let topic = self.topic_to_use(name, &publisher.rights).await?;
         let records = messages.iter_mut().map(|it| &mut it.record);
         (self.publish).stamp(&topic, publisher.user.as_deref(), records);
-        let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
+        let needs_search = |it: &PendingMessage<'_>| it.publication.search_from.is_some();
         if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;
         }
@@ -187,7 +187,7 @@ impl Mqtt {
     pub(crate) async fn append_once(
         &self,
         topic: &TopicName,
-        mut messages: Vec<Pending<'_>>,
+        mut messages: Vec<PendingMessage<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         for message in &mut messages {
@@ -204,7 +204,7 @@ impl Mqtt {
     async fn drop_stored(
         &self,
         topic: &TopicName,
-        messages: &mut Vec<Pending<'_>>,
+        messages: &mut Vec<PendingMessage<'_>>,
     ) -> Result<(), Refusal> {
         let mut searches = Vec::<(&Arc<_>, Vec<_>)>::new();
         for publication in messages.iter().map(|it| it.publication) {
@@ -233,7 +233,7 @@ impl Mqtt {
     pub(crate) async fn append(
         &self,
         topic: &TopicName,
-        messages: Vec<Pending<'_>>,
+        messages: Vec<PendingMessage<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<Receipts, Refusal> {
         let failover = Failover::lasting(FAILOVER_TIMEOUT);
@@ -249,7 +249,8 @@ impl Mqtt {
                 .iter()
                 .all(|it| it.publication.message.qos == Qos::AtMostOnce);
             let published = self.publish_round(publish, may_linger).await;
-            let note = |message: &Pending<'_>, receipt| stored.push((message.index, receipt));
+            let note =
+                |message: &PendingMessage<'_>, receipt| stored.push((message.index, receipt));
             let Err(error) = remove_stored(published, &mut part, note) else {
                 continue;
             };
@@ -313,7 +314,7 @@ pub(crate) fn remove_stored<T>(
 
 /// Keeps the messages that may be appended again after a temporary failure. Returns false if one can neither be repeated nor
 /// given up.
-fn prepare_retry(error: &PublishError, messages: &mut Vec<Pending<'_>>) -> bool {
+fn prepare_retry(error: &PublishError, messages: &mut Vec<PendingMessage<'_>>) -> bool {
     match error {
         PublishError::OutcomeUnknown(_) => {
             messages.retain(|it| {

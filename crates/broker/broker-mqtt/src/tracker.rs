@@ -24,7 +24,7 @@ use crate::events::{Events, are_wanted};
 const ANNOTATION_HEADER: &[u8] = b"hark-connection";
 
 #[derive(Debug)]
-pub(crate) struct Tracker {
+pub(crate) struct PresenceTracker {
     pub(crate) presence: Presence,
     pub(crate) queue: EventQueue,
     /// The tombstones of release 0.4.0 in the replayed records.
@@ -35,7 +35,7 @@ pub(crate) struct Tracker {
     events: Arc<Events>,
 }
 
-impl Tracker {
+impl PresenceTracker {
     pub(crate) fn new(service: &Mqtt, index: PartitionIndex) -> Self {
         Self {
             presence: Presence::default(),

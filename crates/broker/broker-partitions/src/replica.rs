@@ -41,19 +41,19 @@ use tokio::sync::Notify;
 use wire::Batch;
 
 use self::arrivals::ArrivalTimes;
-pub use self::arrivals::PastEnd;
+pub use self::arrivals::HistoricalEnd;
 use self::idle::UnsettledPartitions;
 use self::ids::MessageIdTable;
 use self::jumps::RollbackTime;
-use self::origin::{GrownLogs, OriginLogState};
+use self::origin::{AppendedLogs, OriginLogState};
 pub use self::outcome::AppendOutcome;
-use self::outcome::Outcomes;
+use self::outcome::AppendOutcomes;
 use self::partial::PartialBatchCache;
 use self::producers::{ProducerTable, Producers};
 pub use self::skipped::SkippedOffsets;
 use self::tail::TailCache;
 use self::transactions::Transactions;
-use self::unsynced::SpentEpochs;
+use self::unsynced::EpochBumpQueue;
 use crate::ages::AgeMarks;
 use crate::node::counts::{NodeCounters, TopicCounts};
 use crate::node::headroom::DiskHeadroom;
@@ -66,7 +66,7 @@ pub struct Replica {
     pub marks: Mutex<AgeMarks>,
     context: ReplicaContext,
     log: Mutex<Log>,
-    outcomes: Mutex<Outcomes>,
+    outcomes: Mutex<AppendOutcomes>,
     role: Role,
     extent: Watermarks,
     pub snapshot: SnapshotState,
@@ -144,10 +144,10 @@ pub struct ReplicaContext {
     /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
     pub unsettled: Arc<UnsettledPartitions>,
-    pub spent_epochs: Arc<SpentEpochs>,
+    pub spent_epochs: Arc<EpochBumpQueue>,
     pub mode: Mode,
     /// Notified when the log grows. Set only for this node's own origin log.
-    pub grown: Option<Arc<GrownLogs>>,
+    pub grown: Option<Arc<AppendedLogs>>,
     /// True once the topic is superseded, and accepts no new batches.
     pub closed: Arc<AtomicBool>,
     /// True if the topic has a predecessor.
@@ -208,7 +208,7 @@ impl Replica {
                 ids: Box::new(held.ids),
                 attempt: 0,
             }),
-            outcomes: Mutex::new(Outcomes::new(replica)),
+            outcomes: Mutex::new(AppendOutcomes::new(replica)),
             role: Role::default(),
             origin: OriginLogState {
                 skipped: held.skipped,
@@ -237,7 +237,7 @@ impl Replica {
     }
 
     /// Returns the end that the log had at an earlier time, if this node leads it.
-    pub fn past_end(&self, time: tokio::time::Instant) -> Option<PastEnd> {
+    pub fn past_end(&self, time: tokio::time::Instant) -> Option<HistoricalEnd> {
         let log = self.log.lock();
         Some(log.arrivals.as_ref()?.end_at(time, log.next))
     }

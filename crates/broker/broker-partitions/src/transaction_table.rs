@@ -55,7 +55,7 @@ pub struct TransactionTable {
     pub(crate) unsaved: Vec<AbortedRange>,
     /// `hark.db` has the aborted ranges of the markers before this offset.
     pub(crate) saved_until: Offset,
-    pub(crate) damage: Option<Damage>,
+    pub(crate) damage: Option<DamagedRange>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub(crate) struct UncommittedMarker {
 
 /// A part of the log that a replay could not read. It may hold markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Damage {
+pub(crate) struct DamagedRange {
     pub(crate) at: Offset,
     /// The last stable offset at that point.
     pub(crate) stable_end: Offset,

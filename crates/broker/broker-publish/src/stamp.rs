@@ -14,7 +14,7 @@ use super::batches::unfit;
 
 /// The verified publisher of records: a user's name, or `None` for a client that is not logged in as a user.
 #[derive(Debug)]
-struct Stamp(Option<Bytes>);
+struct PublisherStamp(Option<Bytes>);
 
 impl PublishService {
     /// Stamps a user's records, unless the topic stores headers as they are.
@@ -52,19 +52,23 @@ impl PublishService {
         rebuilt.await.map_err(|_| PublishError::stopping())?
     }
 
-    fn stamp_of(&self, topic: &Topic, user: Option<&str>) -> Option<Stamp> {
+    fn stamp_of(&self, topic: &Topic, user: Option<&str>) -> Option<PublisherStamp> {
         if !topic.may_stamp {
             return None;
         }
         if self.topics.stamps_publisher(topic) {
-            return Some(Stamp(user.map(|it| Bytes::copy_from_slice(it.as_bytes()))));
+            return Some(PublisherStamp(
+                user.map(|it| Bytes::copy_from_slice(it.as_bytes())),
+            ));
         }
         // The records of a provisional topic may later be merged into a topic that stamps, so remove any claimed publisher.
-        self.topics.is_provisional(topic.id).then_some(Stamp(None))
+        self.topics
+            .is_provisional(topic.id)
+            .then_some(PublisherStamp(None))
     }
 }
 
-impl Stamp {
+impl PublisherStamp {
     /// Replaces any publisher that a record claims. Returns false if there was neither one to remove nor one to add.
     fn apply(&self, record: &mut Record) -> bool {
         let count = record.headers.len();

@@ -42,7 +42,7 @@ pub struct TopicSwitcher {
 
 /// The node that still has to close a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum WaitingFor {
+enum SwitchBlocker {
     Nothing,
     Others,
     ThisNode,
@@ -57,9 +57,9 @@ impl TopicSwitcher {
             watcher.mark_seen();
             let closing = self.close_superseded(&mut closing_since).await;
             let delay = match closing.max(self.settle_late_messages().await) {
-                WaitingFor::Nothing => Duration::MAX,
-                WaitingFor::Others => REMOTE_RETRY_INTERVAL,
-                WaitingFor::ThisNode => LOCAL_RETRY_INTERVAL,
+                SwitchBlocker::Nothing => Duration::MAX,
+                SwitchBlocker::Others => REMOTE_RETRY_INTERVAL,
+                SwitchBlocker::ThisNode => LOCAL_RETRY_INTERVAL,
             };
             tokio::select! {
                 biased;
@@ -70,15 +70,15 @@ impl TopicSwitcher {
         }
     }
 
-    async fn close_superseded(&self, since: &mut SortedMap<TopicId, Instant>) -> WaitingFor {
+    async fn close_superseded(&self, since: &mut SortedMap<TopicId, Instant>) -> SwitchBlocker {
         let catalog = self.node.catalog();
-        let mut awaited = WaitingFor::Nothing;
+        let mut awaited = SwitchBlocker::Nothing;
         let before = std::mem::take(since);
         let closing = catalog.successions().filter(|(_, it)| !it.is_complete());
         // A restore closes its predecessors itself.
         for (id, after) in closing.filter(|(id, _)| catalog.restoring(*id).is_none()) {
             let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_closed()) else {
-                awaited = WaitingFor::ThisNode;
+                awaited = SwitchBlocker::ThisNode;
                 continue;
             };
             awaited = awaited.max(self.close_own(&topic, after).await);
@@ -92,9 +92,9 @@ impl TopicSwitcher {
     }
 
     /// Proposes the final offsets of the partitions that this node writes, as far as they are known.
-    async fn close_own(&self, topic: &Arc<Topic>, after: &SuccessorLink) -> WaitingFor {
+    async fn close_own(&self, topic: &Arc<Topic>, after: &SuccessorLink) -> SwitchBlocker {
         let mut ends = Vec::new();
-        let mut awaited = WaitingFor::Nothing;
+        let mut awaited = SwitchBlocker::Nothing;
         for index in after.open_partitions() {
             let end = match topic.as_gossip() {
                 Some(topic) => self.end_of_own_log(&topic, index).await,
@@ -112,17 +112,17 @@ impl TopicSwitcher {
         &self,
         topic: &GossipTopic,
         index: PartitionIndex,
-    ) -> Result<FinalOffset, WaitingFor> {
+    ) -> Result<FinalOffset, SwitchBlocker> {
         if self.node.own_slot() != Some(index) {
-            return Err(WaitingFor::Others);
+            return Err(SwitchBlocker::Others);
         }
         self.node
             .registration
             .check()
-            .map_err(|_| WaitingFor::ThisNode)?;
+            .map_err(|_| SwitchBlocker::ThisNode)?;
 
         let log = self.gossip.open_log(topic, index).await;
-        let log = log.map_err(|_| WaitingFor::ThisNode)?;
+        let log = log.map_err(|_| SwitchBlocker::ThisNode)?;
         // If the log was not opened for writing since startup, other nodes may have more of it.
         let recovery = match topic.gossip.own() {
             None => Some(self.gossip.recover_own_log(topic, &log).await),
@@ -131,10 +131,10 @@ impl TopicSwitcher {
 
         // The hubs accept no final offset for a log that they do not replicate, so the controller closes this one.
         if log.end() > Offset::ZERO && !self.gossip.may_exchange(self.node.id(), topic.id) {
-            return Err(WaitingFor::Others);
+            return Err(SwitchBlocker::Others);
         }
         if !log.is_drained() {
-            return Err(WaitingFor::ThisNode);
+            return Err(SwitchBlocker::ThisNode);
         }
 
         self.move_late_before_close(topic, &log).await?;
@@ -149,9 +149,9 @@ impl TopicSwitcher {
         })
     }
 
-    async fn record_ends(&self, topic: &Topic, mut ends: Vec<FinalOffset>) -> WaitingFor {
+    async fn record_ends(&self, topic: &Topic, mut ends: Vec<FinalOffset>) -> SwitchBlocker {
         if ends.is_empty() {
-            return WaitingFor::Nothing;
+            return SwitchBlocker::Nothing;
         }
         let catalog = self.node.catalog();
         for it in &mut ends {
@@ -178,7 +178,7 @@ impl TopicSwitcher {
         for command in commands {
             if let Err(error) = self.node.propose_within(PROPOSE_TIMEOUT, command).await {
                 tracing::debug!(topic = %topic.name, %error, "could not record final offsets; retrying");
-                return WaitingFor::ThisNode;
+                return SwitchBlocker::ThisNode;
             }
         }
         if !unproven.is_empty() {
@@ -188,12 +188,12 @@ impl TopicSwitcher {
             );
         }
         // Check again later: the catalog ignores the report of a leader that was replaced, and this node may be elected again.
-        WaitingFor::Others
+        SwitchBlocker::Others
     }
 }
 
-fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, WaitingFor> {
-    let led = topic.led(partition).ok_or(WaitingFor::Others)?;
+fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, SwitchBlocker> {
+    let led = topic.led(partition).ok_or(SwitchBlocker::Others)?;
     // In a spent epoch, a follower may have records after this end, and commit them later.
     let end = led
         .final_end()
@@ -205,7 +205,7 @@ fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, W
     Ok(FinalOffset {
         partition,
         leader_epoch: led.leader_epoch(),
-        end: end.ok_or(WaitingFor::ThisNode)?,
+        end: end.ok_or(SwitchBlocker::ThisNode)?,
         is_proven: !led.is_rolled_back(),
     })
 }

@@ -39,7 +39,7 @@ pub(super) struct NextRead {
 
 /// The source of stored batches for one pass of a scan. It returns the batches that were read ahead and, on a blocking thread,
 /// reads all others from the store.
-pub(super) struct AheadReader<'a> {
+pub(super) struct PrefetchReader<'a> {
     pub(super) ahead: &'a ReadAhead,
     /// `None` if the pass must not block.
     pub(super) store: Option<&'a dyn Reader>,
@@ -47,7 +47,7 @@ pub(super) struct AheadReader<'a> {
     pub(super) next: Vec<NextRead>,
 }
 
-impl AheadReader<'_> {
+impl PrefetchReader<'_> {
     /// Works like [`Reader::read`]. Returns `None` if the read needs the store, but the pass must not block.
     pub(super) fn read(
         &mut self,

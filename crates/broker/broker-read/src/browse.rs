@@ -28,13 +28,13 @@ use model::{Offset, PartitionIndex, StartAt};
 use sorted::SortedMap;
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
-use self::lane::Lane;
+use self::lane::PartitionBuffer;
 use self::merge::Page;
-use self::survey::{LogBounds, Survey};
+use self::survey::{LogBounds, TopicBounds};
 use super::ReadService;
 
 /// The result of reading one generation for a page.
-struct Visit {
+struct GenerationRead {
     generation: BrowsedTopic,
     has_unread: bool,
     has_unavailable: bool,
@@ -81,7 +81,7 @@ impl ReadService {
         let mut is_stopped = false;
         for (topic, before) in unfinished(&chain, cursor) {
             if is_stopped {
-                visits.extend(before.cloned().map(Visit::postponed));
+                visits.extend(before.cloned().map(GenerationRead::postponed));
                 continue;
             }
 
@@ -126,9 +126,9 @@ impl ReadService {
         &self,
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
-        mut survey: Survey,
+        mut survey: TopicBounds,
         before: Option<&BrowsedTopic>,
-    ) -> Result<Visit, FetchError> {
+    ) -> Result<GenerationRead, FetchError> {
         let BrowseCursor { kind, from, .. } = page.request.cursor;
         let saved = |index| before.and_then(|it| it.position(index));
         let new = survey
@@ -152,15 +152,15 @@ impl ReadService {
                 BrowseKind::Newest | BrowseKind::Head => log.start..at.min(log.end),
             };
             let time = saved.and_then(|it| it.time);
-            lanes.push(Lane::new(index, kind, unread, log.holes, time));
+            lanes.push(PartitionBuffer::new(index, kind, unread, log.holes, time));
         }
 
         let has_unavailable = !survey.unavailable.is_empty();
         page.add_unavailable(survey.unavailable);
         self.merge(page, topic, &mut lanes).await?;
 
-        let generation = updated(topic, before, lanes.iter().map(Lane::position));
-        Ok(Visit {
+        let generation = updated(topic, before, lanes.iter().map(PartitionBuffer::position));
+        Ok(GenerationRead {
             has_unread: lanes.iter().any(|it| !it.has_failed && it.has_unread()),
             has_unavailable: has_unavailable || lanes.iter().any(|it| it.has_failed),
             may_grow: kind == BrowseKind::Oldest
@@ -173,7 +173,7 @@ impl ReadService {
     async fn starts(
         &self,
         topic: &Arc<Topic>,
-        survey: &mut Survey,
+        survey: &mut TopicBounds,
         partitions: Vec<PartitionIndex>,
         kind: BrowseKind,
         from: StartAt,
@@ -227,7 +227,7 @@ impl ReadService {
     }
 }
 
-impl Visit {
+impl GenerationRead {
     const fn postponed(generation: BrowsedTopic) -> Self {
         Self {
             generation,
@@ -271,8 +271,12 @@ fn unfinished<'a>(
     generations.collect()
 }
 
-fn next_cursor(cursor: &BrowseCursor, current: &Topic, visits: Vec<Visit>) -> Option<BrowseCursor> {
-    if !visits.iter().any(Visit::has_more) {
+fn next_cursor(
+    cursor: &BrowseCursor,
+    current: &Topic,
+    visits: Vec<GenerationRead>,
+) -> Option<BrowseCursor> {
+    if !visits.iter().any(GenerationRead::has_more) {
         return None;
     }
     let count = visits.len();

@@ -29,7 +29,7 @@ pub(super) struct Position {
 
 /// An amount of records.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Amount {
+pub(super) struct ReadAmount {
     pub(super) records: usize,
     pub(super) bytes: usize,
 }
@@ -45,8 +45,8 @@ type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 pub(super) fn next_refill(
     found: &DecodedRecords,
     unfinished: &[PartitionIndex],
-    max: Amount,
-) -> Option<(PartitionIndex, Amount)> {
+    max: ReadAmount,
+) -> Option<(PartitionIndex, ReadAmount)> {
     if unfinished.is_empty() {
         return None;
     }
@@ -68,7 +68,7 @@ pub(super) fn next_refill(
     let due = (found.records.iter())
         .filter(|it| (it.record.timestamp, it.partition) <= (time, partition));
     let due_bytes: usize = due.clone().map(|it| it.record.size()).sum();
-    let room = Amount {
+    let room = ReadAmount {
         records: (2 * max.records)
             .saturating_sub(found.records.len())
             .min(count.max(1)),
@@ -83,7 +83,7 @@ pub(super) fn next_refill(
 pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],
-    max: Amount,
+    max: ReadAmount,
     now: Timestamp,
     hold: Duration,
 ) -> Option<Duration> {
@@ -111,7 +111,7 @@ fn release(
     now: Timestamp,
     hold: Duration,
     released: &mut Vec<Delivered>,
-    max: Amount,
+    max: ReadAmount,
 ) -> Option<Duration> {
     let time = |record: &Delivered| {
         let time = record.record.timestamp.unwrap_or(now);
@@ -189,9 +189,9 @@ mod tests {
         }
     }
 
-    fn amount(records: usize) -> Amount {
+    fn amount(records: usize) -> ReadAmount {
         let bytes = usize::MAX;
-        Amount { records, bytes }
+        ReadAmount { records, bytes }
     }
 
     /// Reads the logs to their ends, `share` records of each at a time, and returns the delivered partitions and

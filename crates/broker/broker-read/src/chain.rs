@@ -30,7 +30,7 @@ use super::ReadService;
 /// this only counts the batches, and reads them again at the end.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
-struct Round<'a> {
+struct ChainReadRound<'a> {
     request: &'a ChainReadRequest,
     mode: ReadMode,
     limits: ResponseLimits,
@@ -60,7 +60,7 @@ impl ReadService {
             reports_skips: request.reports_skips,
             keeps_batches: true,
         };
-        let round = Round {
+        let round = ChainReadRound {
             request,
             mode,
             limits,
@@ -96,13 +96,13 @@ impl ReadService {
         all
     }
 
-    async fn read_enough(&self, readers: &mut [PartitionReader], round: &Round<'_>) {
+    async fn read_enough(&self, readers: &mut [PartitionReader], round: &ChainReadRound<'_>) {
         if round.limits.min_bytes <= HELD_BYTES_MAX {
             self.read_round(readers, round).await;
             return;
         }
         let until = Instant::now();
-        let at_once = Round { until, ..*round };
+        let at_once = ChainReadRound { until, ..*round };
         if self.read_round(readers, &at_once).await || until >= round.until {
             return;
         }
@@ -110,12 +110,17 @@ impl ReadService {
             keeps_batches: false,
             ..round.limits
         };
-        self.read_round(readers, &Round { limits, ..*round }).await;
+        self.read_round(readers, &ChainReadRound { limits, ..*round })
+            .await;
         self.read_round(readers, &at_once).await;
     }
 
     /// Gives each reader its part. Returns true if the response need not wait for more.
-    async fn read_round(&self, readers: &mut [PartitionReader], round: &Round<'_>) -> bool {
+    async fn read_round(
+        &self,
+        readers: &mut [PartitionReader],
+        round: &ChainReadRound<'_>,
+    ) -> bool {
         let size = ResponseSize::new(round.limits);
         for reader in &mut *readers {
             reader.locate();
@@ -259,7 +264,7 @@ fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
 fn open_link(
     group: &[&mut PartitionReader],
     size: &Arc<ResponseSize>,
-    round: &Round<'_>,
+    round: &ChainReadRound<'_>,
 ) -> Option<LinkRead> {
     let topic = Arc::clone(&group.first()?.log()?.topic);
     let slots = group.iter().filter_map(|reader| {

@@ -15,7 +15,7 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::cursor::Cursor;
 use wire::{Batch, Compression};
 
-use super::by_time::Amount;
+use super::by_time::ReadAmount;
 use super::output::{BatchSource, OutputPolicy, ScanOutput};
 use super::scan::{Scan, ScanRange};
 use super::{ActiveRead, by_time};
@@ -192,7 +192,7 @@ impl ScanOutput for Decoder {
             .iter()
             .filter(|&&(index, next)| scan.has_updates_at(index, next));
         let unfinished = Vec::from_iter(unfinished.map(|it| it.0));
-        let max = Amount {
+        let max = ReadAmount {
             records: scan.output.max_records,
             bytes: scan.max_bytes.bytes(),
         };
@@ -218,7 +218,7 @@ impl ScanOutput for Decoder {
             has_more: scan.has_updates_at(partition, next),
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
-        let max = Amount {
+        let max = ReadAmount {
             records: scan.output.max_records,
             // Only a refill reads beyond the limit.
             bytes: (scan.output.refilled_at.take()).map_or(usize::MAX, |_| scan.max_bytes.bytes()),

@@ -1,7 +1,7 @@
 //! The fetches of one read, which long-poll the leaders of its remote partitions.
 //!
 //! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A failed fetch is
-//! retried after a delay. Dropping [`Fetches`] cancels those that it does not [share](crate::shared).
+//! retried after a delay. Dropping [`LeaderFetches`] cancels those that it does not [share](crate::shared).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 const SHARE_BYTES_MIN: usize = 1 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Fetches {
+pub(crate) struct LeaderFetches {
     calls: Arc<SharedCalls>,
     topic: Arc<Topic>,
     size: FetchSize,
@@ -66,7 +66,7 @@ impl FetchSize {
     }
 }
 
-impl Fetches {
+impl LeaderFetches {
     pub(crate) fn new(
         calls: &Arc<SharedCalls>,
         topic: &Arc<Topic>,

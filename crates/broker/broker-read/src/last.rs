@@ -136,7 +136,7 @@ impl ReadService {
         let (local, remote) = join(self.last_local(topic, local), remote).await;
         let found = newest(local?.into_iter().chain(remote?));
         Ok(found.inspect(|it| {
-            self.count_delivery(Some(topic), DeliverySize::of_records([it.record.size()]))
+            self.count_delivery(Some(topic), DeliverySize::of_records([it.record.size()]));
         }))
     }
 

@@ -67,7 +67,7 @@ use links::prelude::*;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::ahead::AheadReader;
+use self::ahead::PrefetchReader;
 pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
@@ -431,7 +431,7 @@ impl ReadService {
     /// Scans without blocking.
     fn scan_memory<O: ScanOutput>(&self, scan: &mut Scan<O>) -> Result<ScanOutcome, FetchError> {
         let _reading = scan.max_bytes.reading();
-        let mut reader = AheadReader {
+        let mut reader = PrefetchReader {
             ahead: &self.ahead,
             store: None,
             next: Vec::new(),
@@ -469,7 +469,7 @@ impl ReadService {
             let ahead = Arc::clone(&self.ahead);
             let scan = self.node.on_disk(move |store| {
                 let _turn = turn;
-                let mut reader = AheadReader {
+                let mut reader = PrefetchReader {
                     ahead: &ahead,
                     store: Some(store),
                     next: Vec::new(),

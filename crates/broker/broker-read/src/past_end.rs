@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_partitions::replica::{PastEnd, Replica};
+use broker_partitions::replica::{HistoricalEnd, Replica};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::find_time;
 use broker_remote::version::VERSION_OF_PAST_ENDS;
@@ -66,8 +66,8 @@ impl ReadService {
 
         let known = Instant::now().checked_sub(age);
         let highest = match known.and_then(|it| replica.past_end(it)) {
-            Some(PastEnd::AtLeast(end)) => return Ok(within(&replica, end)),
-            Some(PastEnd::AtMost(end)) => end,
+            Some(HistoricalEnd::AtLeast(end)) => return Ok(within(&replica, end)),
+            Some(HistoricalEnd::AtMost(end)) => end,
             None => Offset::MAX,
         };
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::output::ScanOutput;
 use super::scan::{ReadPurpose, Scan};
 use crate::SLOW_LEADER_WAIT;
-use crate::fetches::Fetches;
+use crate::fetches::LeaderFetches;
 use crate::shared::SharedCalls;
 
 /// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
@@ -33,7 +33,7 @@ pub struct ActiveRead<O> {
     pub(super) deadline: Instant,
     /// The topic's partition count when the read began.
     partitions: u32,
-    pub(super) fetches: Option<Box<Fetches>>,
+    pub(super) fetches: Option<Box<LeaderFetches>>,
     /// True while the read has only joined earlier fetches, whose responses may lack records committed before it began.
     has_only_joined: bool,
     /// Set once a scan has found too little.
@@ -115,7 +115,7 @@ impl<O: ScanOutput> ActiveRead<O> {
             Some(fetches) if fetches.partitions() == partitions => {}
             _ => {
                 let size = self.scan.output.fetch_size(self.scan.max_bytes.bytes());
-                let fetches = Box::new(Fetches::new(
+                let fetches = Box::new(LeaderFetches::new(
                     calls,
                     &self.scan.topic,
                     partitions,
@@ -182,7 +182,9 @@ impl<O: ScanOutput> ActiveRead<O> {
     }
 }
 
-pub(super) async fn next_response(fetches: &mut Option<Box<Fetches>>) -> Vec<FetchedPartition> {
+pub(super) async fn next_response(
+    fetches: &mut Option<Box<LeaderFetches>>,
+) -> Vec<FetchedPartition> {
     match fetches {
         Some(fetches) => fetches.next().await,
         None => pending().await,

@@ -27,7 +27,7 @@ use wire::cursor::placeholder::time_of_past_end;
 use wire::{Batch, BatchHeader, CompactedRange, EpochStart};
 
 pub(super) use self::placeholders::resolved;
-use super::ahead::AheadReader;
+use super::ahead::PrefetchReader;
 use super::output::{BatchSource, ScanOutput};
 
 /// The bytes of markers and aborted batches after which a pass ends, so that other readers get their turn at the disk.
@@ -102,7 +102,7 @@ pub struct ScanRange<'a> {
     node: &'a Node,
 }
 
-enum Stop {
+enum ScanInterruption {
     NeedsStore,
     Damaged(Offset),
     Failed(FetchError),
@@ -147,7 +147,7 @@ impl<O: ScanOutput> Scan<O> {
     /// Reads the partitions that have new records. Blocks only if `reader` has a store.
     pub(super) fn run(
         &mut self,
-        reader: &mut AheadReader<'_>,
+        reader: &mut PrefetchReader<'_>,
         node: &Node,
     ) -> Result<ScanOutcome, FetchError> {
         let before = self.positions.clone();
@@ -175,9 +175,9 @@ impl<O: ScanOutput> Scan<O> {
 
             match self.read_partition(slot, partition, next, reader, node) {
                 Ok(()) => {}
-                Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
-                Err(Stop::Damaged(at)) => damaged.push((partition, at)),
-                Err(Stop::NeedsStore) => {
+                Err(ScanInterruption::Failed(error)) => self.output.fail(slot, error)?,
+                Err(ScanInterruption::Damaged(at)) => damaged.push((partition, at)),
+                Err(ScanInterruption::NeedsStore) => {
                     O::abort(self, before);
                     return Ok(ScanOutcome::NeedsStore);
                 }
@@ -303,9 +303,9 @@ impl<O: ScanOutput> Scan<O> {
         slot: usize,
         partition: PartitionIndex,
         next: Offset,
-        reader: &mut AheadReader<'_>,
+        reader: &mut PrefetchReader<'_>,
         node: &Node,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ScanInterruption> {
         // This node has become the leader since the read resolved its positions.
         if time_of_past_end(next).is_some() {
             return Ok(());
@@ -429,9 +429,9 @@ impl ScanRange<'_> {
         &mut self,
         output: &mut O,
         replica: &Replica,
-        reader: &mut AheadReader<'_>,
+        reader: &mut PrefetchReader<'_>,
         may_repair: bool,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ScanInterruption> {
         let _pin = replica.pin_outcomes();
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
@@ -440,7 +440,7 @@ impl ScanRange<'_> {
             let tail = replica.cache.tail.from(self.next);
             let must_be_ready = O::POLICY.decompresses && reader.store.is_none();
             if must_be_ready && !tail.iter().all(|it| it.is_ready()) {
-                return Err(Stop::NeedsStore);
+                return Err(ScanInterruption::NeedsStore);
             }
 
             if !tail.is_empty() {
@@ -448,13 +448,13 @@ impl ScanRange<'_> {
             } else if !output.resume(self, replica) {
                 let source = BatchSource::Store(replica, replica.cache.partial.version());
                 let read = reader.read(replica, self.next, bytes, &O::POLICY);
-                match read.ok_or(Stop::NeedsStore)? {
+                match read.ok_or(ScanInterruption::NeedsStore)? {
                     Ok(batches) => {
                         let batches: Vec<_> = batches.into_iter().map(DecodedBatch::once).collect();
                         output.take(self, &batches, source);
                     }
                     Err(ReadError::Damaged { at, .. }) if may_repair => {
-                        return Err(Stop::Damaged(at));
+                        return Err(ScanInterruption::Damaged(at));
                     }
                     Err(error) => self.skip_missing(output, self.store_error(error, replica))?,
                 }
@@ -471,7 +471,7 @@ impl ScanRange<'_> {
         &mut self,
         output: &mut impl ScanOutput,
         part: &FetchedPartition,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ScanInterruption> {
         let batches = match &part.batches {
             Ok(batches) => batches.iter(),
             Err(error) => return self.skip_missing(output, error.clone()),
@@ -498,9 +498,9 @@ impl ScanRange<'_> {
         &mut self,
         output: &mut impl ScanOutput,
         error: FetchError,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ScanInterruption> {
         match error {
-            _ if self.purpose.is_exact() => return Err(Stop::Failed(error)),
+            _ if self.purpose.is_exact() => return Err(ScanInterruption::Failed(error)),
             FetchError::OutOfRange { start, .. } if self.next < start => {
                 output.gap(self, start, GapReason::Deleted);
             }
@@ -510,7 +510,7 @@ impl ScanRange<'_> {
                 tracing::error!(%topic, %index, %at, %resume_at, "damaged records");
                 output.gap(self, resume_at, GapReason::Damaged);
             }
-            error => return Err(Stop::Failed(error)),
+            error => return Err(ScanInterruption::Failed(error)),
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use sorted::Order as _;
 use wire::cursor::Cursor;
 
-use self::flights::Flights;
+use self::flights::InFlightCalls;
 use self::recent::{LogKey, RecentBatches};
 use crate::{FetchSize, rpc};
 
@@ -34,8 +34,8 @@ type FetchKey = (
 #[derive(Debug)]
 pub struct SharedCalls {
     pub(crate) remote: RpcClient,
-    fetches: Flights<FetchKey, FetchResult>,
-    watches: Flights<WatchKey, Result<Vec<TopicId>, Outage>>,
+    fetches: InFlightCalls<FetchKey, FetchResult>,
+    watches: InFlightCalls<WatchKey, Result<Vec<TopicId>, Outage>>,
     recent: Mutex<RecentBatches>,
 }
 
@@ -56,8 +56,8 @@ impl SharedCalls {
     pub fn new(remote: RpcClient) -> Arc<Self> {
         Arc::new(Self {
             remote,
-            fetches: Flights::default(),
-            watches: Flights::default(),
+            fetches: InFlightCalls::default(),
+            watches: InFlightCalls::default(),
             recent: Mutex::default(),
         })
     }

@@ -30,7 +30,7 @@ const ROUND_TRIPS: u32 = 4;
 /// The nodes that are fenced, or down according to membership. Calls watch this set and not the catalog, so that a
 /// change of topics does not wake every long poll.
 #[derive(Debug, Default)]
-pub(super) struct Suspects {
+pub(super) struct UnreachableNodes {
     nodes: Mutex<SortedSet<NodeId>>,
     changed: RevisionCounter,
 }
@@ -111,7 +111,7 @@ impl RpcClient {
     }
 }
 
-impl Suspects {
+impl UnreachableNodes {
     fn contains(&self, node: NodeId) -> bool {
         self.nodes.lock().contains(&node)
     }

@@ -35,7 +35,7 @@ use tokio::time::{Instant, timeout};
 use wire::codec::{Coded, DecodeError};
 
 use self::codec::RpcFormat;
-use self::failover::Suspects;
+use self::failover::UnreachableNodes;
 pub use self::handler::{Reply, RpcCall, RpcHandler};
 pub use self::leaders::{LeaderResult, PartitionsByLeader};
 pub use self::message::{Destination, PartitionEpoch, Rejection, RpcRequest};
@@ -53,7 +53,7 @@ const REROUTED_RETRIES_MAX: usize = 2;
 #[derive(Debug, Clone)]
 pub struct RpcClient {
     pub cluster: Arc<dyn Cluster>,
-    suspects: Arc<Suspects>,
+    suspects: Arc<UnreachableNodes>,
     counts: Arc<NodeCounters>,
     refusal_log: Arc<LogRateLimiter>,
 }

@@ -23,7 +23,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use self::interim_leaders::InterimLeaders;
-use self::sick_followers::SickFollowers;
+use self::sick_followers::UnhealthyFollowers;
 use self::slow_leaders::SlowLeaders;
 use super::Replication;
 
@@ -103,7 +103,7 @@ impl Replication {
 
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         let is_receiving = |node| self.node.cluster.is_transferring(node);
-        let sick = SickFollowers::reported(&self.watchdog);
+        let sick = UnhealthyFollowers::reported(&self.watchdog);
         // Two slow nodes must not pass a partition back and forth.
         let is_unfit = |node| {
             node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)

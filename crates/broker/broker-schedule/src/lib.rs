@@ -50,7 +50,7 @@ use broker_topics::internal::SCHEDULED_ID;
 
 pub use self::log::LOCAL_LOG;
 use self::log::Log;
-use self::release::RoundMemory;
+use self::release::DeliveryMemoryPools;
 use self::rpc::ScheduleLog;
 use self::shard::Shard;
 use self::time::ScheduleClock;
@@ -74,7 +74,7 @@ pub struct Scheduler {
     publish: Arc<PublishService>,
     read: Arc<ReadService>,
     clock: ScheduleClock,
-    memory: RoundMemory,
+    memory: DeliveryMemoryPools,
     shards: Arc<CoordinatorHost<Shard>>,
 }
 
@@ -93,7 +93,7 @@ impl Scheduler {
             topics: read.topics.clone(),
             gossip: read.gossip.clone(),
             clock: ScheduleClock::new(read.node.clone(), watchdog),
-            memory: RoundMemory::default(),
+            memory: DeliveryMemoryPools::default(),
             shards,
             publish,
             read,

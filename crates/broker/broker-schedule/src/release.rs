@@ -36,7 +36,7 @@ use crate::rpc::{SchedulePosition, TargetTopic};
 
 const ROUND_MESSAGES: usize = 4096;
 const ROUND_BYTES: u64 = 1 << 20;
-/// The size of each pool of [`RoundMemory`]. One round takes at most half of it.
+/// The size of each pool of [`DeliveryMemoryPools`]. One round takes at most half of it.
 const POOL_BYTES: u32 = 32 << 20;
 /// The longest sleep while messages wait, so that a change of the clock is noticed.
 const TICK: Duration = Duration::from_millis(250);
@@ -49,7 +49,7 @@ const POSTPONEMENT: Duration = Duration::from_secs(60);
 
 /// Limits the bytes of the rounds in progress. Retries have their own pool, because they may wait long for a timeout.
 #[derive(Debug)]
-pub(super) struct RoundMemory {
+pub(super) struct DeliveryMemoryPools {
     first_attempts: Semaphore,
     retries: Semaphore,
 }
@@ -362,7 +362,7 @@ impl Scheduler {
     }
 }
 
-impl RoundMemory {
+impl DeliveryMemoryPools {
     async fn reserve(&self, bytes: u64, is_retry: bool) -> Option<SemaphorePermit<'_>> {
         let pool = if is_retry {
             &self.retries
@@ -375,7 +375,7 @@ impl RoundMemory {
     }
 }
 
-impl Default for RoundMemory {
+impl Default for DeliveryMemoryPools {
     fn default() -> Self {
         Self {
             first_attempts: Semaphore::new(POOL_BYTES as usize),

@@ -43,7 +43,7 @@ pub(crate) struct Proposal {
 }
 
 /// A limit that the topics of all users share.
-struct Limit {
+struct SharedTopicLimit {
     name: &'static str,
     /// `None` means that the capacity is a hub's memory. The catalog enforces the other capacities.
     capacity: Option<usize>,
@@ -52,43 +52,43 @@ struct Limit {
     error: fn(LimitExceeded) -> TopicError,
 }
 
-static LIMITS: [Limit; 6] = [
-    Limit {
+static LIMITS: [SharedTopicLimit; 6] = [
+    SharedTopicLimit {
         name: "topic_memory",
         capacity: None,
         is_bytes: true,
         amount: memory_of,
         error: TopicError::TooMany,
     },
-    Limit {
+    SharedTopicLimit {
         name: "topics",
         capacity: Some(TOPICS_MAX),
         is_bytes: false,
         amount: |it| it.links,
         error: TopicError::TooManyTopics,
     },
-    Limit {
+    SharedTopicLimit {
         name: "topic_ids",
         capacity: Some(TOPICS_EVER_MAX),
         is_bytes: false,
         amount: |it| it.links + it.deleted_links,
         error: TopicError::TooManyTopics,
     },
-    Limit {
+    SharedTopicLimit {
         name: "topic_settings",
         capacity: Some(PROPERTY_BYTES_MAX),
         is_bytes: true,
         amount: |it| it.property_bytes,
         error: TopicError::TooMany,
     },
-    Limit {
+    SharedTopicLimit {
         name: "partitions",
         capacity: Some(PARTITIONS_PER_CLUSTER_MAX),
         is_bytes: false,
         amount: |it| it.partitions,
         error: TopicError::TooMany,
     },
-    Limit {
+    SharedTopicLimit {
         name: "replicas",
         capacity: Some(PARTITIONS_PER_NODE_MAX),
         is_bytes: false,
@@ -226,7 +226,7 @@ impl Topics {
 
     /// Returns the budget of the hub with the least room. A hub that has not announced its memory is assumed to have as much as
     /// this node.
-    fn budget(&self, catalog: &Catalog, limit: &Limit, pending: TopicTotals) -> Budget {
+    fn budget(&self, catalog: &Catalog, limit: &SharedTopicLimit, pending: TopicTotals) -> Budget {
         let each = catalog.hubs().map(|hub| {
             let memory = hub
                 .topic_memory()
@@ -238,7 +238,7 @@ impl Topics {
     }
 }
 
-impl Limit {
+impl SharedTopicLimit {
     fn refusal(&self, budget: Budget, growth: &TopicTotals) -> TopicError {
         let name = self.name;
         let cause = if (self.amount)(growth) > budget.free {

@@ -26,7 +26,7 @@ pub struct ChangeLog {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Line {
+enum LogLine {
     Info(String),
     Warning(String),
 }
@@ -54,14 +54,14 @@ impl ChangeLog {
         let before = std::mem::replace(&mut *self.logged.lock(), Arc::clone(after));
         for line in describe(&before, after, self.cluster.me()) {
             match line {
-                Line::Info(text) => tracing::info!("{text}"),
-                Line::Warning(text) => tracing::warn!("{text}"),
+                LogLine::Info(text) => tracing::info!("{text}"),
+                LogLine::Warning(text) => tracing::warn!("{text}"),
             }
         }
     }
 }
 
-fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
+fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<LogLine> {
     let touched: SortedSet<TopicId> = match after.touched_since(before.revision()) {
         Some(touched) => touched.collect(),
         None => before
@@ -81,16 +81,16 @@ fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
                 if new.partitions.len() > old.partitions.len() {
                     let name = after.public_name(new);
                     let count = new.partitions.len();
-                    created.push(Line::Info(format!(
+                    created.push(LogLine::Info(format!(
                         "topic {name} has grown to {count} partitions"
                     )));
                 }
             }
             (Some(old), None) if !old.name.is_internal() => {
-                deleted.push(Line::Info(format!("topic {} was deleted", old.name)));
+                deleted.push(LogLine::Info(format!("topic {} was deleted", old.name)));
             }
             (None, Some(new)) if !new.name.is_internal() => {
-                created.push(Line::Info(describe_new(after, new)));
+                created.push(LogLine::Info(describe_new(after, new)));
             }
             _ => {}
         }
@@ -130,10 +130,10 @@ fn layout(topic: &Topic) -> String {
     }
 }
 
-fn capped(mut lines: Vec<Line>, what: &str) -> Vec<Line> {
+fn capped(mut lines: Vec<LogLine>, what: &str) -> Vec<LogLine> {
     if lines.len() > LINES_MAX {
         let more = lines.drain(LINES_MAX - 1..).count();
-        lines.push(Line::Info(format!("{more} more {what}")));
+        lines.push(LogLine::Info(format!("{more} more {what}")));
     }
     lines
 }

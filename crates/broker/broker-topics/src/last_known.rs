@@ -13,10 +13,10 @@ const WEIGHT_MAX: usize = 1 << 17;
 const VIEW_WEIGHT: usize = 6;
 
 #[derive(Debug, Default)]
-pub struct ReplicaViewCache(Mutex<Views>);
+pub struct ReplicaViewCache(Mutex<CachedViews>);
 
 #[derive(Debug, Default)]
-struct Views {
+struct CachedViews {
     views: SortedMap<(TopicId, NodeId), ReplicaView>,
     weight: usize,
 }
@@ -39,7 +39,7 @@ impl ReplicaViewCache {
 
     /// Changes a node's view. If the cache is full, evicts the least recently updated views.
     pub fn update(&self, topic: TopicId, node: NodeId, change: impl FnOnce(&mut ReplicaView)) {
-        let Views { views, weight } = &mut *self.0.lock();
+        let CachedViews { views, weight } = &mut *self.0.lock();
         let view = views.entry((topic, node)).or_insert_with(|| {
             *weight += VIEW_WEIGHT;
             ReplicaView::default()

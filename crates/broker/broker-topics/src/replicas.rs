@@ -14,11 +14,11 @@ use broker_partitions::node::counts::NodeCounters;
 use broker_partitions::replica::idle::UnsettledPartitions;
 use broker_partitions::replica::ids::{MessageIdPool, MessageIdTable};
 use broker_partitions::replica::jumps::RollbackTime;
-use broker_partitions::replica::origin::GrownLogs;
+use broker_partitions::replica::origin::AppendedLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
-use broker_partitions::replica::unsynced::SpentEpochs;
+use broker_partitions::replica::unsynced::EpochBumpQueue;
 use broker_partitions::replica::{
     RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
 };
@@ -52,8 +52,8 @@ pub struct ReplicaResources {
     /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
     pub unsettled: Arc<UnsettledPartitions>,
-    pub spent_epochs: Arc<SpentEpochs>,
-    pub grown: Arc<GrownLogs>,
+    pub spent_epochs: Arc<EpochBumpQueue>,
+    pub grown: Arc<AppendedLogs>,
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
     partial: Arc<Mutex<NodeBatchCache>>,
@@ -361,7 +361,7 @@ impl OpenPlan {
                 id_window_start,
                 self.duplicates.as_deref(),
             )?;
-            let replay = |it| transaction_table::replay(store, (id, held.bounds), Some(it), false);
+            let replay = |it| transaction_table::replay(store, id, held.bounds, Some(it), false);
             let table = snapshot
                 .map(replay)
                 .transpose()

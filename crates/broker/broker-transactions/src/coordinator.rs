@@ -20,19 +20,19 @@ use transactions::{
     Request, StateRecord, WriteId,
 };
 
-use crate::pause::Pauses;
+use crate::pause::CommitPauses;
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     node: Arc<Node>,
     pub(crate) log: OrderedLog,
-    machine: Mutex<Machine>,
+    machine: Mutex<CoordinatorState>,
     deadline_moved: Notify,
     stopped: SetOnce<()>,
 }
 
 #[derive(Debug)]
-struct Machine {
+struct CoordinatorState {
     coordinator: transactions::Coordinator,
     answers: SortedMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
@@ -68,7 +68,7 @@ impl Coordinator {
 
         let (decisions, decided) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
-            machine: Mutex::new(Machine {
+            machine: Mutex::new(CoordinatorState {
                 coordinator,
                 answers: SortedMap::new(),
                 last_token: 0,
@@ -96,7 +96,7 @@ impl Coordinator {
     pub(crate) async fn call(
         &self,
         mut request: Request,
-        pauses: &Pauses,
+        pauses: &CommitPauses,
     ) -> Option<Result<Reply, Error>> {
         loop {
             match self.submit(request, pauses) {
@@ -112,7 +112,7 @@ impl Coordinator {
     fn submit(
         &self,
         request: Request,
-        pauses: &Pauses,
+        pauses: &CommitPauses,
     ) -> Result<oneshot::Receiver<Result<Reply, Error>>, Box<Request>> {
         let (answer, receiver) = oneshot::channel();
         let mut machine = self.machine.lock();
@@ -173,7 +173,7 @@ impl Coordinator {
         }
     }
 
-    fn step(&self, machine: &mut Machine, input: Input) {
+    fn step(&self, machine: &mut CoordinatorState, input: Input) {
         if self.stopped.initialized() {
             return;
         }

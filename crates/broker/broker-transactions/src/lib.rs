@@ -38,7 +38,7 @@ use broker_topics::Topics;
 use broker_topics::internal::TRANSACTIONS_ID;
 
 use self::coordinator::Coordinator;
-use self::pause::Pauses;
+use self::pause::CommitPauses;
 
 pub use self::single::receipts::{decode_receipts, encode_receipts};
 
@@ -58,7 +58,7 @@ pub struct Transactions {
     publish: Arc<PublishService>,
     groups: Arc<Groups>,
     coordinators: Arc<CoordinatorHost<Coordinator>>,
-    pauses: Pauses,
+    pauses: CommitPauses,
 }
 
 impl Transactions {
@@ -84,7 +84,7 @@ impl Transactions {
             publish,
             groups,
             coordinators,
-            pauses: Pauses::default(),
+            pauses: CommitPauses::default(),
         })
     }
 

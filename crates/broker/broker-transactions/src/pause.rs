@@ -25,7 +25,7 @@ const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The pauses of this node's coordinators.
 #[derive(Debug, Default)]
-pub(crate) struct Pauses {
+pub(crate) struct CommitPauses {
     ends: Mutex<SortedMap<u64, Instant>>,
     resumed: Notify,
 }
@@ -100,7 +100,7 @@ impl Transactions {
     }
 }
 
-impl Pauses {
+impl CommitPauses {
     /// Returns the time at which the last pause ends, if there is one.
     pub(crate) fn until(&self) -> Option<Instant> {
         let last = self.ends.lock().values().copied().max();

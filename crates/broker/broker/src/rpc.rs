@@ -20,21 +20,21 @@ use wire::codec::DecodeError;
 use crate::services::Services;
 
 static ROUTES: &[&dyn Route] = &[
-    &RouteTo(|it| &it.remote),
-    &RouteTo(|it| &it.directory),
-    &RouteTo(|it| &it.watchdog),
-    &RouteTo(|it| &it.retention),
-    &RouteTo(|it| &it.replication),
-    &RouteTo(|it| &it.gossip),
-    &RouteTo(|it| &it.publish),
-    &RouteTo(|it| &it.adoption),
-    &RouteTo(|it| &it.read),
-    &RouteTo(|it| &it.groups),
-    &RouteTo(|it| &it.transactions),
-    &RouteTo(|it| &it.scheduler),
-    &RouteTo(|it| &it.mqtt),
-    &RouteTo(|it| &it.backups),
-    &RouteTo(|it| &it.admin),
+    &ServiceRoute(|it| &it.remote),
+    &ServiceRoute(|it| &it.directory),
+    &ServiceRoute(|it| &it.watchdog),
+    &ServiceRoute(|it| &it.retention),
+    &ServiceRoute(|it| &it.replication),
+    &ServiceRoute(|it| &it.gossip),
+    &ServiceRoute(|it| &it.publish),
+    &ServiceRoute(|it| &it.adoption),
+    &ServiceRoute(|it| &it.read),
+    &ServiceRoute(|it| &it.groups),
+    &ServiceRoute(|it| &it.transactions),
+    &ServiceRoute(|it| &it.scheduler),
+    &ServiceRoute(|it| &it.mqtt),
+    &ServiceRoute(|it| &it.backups),
+    &ServiceRoute(|it| &it.admin),
 ];
 
 static ROUTES_BY_TAG: LazyLock<Vec<Option<&dyn Route>>> = LazyLock::new(|| {
@@ -62,7 +62,7 @@ trait Route: Sync {
 }
 
 /// A route to the handler that the function selects among the services.
-struct RouteTo<H>(fn(&Services) -> &Arc<H>);
+struct ServiceRoute<H>(fn(&Services) -> &Arc<H>);
 
 /// A decoded request, whose handler starts when `response` is polled.
 struct AcceptedRequest<'a> {
@@ -123,7 +123,7 @@ impl Services {
     }
 }
 
-impl<H: RpcHandler + 'static> Route for RouteTo<H> {
+impl<H: RpcHandler + 'static> Route for ServiceRoute<H> {
     fn has_tag(&self, tag: u8) -> bool {
         has_tag::<H::Request>(tag)
     }

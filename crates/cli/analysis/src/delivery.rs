@@ -19,14 +19,14 @@ pub(crate) struct Delivery {
     pub reordered: u64,
     /// Received messages that are absent from the sender's complete log.
     pub never_sent: u64,
-    pub first_missing: Option<Number>,
+    pub first_missing: Option<MessageNumber>,
     /// True if the logs show which messages the receiver had to get, or that it got all of them. If false, only gaps
     /// between received messages count as missing.
     pub is_checked: bool,
 }
 
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Number {
+pub(crate) struct MessageNumber {
     pub partition: u32,
     pub number: u64,
 }
@@ -105,7 +105,7 @@ impl Tally {
             let missing = all.end - all.start - numbers.count();
             add(&mut delivery.missing, missing);
             let number = numbers.first_missing(all.start);
-            let first = (missing > 0).then_some(Number { partition, number });
+            let first = (missing > 0).then_some(MessageNumber { partition, number });
             delivery.first_missing = delivery.first_missing.or(first);
         }
         let is_in_order = from_sender.duplicated == 0 && from_sender.reordered == 0;

@@ -22,7 +22,7 @@ pub enum Event {
     },
     /// A receiver fixed its start position in the topic.
     Receiver(Receiver),
-    Acknowledged(Acknowledged),
+    Acknowledged(AckEvent),
     /// A sender stopped with unacknowledged messages. Each may be stored at most once.
     Unacknowledged {
         at: u64,
@@ -33,7 +33,7 @@ pub enum Event {
         count: u64,
     },
     /// A receiver got consecutively numbered messages from one sender.
-    Received(Received),
+    Received(ReceiveEvent),
     /// A receiver got corrupted messages, or messages from another program.
     Strange(UnexpectedMessages),
     /// A receiver stopped, because it reached the end of the topic or timed out.
@@ -94,7 +94,7 @@ pub enum ReceiverDuty {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Acknowledged {
+pub struct AckEvent {
     pub at: u64,
     /// Time of the first attempt.
     pub since: u64,
@@ -110,7 +110,7 @@ pub struct Acknowledged {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Received {
+pub struct ReceiveEvent {
     pub at: u64,
     pub receiver: u32,
     pub run: u32,

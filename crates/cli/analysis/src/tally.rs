@@ -5,7 +5,7 @@ use std::ops::Range;
 use sorted::SortedMap;
 
 use crate::event::{
-    Acknowledged, Event, FORMAT, Received, ReceiverDuty, Start, UnexpectedMessages,
+    AckEvent, Event, FORMAT, ReceiveEvent, ReceiverDuty, Start, UnexpectedMessages,
 };
 use crate::latency::LatencyHistogram;
 use crate::timeline::Timeline;
@@ -176,7 +176,7 @@ impl Tally {
         None
     }
 
-    fn on_acknowledged(&mut self, run: u32, batch: &Acknowledged) {
+    fn on_acknowledged(&mut self, run: u32, batch: &AckEvent) {
         self.waited(batch.since..batch.at);
         self.timeline.at(batch.at).acknowledged.note(&batch.waits);
 
@@ -209,7 +209,7 @@ impl Tally {
         }
     }
 
-    fn on_received(&mut self, run: u32, messages: &Received) {
+    fn on_received(&mut self, run: u32, messages: &ReceiveEvent) {
         if !messages.waits.is_empty() {
             let step = self.timeline.at(messages.at);
             step.delivered.note(&messages.waits);

@@ -2,7 +2,7 @@ use expect_test::expect;
 use serde_json::{Value, json};
 
 use super::event::{
-    Acknowledged, Event, FORMAT, Received, Receiver, ReceiverDuty, Start, UnexpectedMessages,
+    AckEvent, Event, FORMAT, ReceiveEvent, Receiver, ReceiverDuty, Start, UnexpectedMessages,
 };
 use super::*;
 
@@ -32,7 +32,7 @@ fn receiver(duty: ReceiverDuty, second: u64) -> Event {
 
 /// Returns a batch of ten messages, sent at `second` and acknowledged after `wait`.
 fn batch(second: u64, wait: u64) -> Event {
-    Event::Acknowledged(Acknowledged {
+    Event::Acknowledged(AckEvent {
         at: T + second * SECOND + wait,
         since: T + second * SECOND,
         sender: 0,
@@ -56,7 +56,7 @@ fn killed_sender() -> Vec<Event> {
 }
 
 fn received(&(log, first, end): &(u32, u64, u64)) -> Event {
-    Event::Received(Received {
+    Event::Received(ReceiveEvent {
         at: T + end * SECOND / 10,
         receiver: 0,
         run: 1,

@@ -18,12 +18,12 @@ pub(crate) struct Timeline {
 
 #[derive(Debug, Default)]
 pub(crate) struct Step {
-    pub acknowledged: Flow,
-    pub delivered: Flow,
+    pub acknowledged: FlowStats,
+    pub delivered: FlowStats,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Flow {
+pub(crate) struct FlowStats {
     count: u64,
     waits: LatencyHistogram,
 }
@@ -108,7 +108,7 @@ impl Timeline {
     }
 }
 
-impl Flow {
+impl FlowStats {
     pub(crate) fn note(&mut self, waits: &[u64]) {
         self.count += waits.len() as u64;
         self.waits.note(waits);

@@ -12,7 +12,7 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
 use crate::directory::{Directory, name_of};
-use crate::meter::Meter;
+use crate::meter::ProgressMeter;
 
 const FILES_AT_ONCE: usize = 4;
 const ID_HEADER: &[u8] = b"hark-id";
@@ -31,7 +31,7 @@ pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Ve
         .flat_map(|it| it.files())
         .map(|it| it.bytes)
         .sum();
-    let meter = Meter::start("checking", topics.len(), Some(bytes));
+    let meter = ProgressMeter::start("checking", topics.len(), Some(bytes));
     let checks = stream::iter(topics).map(async |topic| {
         check_topic(directory, topic, &meter).await.map_err(|it| {
             let repair = if topic.is_deleted {
@@ -81,7 +81,7 @@ pub fn read_sessions(
 async fn check_topic(
     directory: &Directory,
     topic: &CopiedTopic,
-    meter: &Meter,
+    meter: &ProgressMeter,
 ) -> Outcome<Delivered> {
     let mut due = DueMessages::new();
     let mut delivered = Delivered::new();

@@ -47,7 +47,7 @@ pub struct Directory {
 
 /// The contents of a file, and whether it was encrypted.
 #[derive(Debug)]
-pub struct Opened<T> {
+pub struct FileContents<T> {
     pub value: T,
     pub is_encrypted: bool,
 }
@@ -137,7 +137,7 @@ impl Directory {
             .while_doing("use the backup's files")?
     }
 
-    pub fn manifest(&self) -> Outcome<Option<Opened<Manifest>>> {
+    pub fn manifest(&self) -> Outcome<Option<FileContents<Manifest>>> {
         let first = self.read_if_present(MANIFEST);
         if !matches!(first, Ok(Some(_)))
             && let Ok(Some(copy)) = self.read_if_present(MANIFEST_COPY)
@@ -158,7 +158,7 @@ impl Directory {
         }
     }
 
-    pub fn progress(&self) -> Outcome<Option<Opened<BackupProgress>>> {
+    pub fn progress(&self) -> Outcome<Option<FileContents<BackupProgress>>> {
         self.read_if_present(UNFINISHED)
     }
 
@@ -252,7 +252,7 @@ impl Directory {
         ))
     }
 
-    fn read_if_present<T: Versioned>(&self, name: &str) -> Outcome<Option<Opened<T>>> {
+    fn read_if_present<T: Versioned>(&self, name: &str) -> Outcome<Option<FileContents<T>>> {
         self.bytes_of(name)?
             .map(|bytes| self.open(name, bytes.into()))
             .transpose()
@@ -268,7 +268,7 @@ impl Directory {
         }
     }
 
-    fn open<T: Versioned>(&self, name: &str, bytes: Bytes) -> Outcome<Opened<T>> {
+    fn open<T: Versioned>(&self, name: &str, bytes: Bytes) -> Outcome<FileContents<T>> {
         let checked = bytes
             .split_last_chunk()
             .filter(|(rest, sum)| crc32c::crc32c(rest) == u32::from_be_bytes(**sum));
@@ -283,7 +283,7 @@ impl Directory {
         };
 
         match archive::decode(&contents) {
-            Ok(value) => Ok(Opened {
+            Ok(value) => Ok(FileContents {
                 value,
                 is_encrypted,
             }),

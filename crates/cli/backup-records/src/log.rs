@@ -19,7 +19,7 @@ use wire::{Batch, BatchHeader};
 use crate::FILE_BYTES;
 use crate::calls::{BackupClient, unexpected};
 use crate::directory::Directory;
-use crate::meter::Meter;
+use crate::meter::ProgressMeter;
 
 /// The age at which a compacted log is copied again. Compaction keeps tombstones for at least a week, and a backup that
 /// missed one would bring the deleted key back.
@@ -34,7 +34,7 @@ const RESTART_OFFSET_MIN: u64 = 1 << 40;
 pub struct LogCopier {
     pub client: BackupClient,
     pub directory: Directory,
-    pub meter: Meter,
+    pub meter: ProgressMeter,
     /// The logs of the last finished run.
     pub earlier: SortedMap<PartitionId, CopiedLog>,
     /// The logs that have new files since that run.
@@ -59,7 +59,7 @@ pub enum CopyError {
 
 /// The transactions that a run includes.
 #[derive(Debug)]
-pub struct Cut(pub SortedMap<PartitionId, LogCut>);
+pub struct TransactionCutoff(pub SortedMap<PartitionId, LogCut>);
 
 /// A log as the cluster has described it.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ struct PendingBatches {
     bytes: usize,
 }
 
-pub fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&Cut>) -> Vec<LogPlan> {
+pub fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&TransactionCutoff>) -> Vec<LogPlan> {
     let mut plans = Vec::new();
     for link in &topic.links {
         let ends = (link.mode == Mode::Gossip).then(|| link.logs.iter().map(|it| it.end).collect());
@@ -346,7 +346,7 @@ impl LogCopier {
     }
 }
 
-impl Cut {
+impl TransactionCutoff {
     /// Returns the cut of one log. A log that was created after the cut gets an empty one, which includes none of its
     /// transactions.
     fn of(&self, log: PartitionId) -> LogCut {

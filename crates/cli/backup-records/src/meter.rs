@@ -21,7 +21,7 @@ pub fn silence() {
 }
 
 #[derive(Debug)]
-pub struct Meter {
+pub struct ProgressMeter {
     step: &'static str,
     begun: Instant,
     topics_done: Cell<usize>,
@@ -30,7 +30,7 @@ pub struct Meter {
     bytes_total: Option<u64>,
 }
 
-impl Meter {
+impl ProgressMeter {
     /// Announces a step, such as "copying".
     pub fn start(step: &'static str, topics: usize, bytes: Option<u64>) -> Self {
         let meter = Self {

@@ -13,8 +13,8 @@ use archive::contents::SavedAccess;
 use archive::{ClusterSummary, Manifest, Request, Response};
 use backup_records::calls::{Transport, call, describe_cluster, unexpected};
 use backup_records::check::{Delivered, check, check_sessions};
-use backup_records::directory::{Directory, Opened};
-use backup_records::meter::Meter;
+use backup_records::directory::{Directory, FileContents};
+use backup_records::meter::ProgressMeter;
 use backup_records::{Keys, hex};
 use clap::Args;
 use clap::builder::BoolishValueParser;
@@ -99,7 +99,7 @@ struct Run {
     directory: Directory,
     /// The backup's id. The catalog stores it with each unfinished topic, so that only the same backup can resume the topic.
     backup: String,
-    meter: Meter,
+    meter: ProgressMeter,
     logs_at_once: Semaphore,
 }
 
@@ -111,7 +111,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     }
 
     let directory = Directory::to_read(&args.directory, keys)?;
-    let Opened {
+    let FileContents {
         value: manifest,
         is_encrypted,
     } = read_manifest(&directory)?;
@@ -198,7 +198,7 @@ async fn carry_out(
         .flat_map(|it| it.copied.files())
         .map(|it| it.bytes)
         .sum();
-    let meter = Meter::start("restoring", selected.len(), Some(bytes));
+    let meter = ProgressMeter::start("restoring", selected.len(), Some(bytes));
     let run = Run {
         transport,
         directory,
@@ -243,7 +243,7 @@ async fn list(
     fail_for(&problems, &mut out)
 }
 
-fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {
+fn read_manifest(directory: &Directory) -> Outcome<FileContents<Manifest>> {
     let path = directory.path().display();
     match (directory.manifest()?, directory.is_unfinished()) {
         (Some(manifest), is_unfinished) => {

@@ -24,7 +24,7 @@ use archive::{
 use backup_records::calls::{BackupClient, Transport, describe_source, unexpected};
 use backup_records::directory::Directory;
 use backup_records::log::{CopyError, LogCopier};
-use backup_records::meter::Meter;
+use backup_records::meter::ProgressMeter;
 use backup_records::{Keys, random};
 use clap::Args;
 use clap::builder::BoolishValueParser;
@@ -76,7 +76,7 @@ pub struct BackupArgs {
 
 /// The settings of one pass over the cluster.
 #[derive(Debug, Clone, Copy)]
-struct Pass {
+struct PassOptions {
     is_full: bool,
     prunes: bool,
     retry_for: Duration,
@@ -107,7 +107,7 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
     let directory = Directory::to_write(&args.directory, keys)?;
     let transport: Arc<dyn Transport> = Arc::new(context.client.clone());
     let mut signal = StopSignal::new()?;
-    let mut pass = Pass {
+    let mut pass = PassOptions {
         is_full: args.full,
         prunes: args.prune,
         retry_for: args.retry_for.0,
@@ -137,7 +137,7 @@ pub async fn back_up(
     cluster: ClusterSummary,
     retry_for: Duration,
 ) -> Outcome<Vec<String>> {
-    let pass = Pass {
+    let pass = PassOptions {
         is_full: false,
         prunes: false,
         retry_for,
@@ -153,7 +153,7 @@ async fn update(
     directory: &Directory,
     cluster: ClusterSummary,
     is_stale: bool,
-    pass: Pass,
+    pass: PassOptions,
     interrupt: LocalBoxFuture<'_, ()>,
 ) -> Outcome<Summary> {
     let (previous, changed) = earlier_runs(directory, cluster.id, pass.is_full)?;
@@ -168,7 +168,7 @@ async fn update(
 
     let copier = LogCopier {
         client: BackupClient::new(Arc::clone(transport), pass.retry_for),
-        meter: Meter::start("copying", cluster.topics.len(), None),
+        meter: ProgressMeter::start("copying", cluster.topics.len(), None),
         earlier: earlier.map(|it| (it.id, it.clone())).collect(),
         changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
         logs_at_once: Semaphore::new(AT_ONCE),

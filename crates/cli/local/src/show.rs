@@ -26,13 +26,13 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_LINES: usize = 40;
 
 #[derive(Debug, Serialize)]
-struct LocalAnswer {
+struct ClusterStatus {
     controller: Option<u16>,
-    nodes: Vec<LocalNodeAnswer>,
+    nodes: Vec<LocalNodeStatus>,
 }
 
 #[derive(Debug, Serialize)]
-struct LocalNodeAnswer {
+struct LocalNodeStatus {
     id: u16,
     running: bool,
     pid: Option<i32>,
@@ -101,7 +101,7 @@ pub(crate) async fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
         .values()
         .max_by_key(|status| (status.cluster.controller.is_some(), status.cluster.revision));
     let controller = known.and_then(|status| status.cluster.controller);
-    let nodes = cluster.nodes().map(|node| LocalNodeAnswer {
+    let nodes = cluster.nodes().map(|node| LocalNodeStatus {
         id: node.id().0,
         running: node.is_running(),
         pid: node.pid(),
@@ -113,7 +113,7 @@ pub(crate) async fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
         controller: controller == Some(node.id().0),
         cluster: known.and_then(|status| status.cluster.node(node.id().0).cloned()),
     });
-    let answer = LocalAnswer {
+    let answer = ClusterStatus {
         controller,
         nodes: nodes.collect(),
     };
@@ -235,7 +235,7 @@ pub fn try_out(cluster: &LocalCluster, status: Option<&StatusAnswer>, took: Dura
     text
 }
 
-fn table(answer: &LocalAnswer) -> Table {
+fn table(answer: &ClusterStatus) -> Table {
     let mut table = Table::new(&[
         "NODE", "PROCESS", "HTTP", "LIVENESS", "ROLE", "KAFKA", "MQTT", "DATA",
     ]);

@@ -10,7 +10,7 @@ use files::text::Utf8Reader;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
-use traffic::progress::Bar;
+use traffic::progress::ProgressDisplay;
 
 /// Maximum rows per table in text output. JSON output is complete.
 const ROWS_MAX: usize = 40;
@@ -56,7 +56,7 @@ fn read(logs: &[PathBuf]) -> Outcome<Tally> {
     let bytes = logs
         .iter()
         .filter_map(|log| Some(log.metadata().ok()?.len()));
-    let bar = Bar::new(Some(bytes.sum()), "{bytes}/{total_bytes}");
+    let bar = ProgressDisplay::new(Some(bytes.sum()), "{bytes}/{total_bytes}");
     let mut tally = Tally::default();
     for log in logs {
         let name = log.to_string_lossy();

@@ -36,7 +36,7 @@ use user_input::settings::Settings;
 
 use self::machine::Limits;
 use self::report::Report;
-use self::scratch::Scratch;
+use self::scratch::ScratchDirectory;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -114,7 +114,7 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     }
 
     // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
-    let scratch = Scratch::outer(&args.dir)?;
+    let scratch = ScratchDirectory::outer(&args.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -26,7 +26,7 @@ use traffic::load::{LoadRun, Receiver};
 use traffic::log::Log;
 use traffic::message::MessageTemplate;
 use traffic::nodes::{self, Node};
-use traffic::progress::Bar;
+use traffic::progress::ProgressDisplay;
 use traffic::{Traffic, random, sender};
 use user_input::settings::{Settings, with_client};
 
@@ -184,9 +184,9 @@ async fn show_progress(run: &LoadRun, args: &LoadArgs) {
     let count = args.count();
     let duration = args.duration;
     let bar = match (count, duration) {
-        (Some(_), _) => Bar::new(count, "{human_pos}/{human_len}"),
-        (None, Some(time)) => Bar::new(Some(time.0.as_secs()), "{pos}/{len} s"),
-        (None, None) => Bar::new(None, "{pos} s"),
+        (Some(_), _) => ProgressDisplay::new(count, "{human_pos}/{human_len}"),
+        (None, Some(time)) => ProgressDisplay::new(Some(time.0.as_secs()), "{pos}/{len} s"),
+        (None, None) => ProgressDisplay::new(None, "{pos} s"),
     };
     let now = || {
         let received = run.received.get() / u64::from(args.receivers.max(1));

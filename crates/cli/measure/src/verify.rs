@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use traffic::log::Log;
 use traffic::message::{MessageTemplate, checked_size};
 use traffic::nodes::{self, Node};
-use traffic::progress::Bar;
+use traffic::progress::ProgressDisplay;
 use traffic::verify::check::ReadChecker;
 use traffic::verify::findings::ReaderKind;
 use traffic::verify::run::Run;
@@ -163,7 +163,7 @@ async fn work(
     context: &Context,
     stop: &mut StopSignal,
 ) -> Outcome {
-    let bar = Bar::new(Some(args.duration.0.as_secs()), "{pos}/{len} s");
+    let bar = ProgressDisplay::new(Some(args.duration.0.as_secs()), "{pos}/{len} s");
     let writing = write_under_faults(run, args, plan, nodes, context);
     let checking = async {
         if args.queue {

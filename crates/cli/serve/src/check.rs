@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use node::preflight::{self, Predecessor};
+use node::preflight::{self, PreviousProcess};
 use rustix::fs::{Access, access};
 use serde_json::json;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out, note};
 
 use crate::exit_code::failure;
-use crate::invitation::{self, Draft};
+use crate::invitation::{self, PendingInvitation};
 use crate::plan::{KeyVariables, plan};
 use crate::{ProcessPorts, ServeOptions, logging};
 
@@ -17,7 +17,9 @@ use crate::{ProcessPorts, ServeOptions, logging};
 /// node that is to be replaced.
 pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Format) -> Outcome {
     let draft = invitation::unaccepted(given)?
-        .map(|(path, invitation)| Draft::new(&std::env::temp_dir(), &path, &invitation, given))
+        .map(|(path, invitation)| {
+            PendingInvitation::new(&std::env::temp_dir(), &path, &invitation, given)
+        })
         .transpose()?;
 
     let options = given.clone().with_invitation()?;
@@ -37,7 +39,7 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
         Some(Ok(ports)) => ports.has_port(port),
         _ => true,
     };
-    let predecessor = running.map(|_| Predecessor {
+    let predecessor = running.map(|_| PreviousProcess {
         has_port: &has_port,
     });
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use control::{Member, SqliteStore, StoppedNode};
 use http_api::PeerAddress;
 use model::{ClusterId, ClusterLineage, NodeId};
-use node::preflight::{self, Predecessor};
+use node::preflight::{self, PreviousProcess};
 use node::{ListenAddress, NodePlan};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tempfile::TempDir;
@@ -40,7 +40,7 @@ const CERTIFICATE: &str = "node.crt";
 
 /// An unpacked invitation that is not accepted yet. Dropping it deletes its files.
 #[derive(Debug)]
-pub(crate) struct Draft(TempDir);
+pub(crate) struct PendingInvitation(TempDir);
 
 impl ServeOptions {
     /// Adds the settings of the invitation that the data directory has accepted, if any. They have the lowest precedence.
@@ -64,7 +64,7 @@ pub(crate) async fn accept(given: &ServeOptions) -> Outcome {
     if let Some(member) = read_member(&data).await? {
         check_member(&invitation, member, &data)?;
     }
-    let draft = Draft::new(&data, &path, &invitation, given)?;
+    let draft = PendingInvitation::new(&data, &path, &invitation, given)?;
     draft.check(given, None).await?;
     draft.accept(&data)?;
     let shown = path.display();
@@ -135,7 +135,7 @@ fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome
     )))
 }
 
-impl Draft {
+impl PendingInvitation {
     /// Unpacks the invitation from the file `path` below `parent`.
     pub(crate) fn new(
         parent: &Path,
@@ -182,7 +182,7 @@ impl Draft {
         }
     }
 
-    async fn check(&self, given: &ServeOptions, running: Option<Predecessor<'_>>) -> Outcome {
+    async fn check(&self, given: &ServeOptions, running: Option<PreviousProcess<'_>>) -> Outcome {
         let checked = preflight::check(&mut self.plan(given)?, running).await;
         checked
             .map(drop)

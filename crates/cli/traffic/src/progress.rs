@@ -7,9 +7,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 const EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
-pub struct Bar(pub ProgressBar);
+pub struct ProgressDisplay(pub ProgressBar);
 
-impl Bar {
+impl ProgressDisplay {
     /// Creates a bar. `position` is the `indicatif` template for its counter.
     pub fn new(length: Option<u64>, position: &str) -> Self {
         let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
@@ -28,7 +28,7 @@ impl Bar {
     }
 }
 
-impl Drop for Bar {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         self.0.finish_and_clear();
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use analysis::event::{Event, Received, UnexpectedMessages};
+use analysis::event::{Event, ReceiveEvent, UnexpectedMessages};
 use hark_client::Request;
 use http_api::RecordAnswer;
 use model::TopicName;
@@ -29,7 +29,7 @@ pub fn poll(topic: &TopicName, wait: Duration) -> Request {
 /// Converts records received at time `at` to events, merging consecutive messages. Order is kept within each series.
 pub fn events(receiver: u32, at: u64, is_timed: bool, records: &[RecordAnswer<'_>]) -> Vec<Event> {
     let mut events = Vec::new();
-    let mut open: SortedMap<(u32, Series), Received> = SortedMap::new();
+    let mut open: SortedMap<(u32, Series), ReceiveEvent> = SortedMap::new();
     let mut strange: SortedMap<bool, UnexpectedMessages> = SortedMap::new();
     for record in records {
         let (key, value) = message::texts(record);
@@ -40,7 +40,7 @@ pub fn events(receiver: u32, at: u64, is_timed: bool, records: &[RecordAnswer<'_
             continue;
         };
 
-        let new = || Received {
+        let new = || ReceiveEvent {
             at,
             receiver,
             run,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use analysis::event::{Acknowledged, Event};
+use analysis::event::{AckEvent, Event};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -203,7 +203,7 @@ impl Sender<'_> {
         let first = load.lines.first();
         let waiting = &mut self.sent.entry(partition).or_default().waiting;
         let made = (first..first + load.lines.count()).filter_map(|number| waiting.remove(&number));
-        (self.emit)(&Event::Acknowledged(Acknowledged {
+        (self.emit)(&Event::Acknowledged(AckEvent {
             at,
             since,
             sender: id,

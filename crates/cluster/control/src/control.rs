@@ -14,7 +14,7 @@ use sorted::SortedSet;
 use tasks::LogRateLimiter;
 use tokio::sync::watch;
 
-pub use self::loaded::{LoadedControl, Observer};
+pub use self::loaded::{CatalogObserver, LoadedControl};
 use crate::duplicate::DuplicateChecks;
 use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};

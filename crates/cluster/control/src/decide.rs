@@ -22,7 +22,7 @@ use catalog::{NodeState, RaftId};
 use model::{Incarnation, Instant, NodeId};
 use sorted::{SortedMap, SortedSet};
 
-use crate::decide::evaluate::Evaluation;
+use crate::decide::evaluate::ClusterEvaluation;
 use crate::{MemberLiveness, Timings};
 
 /// The number of entries by which a node may lag and still count as caught up.
@@ -123,7 +123,7 @@ pub fn decide(
         return vec![Action::Silence(false)];
     };
 
-    let evaluation = Evaluation {
+    let evaluation = ClusterEvaluation {
         memory,
         timings,
         facts,
@@ -190,7 +190,7 @@ impl ControllerState {
             return;
         };
         self.record_incarnations(facts);
-        let evaluation = Evaluation {
+        let evaluation = ClusterEvaluation {
             memory: self,
             timings,
             facts,

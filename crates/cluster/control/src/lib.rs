@@ -48,7 +48,7 @@ mod timings;
 pub mod traits;
 mod writer;
 
-pub use control::{Control, ControlOptions, LoadedControl, Observer};
+pub use control::{CatalogObserver, Control, ControlOptions, LoadedControl};
 pub use error::{ControlError, OpenError, ProposeError};
 pub use identity::{ConfirmedBoot, Identity, Member};
 pub use join::{JoinFailure, JoinResult, JoiningNode};

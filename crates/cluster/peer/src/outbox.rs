@@ -37,7 +37,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 const ITEM_BYTES: usize = size_of::<Item>();
 
-/// The sending end of the write queue. It never blocks: requests are bounded by their [`Ticket`]s, and responses, whose
+/// The sending end of the write queue. It never blocks: requests are bounded by their [`RequestTicket`]s, and responses, whose
 /// size is not known in advance, by [`Self::offer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Outbox {
@@ -47,7 +47,7 @@ pub(crate) struct Outbox {
 
 /// Whether a small frame may overtake earlier frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum FrameOrder {
     Kept,
     Free,
 }
@@ -69,14 +69,14 @@ impl Outbox {
     }
 
     /// Queues a request. The writer skips it if the ticket is cancelled first.
-    pub(crate) fn push_with(&self, frame: Frame, ticket: Arc<Ticket>) {
+    pub(crate) fn push_with(&self, frame: Frame, ticket: Arc<RequestTicket>) {
         self.put(frame, Some(ticket));
     }
 
     /// Queues a response, or returns `false` if it is large and the queue is over its limit. This bounds the memory
     /// used for a peer that sends many requests and reads slowly.
     #[must_use]
-    pub(crate) fn offer(&self, answer: Frame, order: Order) -> bool {
+    pub(crate) fn offer(&self, answer: Frame, order: FrameOrder) -> bool {
         let bytes = bytes_of(&answer);
         let is_small = bytes <= SMALL_BYTES_MAX;
         let has_place = |queued| {
@@ -101,13 +101,19 @@ impl Outbox {
         self.queue.drained.notified().await;
     }
 
-    fn put(&self, frame: Frame, ticket: Option<Arc<Ticket>>) {
+    fn put(&self, frame: Frame, ticket: Option<Arc<RequestTicket>>) {
         let bytes = bytes_of(&frame);
         self.queue.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.send(frame, ticket, bytes, Order::Kept);
+        self.send(frame, ticket, bytes, FrameOrder::Kept);
     }
 
-    fn send(&self, frame: Frame, ticket: Option<Arc<Ticket>>, bytes: usize, order: Order) {
+    fn send(
+        &self,
+        frame: Frame,
+        ticket: Option<Arc<RequestTicket>>,
+        bytes: usize,
+        order: FrameOrder,
+    ) {
         // Sending fails only if the connection is closed, which the connection's loop reports.
         let _gone = self.sender.send(Item {
             frame,
@@ -164,7 +170,8 @@ impl OutboxReceiver {
 
             // Small frames overtake large ones, unless they must keep their order.
             for item in arrived.drain(..) {
-                let must_wait = item.is_large() || item.order == Order::Kept && !backlog.is_empty();
+                let must_wait =
+                    item.is_large() || item.order == FrameOrder::Kept && !backlog.is_empty();
                 if must_wait {
                     backlog.push_back(item);
                 } else {
@@ -216,9 +223,9 @@ impl Drop for Writer {
 #[derive(Debug)]
 struct Item {
     frame: Frame,
-    ticket: Option<Arc<Ticket>>,
+    ticket: Option<Arc<RequestTicket>>,
     bytes: usize,
-    order: Order,
+    order: FrameOrder,
 }
 
 impl Item {
@@ -331,7 +338,7 @@ async fn step(
 /// The state of a request: queued, being written, or cancelled. Holds the call's permits for as long as the caller
 /// waits or the frame is queued.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct RequestTicket {
     state: AtomicU8,
     _permits: Option<[OwnedSemaphorePermit; 2]>,
 }
@@ -340,7 +347,7 @@ const QUEUED: u8 = 0;
 const STARTED: u8 = 1;
 const CANCELLED: u8 = 2;
 
-impl Ticket {
+impl RequestTicket {
     pub(crate) const fn new(permits: Option<[OwnedSemaphorePermit; 2]>) -> Self {
         Self {
             state: AtomicU8::new(QUEUED),

@@ -24,14 +24,14 @@ use crate::peers::PeerContext;
 use crate::protocol::FRAME_HEADER_BYTES;
 use crate::{DeliveryState, Lane, SentFlag, Service, Target};
 
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingLinks {
     shared: Arc<PeerContext>,
     links: Mutex<SortedMap<(String, Lane), Arc<Link>>>,
     jitter: Mutex<Rng>,
     is_closed: AtomicBool,
 }
 
-impl Outgoing {
+impl OutgoingLinks {
     pub(crate) fn new(shared: Arc<PeerContext>, seed: u64) -> Self {
         Self {
             shared,

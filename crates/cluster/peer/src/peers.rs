@@ -19,7 +19,7 @@ use crate::error::{CallError, SentFlag, StartError};
 use crate::handshake::Session;
 use crate::incoming::{self, Server};
 use crate::link_meter::{LinkMeter, LinkSpeed};
-use crate::outgoing::Outgoing;
+use crate::outgoing::OutgoingLinks;
 use crate::sources::{KnownSources, Source};
 use crate::{Admission, PeerSecurity, Release, Service, ServiceLane, Services};
 
@@ -105,7 +105,7 @@ impl Target {
 pub struct Peers(Arc<Inner>);
 
 struct Inner {
-    outgoing: Outgoing,
+    outgoing: OutgoingLinks,
     shared: Arc<PeerContext>,
     server: Mutex<Option<RunningServer>>,
 }
@@ -168,7 +168,7 @@ impl Peers {
             own_ip: Mutex::default(),
         });
         Self(Arc::new(Inner {
-            outgoing: Outgoing::new(Arc::clone(&shared), options.seed),
+            outgoing: OutgoingLinks::new(Arc::clone(&shared), options.seed),
             shared,
             server: Mutex::new(None),
         }))

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::error::GrpcError;
 use crate::frames::encode;
 use crate::incoming::Payload;
-use crate::outgoing::{HEARTBEAT, Outgoing};
+use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// The maximum size of a request. It is small, because unauthenticated clients can send a request and keep the call open.
 const REQUEST_BYTES_MAX: usize = 1024;
@@ -33,7 +33,7 @@ pub(crate) async fn check(
 pub(crate) async fn watch(
     door: Door,
     payload: Payload,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
 ) -> Result<(), GrpcError> {
     let (request, _) = payload.one(door.budget(), REQUEST_BYTES_MAX).await?;
     let mut last_status = None;

@@ -28,7 +28,7 @@ pub struct Payload {
 }
 
 #[derive(Debug)]
-pub(crate) struct Incoming<'a> {
+pub(crate) struct RequestStream<'a> {
     budget: &'a Budget,
     reader: BodyReader<'a>,
     buffer: BytesMut,
@@ -67,8 +67,8 @@ impl Payload {
         })
     }
 
-    pub(crate) fn read(self, budget: &Budget, limit: usize) -> Incoming<'_> {
-        Incoming {
+    pub(crate) fn read(self, budget: &Budget, limit: usize) -> RequestStream<'_> {
+        RequestStream {
             budget,
             reader: BodyReader::new(self.body, budget),
             buffer: BytesMut::new(),
@@ -105,7 +105,7 @@ impl Payload {
     }
 }
 
-impl Incoming<'_> {
+impl RequestStream<'_> {
     /// Waits for a message, and returns it with the messages already received after it. Stops at `count` messages, or
     /// once they total `bytes`. Returns `None` at the end of the body.
     pub(crate) async fn next(

@@ -24,6 +24,6 @@ mod work;
 
 pub use frames::encode;
 pub use incoming::{Payload, SMALL_BYTES_MAX};
-pub use outgoing::Outgoing;
+pub use outgoing::ResponseSender;
 pub use serve::{Method, MethodTable, handler};
 pub use waiting::waiting_handler;

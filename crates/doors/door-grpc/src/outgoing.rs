@@ -32,7 +32,7 @@ pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 /// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure. Only the
 /// call's own task may use it, because a send does not wake the task that polls the response body.
 #[derive(Debug)]
-pub struct Outgoing {
+pub struct ResponseSender {
     door: Door,
     frames: mpsc::Sender<Frame<Bytes>>,
 }
@@ -62,11 +62,11 @@ pub(crate) fn streamed(
     calls: Arc<RequestCounter>,
     method: &'static str,
     deadline: Deadline,
-    begin: impl FnOnce(Outgoing) -> StreamingCall,
+    begin: impl FnOnce(ResponseSender) -> StreamingCall,
 ) -> Response<Body> {
     let (frames, mut sent) = mpsc::channel(1);
     let door = door.clone();
-    let call = begin(Outgoing {
+    let call = begin(ResponseSender {
         door: door.clone(),
         frames: frames.clone(),
     });
@@ -97,7 +97,7 @@ pub(crate) fn streamed(
     response
 }
 
-impl Outgoing {
+impl ResponseSender {
     /// Waits for room in the send buffer, so that the caller encodes a message only when it can be sent. Cancel safe.
     pub(crate) async fn ready(&self) -> Result<(), GrpcError> {
         let room = self.frames.reserve().await;

@@ -21,7 +21,7 @@ use crate::error::{GrpcError, Status};
 use crate::fields::{non_empty, topic_name};
 use crate::frames;
 use crate::incoming::{Messages, Payload};
-use crate::outgoing::{HEARTBEAT, Outgoing};
+use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// A round is full once it has this many messages or bytes.
 const ROUND_MESSAGES_MAX: usize = 4096;
@@ -40,7 +40,7 @@ pub(crate) async fn one(door: Door, payload: Payload) -> Result<Bytes, GrpcError
 pub(crate) async fn stream(
     door: Door,
     payload: Payload,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
 ) -> Result<(), GrpcError> {
     let _slot = door.reader_slot()?;
     let wants_heartbeats = payload.wants_heartbeats;
@@ -83,7 +83,7 @@ pub(crate) async fn stream(
 }
 
 /// Sends empty responses until a send fails. Opt-in, because clients match responses to messages by position.
-async fn send_heartbeats(outgoing: &Outgoing) -> GrpcError {
+async fn send_heartbeats(outgoing: &ResponseSender) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
         let heartbeat = frames::encode(&PublishResponse::default());

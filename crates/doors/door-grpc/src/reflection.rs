@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::error::{GrpcError, Status};
 use crate::frames::{decode, encode};
 use crate::incoming::Payload;
-use crate::outgoing::Outgoing;
+use crate::outgoing::ResponseSender;
 
 /// The maximum size of a request. It is small, because unauthenticated clients can send requests.
 const REQUEST_BYTES_MAX: usize = 1024;
@@ -24,7 +24,7 @@ const REQUEST_BYTES_MAX: usize = 1024;
 pub(crate) async fn serve(
     door: Door,
     payload: Payload,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
 ) -> Result<(), GrpcError> {
     let mut incoming = payload.read(door.budget(), REQUEST_BYTES_MAX);
     loop {

@@ -15,7 +15,7 @@ use model::ErrorCode;
 use crate::call::{Deadline, check, is_grpc};
 use crate::error::{GrpcError, Status, status_of};
 use crate::incoming::Payload;
-use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
+use crate::outgoing::{ResponseSender, StreamingCall, refused, single, streamed};
 use crate::{groups, health, leases, publish, reflection, subscribe, transactions, work};
 
 /// Methods with their paths.
@@ -24,7 +24,7 @@ pub type MethodTable = &'static [(&'static str, Method)];
 #[derive(Debug, Clone, Copy)]
 pub enum Method {
     Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, GrpcError>>),
-    Streaming(fn(Door, Payload, Outgoing) -> StreamingCall),
+    Streaming(fn(Door, Payload, ResponseSender) -> StreamingCall),
 }
 
 /// Wraps a function from one small request to one response.

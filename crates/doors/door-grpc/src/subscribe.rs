@@ -22,7 +22,7 @@ use crate::error::GrpcError;
 use crate::fields::{self, label, non_empty};
 use crate::frames;
 use crate::incoming::{Payload, SMALL_BYTES_MAX};
-use crate::outgoing::{HEARTBEAT, Outgoing};
+use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// Target size of a response. Small, because an encoded response cannot be evicted while a slow client reads it.
 const RESPONSE_BYTES: usize = 32 * 1024;
@@ -53,7 +53,7 @@ static ENCODING: Encoding = Encoding {
 pub(crate) async fn subscribe(
     door: Door,
     payload: Payload,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
 ) -> Result<(), GrpcError> {
     let (request, memory) = payload
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)

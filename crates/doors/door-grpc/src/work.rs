@@ -20,9 +20,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::GrpcError;
 use crate::frames;
-use crate::incoming::{Incoming, Messages, Payload, SMALL_BYTES_MAX};
+use crate::incoming::{Messages, Payload, RequestStream, SMALL_BYTES_MAX};
 use crate::leases::{answer_of, lease, lease_result, take_of};
-use crate::outgoing::{HEARTBEAT, Outgoing};
+use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// A round is full once it has this many requests or bytes.
 const ROUND_REQUESTS_MAX: usize = 1024;
@@ -38,7 +38,7 @@ struct WorkStream {
     /// The unused credit, including that of the take in progress.
     credit: AtomicUsize,
     credit_granted: Notify,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
     /// The time of the last response. Locked while one is sent, because a large one is sent in pieces. `None` if a
     /// response was cut short, after which no other may follow.
     last_response: Mutex<Option<Instant>>,
@@ -46,7 +46,7 @@ struct WorkStream {
 
 /// The requests that arrived together.
 #[derive(Debug, Default)]
-struct Round {
+struct RequestBatch {
     credit: usize,
     answers: Vec<LeaseAnswer>,
 }
@@ -54,7 +54,7 @@ struct Round {
 pub(crate) async fn work(
     door: Door,
     payload: Payload,
-    outgoing: Outgoing,
+    outgoing: ResponseSender,
 ) -> Result<(), GrpcError> {
     let _slot = door.reader_slot()?;
     let mut incoming = payload.read(door.budget(), SMALL_BYTES_MAX);
@@ -99,11 +99,11 @@ impl WorkStream {
     async fn receive(
         &self,
         mut requests: Messages,
-        mut incoming: Incoming<'_>,
+        mut incoming: RequestStream<'_>,
     ) -> Result<(), GrpcError> {
         loop {
             let Messages { all, memory } = requests;
-            let mut round = Round::default();
+            let mut round = RequestBatch::default();
             let parsed = all
                 .into_iter()
                 .try_for_each(|bytes| round.add(frames::decode(bytes)?, &self.settings));
@@ -137,7 +137,7 @@ impl WorkStream {
 
     /// Fast path for a round that has only acks and credit: serves both with one take that does not wait, and leaves the unused
     /// credit in the round. If that take fails, the round is unchanged, which is safe because repeating an ack is harmless.
-    async fn ack_and_take(&self, round: &mut Round) -> Option<WorkResponse> {
+    async fn ack_and_take(&self, round: &mut RequestBatch) -> Option<WorkResponse> {
         let can_take = round.credit > 0 && self.credit() == 0 && self.outgoing.is_ready();
         let acks = match round.answers.as_slice() {
             [answer] if can_take && answer.verdict == Verdict::Ack => answer.leases.clone(),
@@ -275,7 +275,7 @@ fn settings_of(first: &WorkRequest) -> TakeRequest {
     }
 }
 
-impl Round {
+impl RequestBatch {
     /// Adds a request, unless any part of it is invalid. Merges consecutive answers with the same verdict.
     fn add(&mut self, request: WorkRequest, settings: &TakeRequest) -> Result<(), GrpcError> {
         check(&request, settings)?;

@@ -16,7 +16,7 @@ use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Query, Topic, coding, media_type, topic_name};
-use crate::publish::{AcksName, accepted};
+use crate::publish::{AcksParam, accepted};
 use crate::reply::{self, Reply};
 
 pub const OCTETS: &str = "application/octet-stream";
@@ -58,7 +58,7 @@ pub struct BatchQuery {
     #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::topic_id))]
     topic_id: Option<String>,
     #[serde(default)]
-    acks: AcksName,
+    acks: AcksParam,
 }
 
 /// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with its receipt.

@@ -30,7 +30,7 @@ use crate::stream::{begin_event, event, last_event_id};
 
 /// Moves events from an MQTT session to an HTTP response. It runs as a separate task, because the session must keep running
 /// while the client is not reading.
-struct Pump {
+struct MqttEventForwarder {
     door: Door,
     connection: Arc<Connection>,
     follower: MqttFollower,
@@ -116,7 +116,7 @@ pub(crate) async fn stream(
         .await?;
 
     let (pieces, mut receiver) = mpsc::channel(1);
-    let pump = Pump {
+    let pump = MqttEventForwarder {
         door,
         connection: reader.connection,
         follower,
@@ -140,7 +140,7 @@ pub(crate) async fn stream(
     Ok(response)
 }
 
-impl Pump {
+impl MqttEventForwarder {
     async fn run(mut self) {
         let door = self.door.clone();
         let ended = door.unless_closing(self.forward()).await;

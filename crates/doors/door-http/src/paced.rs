@@ -98,15 +98,15 @@ pub(crate) struct PacedResponse {
 }
 
 #[derive(Debug)]
-pub(crate) struct RecordsLost;
+pub(crate) struct RecordsLostError;
 
-impl fmt::Display for RecordsLost {
+impl fmt::Display for RecordsLostError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the remaining records were deleted, or are unavailable")
     }
 }
 
-impl std::error::Error for RecordsLost {}
+impl std::error::Error for RecordsLostError {}
 
 impl PacedResponse {
     pub(crate) fn new(
@@ -163,7 +163,7 @@ impl PacedResponse {
         Body::from_stream(Box::pin(stream::unfold(self, step)))
     }
 
-    pub(crate) async fn next(&mut self) -> Option<Result<Bytes, RecordsLost>> {
+    pub(crate) async fn next(&mut self) -> Option<Result<Bytes, RecordsLostError>> {
         let mut piece = std::mem::take(&mut self.begin);
         while !self.locations.is_empty() && piece.len() < PIECE_BYTES {
             if self.write(&mut piece) {
@@ -236,8 +236,8 @@ impl PacedResponse {
         has_written
     }
 
-    async fn read_again(&mut self) -> Result<(), RecordsLost> {
-        let first = self.locations.clone().next().ok_or(RecordsLost)?;
+    async fn read_again(&mut self) -> Result<(), RecordsLostError> {
+        let first = self.locations.clone().next().ok_or(RecordsLostError)?;
         let mut left = usize::MAX;
         if let Some((topic, id, left_in_topic)) = self.runs.as_ref().and_then(|runs| runs.current())
         {
@@ -275,13 +275,13 @@ impl PacedResponse {
         let memory = self.door.budget().response_memory(bytes).await;
         let found = read_items(&self.door, poll, self.form)
             .await
-            .map_err(|_| RecordsLost)?
+            .map_err(|_| RecordsLostError)?
             .into_iter()
             .zip(wanted);
         let is_same = |(item, location): &(Item, Location)| item.location() == *location;
         let items: VecDeque<_> = found.take_while(is_same).map(|(item, _)| item).collect();
         if items.is_empty() {
-            return Err(RecordsLost);
+            return Err(RecordsLostError);
         }
 
         self.items = self.door.budget().keep_in(memory, Items::new(items));

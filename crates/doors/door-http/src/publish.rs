@@ -46,9 +46,9 @@ const NDJSON: [&str; 4] = [
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(inline, with = "String"))]
 #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::acks))]
-pub(crate) struct AcksName(Acks);
+pub(crate) struct AcksParam(Acks);
 
-impl TryFrom<String> for AcksName {
+impl TryFrom<String> for AcksParam {
     type Error = &'static str;
 
     fn try_from(name: String) -> Result<Self, Self::Error> {
@@ -56,15 +56,15 @@ impl TryFrom<String> for AcksName {
     }
 }
 
-impl From<AcksName> for Acks {
-    fn from(AcksName(acks): AcksName) -> Self {
+impl From<AcksParam> for Acks {
+    fn from(AcksParam(acks): AcksParam) -> Self {
         acks
     }
 }
 
 /// The destination and delivery time that a publisher requests for a message.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Placement {
+pub(crate) struct PublishTarget {
     pub(crate) partition: Option<PartitionIndex>,
     pub(crate) due: Option<DeliveryTime>,
 }
@@ -77,7 +77,7 @@ pub(crate) enum AnyReceipt {
     Scheduled(ScheduleReceipt),
 }
 
-impl Placement {
+impl PublishTarget {
     pub(crate) fn new(
         partition: Option<u32>,
         delay_ms: Option<u64>,
@@ -100,7 +100,7 @@ impl Placement {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PublishQuery {
     #[serde(default)]
-    acks: AcksName,
+    acks: AcksParam,
 }
 
 /// `POST /publish`: publishes one JSON message, and responds with a receipt once it is acknowledged.
@@ -111,7 +111,7 @@ pub(crate) async fn publish(
     Json(request, memory): Json<PublishRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
-    let placement = Placement::new(request.partition, request.delay_ms, request.deliver_at)?;
+    let placement = PublishTarget::new(request.partition, request.delay_ms, request.deliver_at)?;
     let mut record = request_record(request)?;
     set_id(&mut record, id)?;
     let acks = query.acks.into();
@@ -127,7 +127,7 @@ pub struct RecordsQuery {
     /// The target partition. For NDJSON, the default for lines that name none.
     partition: Option<u32>,
     #[serde(default)]
-    acks: AcksName,
+    acks: AcksParam,
     /// Delivers after this delay. For NDJSON, the default for lines that name no time.
     delay_ms: Option<u64>,
     /// Delivers at this time, instead of `delay_ms`: milliseconds since 1970, or an RFC 3339 time.
@@ -163,7 +163,7 @@ pub(crate) async fn records(
     headers.extend(id_source);
     drop(parts);
 
-    let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
+    let placement = PublishTarget::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
     if is_many {
         if query.key.is_some() {
@@ -202,7 +202,7 @@ pub(crate) async fn probe(door: Door, Topic(topic): Topic) -> Reply {
 async fn respond_to_one(
     door: &Door,
     topic: TopicName,
-    placement: Placement,
+    placement: PublishTarget,
     record: Record,
     memory: Reservation,
     acks: Acks,
@@ -229,13 +229,13 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
 async fn publish_one(
     door: &Door,
     topic: &TopicName,
-    placement: Placement,
+    placement: PublishTarget,
     record: Record,
     mut memory: Reservation,
     acks: Acks,
 ) -> Result<Option<AnyReceipt>, HttpError> {
     door.budget().grow(&mut memory, record.size()).await?;
-    let Placement { partition, due } = placement;
+    let PublishTarget { partition, due } = placement;
     if let Some(due) = due {
         let message = DelayedMessage {
             due,

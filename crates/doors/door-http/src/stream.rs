@@ -23,7 +23,7 @@ use crate::error::HttpError;
 use crate::event_source::{EVENTS, accepts_only_events};
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topics};
-use crate::paced::{PacedResponse, RecordsLost};
+use crate::paced::{PacedResponse, RecordsLostError};
 use crate::poll::multi_topic;
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
@@ -114,7 +114,7 @@ impl Client {
 }
 
 /// Returns the next block of events. The stream ends at shutdown and after an error.
-async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
+async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLostError>, Step)> {
     loop {
         let (block, next) = match step {
             Step::Begin(client, subscription) => {

@@ -125,7 +125,7 @@ enum Event {
 }
 
 /// The end of a session: the client has disconnected, or was sent a close frame.
-struct SessionEnded;
+struct SessionEnd;
 
 impl Session {
     /// Serves the socket until it closes. A client that only publishes has no subscription.
@@ -147,7 +147,7 @@ impl Session {
 
     /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The position goes in
     /// an empty `unavailable` frame, which all clients know, because some clients fail on an unknown kind of frame.
-    async fn send_position(&mut self, cursor: Option<String>) -> Result<(), SessionEnded> {
+    async fn send_position(&mut self, cursor: Option<String>) -> Result<(), SessionEnd> {
         if cursor.is_none() {
             return Ok(());
         }
@@ -157,14 +157,14 @@ impl Session {
             cursor,
         })
         .await?;
-        self.socket.flush().await.map_err(|_| SessionEnded)
+        self.socket.flush().await.map_err(|_| SessionEnd)
     }
 
     async fn forward_next(
         &mut self,
         topic: Option<&TopicName>,
         subscription: &mut Option<Subscription>,
-    ) -> Result<(), SessionEnded> {
+    ) -> Result<(), SessionEnd> {
         let door = self.door.clone();
         let filled = self.handle_during(fill(subscription, &door, topic)).await?;
         let is_idle = matches!(filled, Ok(false));
@@ -185,16 +185,16 @@ impl Session {
             }
             self.feed_records(subscription).await?;
         }
-        self.socket.flush().await.map_err(|_| SessionEnded)
+        self.socket.flush().await.map_err(|_| SessionEnd)
     }
 
     /// Handles events until `read` completes. Restarting the read after each event would starve a client that sends
     /// faster than the node reads.
-    async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, SessionEnded> {
+    async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, SessionEnd> {
         let mut read = pin!(maybe_done(read));
         loop {
             let event = tokio::select! {
-                () = &mut read => return read.take_output().ok_or(SessionEnded),
+                () = &mut read => return read.take_output().ok_or(SessionEnd),
                 event = self.next_event() => event,
             };
             // Keep polling the read while a write blocks, or it could hold memory that other clients wait for.
@@ -221,7 +221,7 @@ impl Session {
         }
     }
 
-    async fn handle(&mut self, event: Event) -> Result<(), SessionEnded> {
+    async fn handle(&mut self, event: Event) -> Result<(), SessionEnd> {
         match event {
             Event::Received(message) => self.on_message(message).await?,
             Event::Published(PublishProgress::Begun) => return Ok(()),
@@ -229,13 +229,10 @@ impl Session {
             Event::PingDue => self.ping().await?,
             Event::Closing => return self.close(code::AWAY, "the node is shutting down").await,
         }
-        self.socket.flush().await.map_err(|_| SessionEnded)
+        self.socket.flush().await.map_err(|_| SessionEnd)
     }
 
-    async fn on_message(
-        &mut self,
-        message: Result<Message, ReadError>,
-    ) -> Result<(), SessionEnded> {
+    async fn on_message(&mut self, message: Result<Message, ReadError>) -> Result<(), SessionEnd> {
         match message {
             Ok(Message::Text(text)) => {
                 self.publishes.add(text);
@@ -272,7 +269,7 @@ impl Session {
                 }
                 self.close(code.unwrap_or(code::NORMAL), "").await
             }
-            Err(ReadError::Gone) => Err(SessionEnded),
+            Err(ReadError::Gone) => Err(SessionEnd),
             Err(ReadError::FrameError(fault)) => {
                 let max = self.door.limits().body_bytes_max;
                 match fault {
@@ -290,7 +287,7 @@ impl Session {
     async fn feed_outcome(
         &mut self,
         outcome: Result<AnyReceipt, HttpError>,
-    ) -> Result<(), SessionEnded> {
+    ) -> Result<(), SessionEnd> {
         match outcome {
             Ok(AnyReceipt::Published(receipt)) => {
                 self.feed(&SocketFrame::Receipt { receipt }).await
@@ -302,7 +299,7 @@ impl Session {
         }
     }
 
-    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnded> {
+    async fn feed_records(&mut self, subscription: &mut Subscription) -> Result<(), SessionEnd> {
         if let Some(frames) = subscription.pop_encoded(&ENCODING, PIECE_BYTES) {
             self.socket.feed_frames(&frames);
             return Ok(());
@@ -330,14 +327,14 @@ impl Session {
         subscription: &Subscription,
         record: Delivered,
         cursor: Option<String>,
-    ) -> Result<(), SessionEnded> {
+    ) -> Result<(), SessionEnd> {
         let end = match cursor {
             Some(cursor) => format!(",\"cursor\":\"{cursor}\"}}"),
             None => "}".to_owned(),
         };
         let begin = b"{\"record\":".to_vec();
         let paced = PacedResponse::followed(&self.door, subscription, begin, record);
-        let mut paced = paced.ok_or(SessionEnded)?.with_end(end.into_bytes());
+        let mut paced = paced.ok_or(SessionEnd)?.with_end(end.into_bytes());
         let mut kind = FrameKind::Text;
         while let Some(part) = paced.next().await {
             let Ok(part) = part else {
@@ -345,14 +342,14 @@ impl Session {
                 return self.close(code::ERROR, why).await;
             };
             let fed = self.socket.feed(kind, false, &part).await;
-            fed.map_err(|_| SessionEnded)?;
+            fed.map_err(|_| SessionEnd)?;
             kind = FrameKind::Continuation;
         }
         self.feed_frame(kind, b"").await
     }
 
     /// Sends a ping whose payload is the number of bytes sent so far, or closes the socket of a dead client.
-    async fn ping(&mut self) -> Result<(), SessionEnded> {
+    async fn ping(&mut self) -> Result<(), SessionEnd> {
         self.next_ping = Instant::now() + self.door.options().heartbeat;
         let (received, sent) = self.socket.positions();
         if !self.keepalive.tick(received, sent) {
@@ -363,25 +360,25 @@ impl Session {
             .await
     }
 
-    async fn feed_error(&mut self, refusal: HttpError) -> Result<(), SessionEnded> {
+    async fn feed_error(&mut self, refusal: HttpError) -> Result<(), SessionEnd> {
         self.feed(&SocketFrame::Error {
             error: refusal.into_body(),
         })
         .await
     }
 
-    async fn feed(&mut self, frame: &SocketFrame<'_>) -> Result<(), SessionEnded> {
+    async fn feed(&mut self, frame: &SocketFrame<'_>) -> Result<(), SessionEnd> {
         self.feed_frame(FrameKind::Text, &json_of(frame)?).await
     }
 
-    async fn feed_frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), SessionEnded> {
+    async fn feed_frame(&mut self, kind: FrameKind, payload: &[u8]) -> Result<(), SessionEnd> {
         let fed = self.socket.feed(kind, true, payload).await;
-        fed.map_err(|_| SessionEnded)
+        fed.map_err(|_| SessionEnd)
     }
 
     /// Sends a close frame, then discards input for a moment. Otherwise the kernel would reset the connection, and the
     /// client might lose the frame.
-    async fn close(&mut self, code: u16, reason: &str) -> Result<(), SessionEnded> {
+    async fn close(&mut self, code: u16, reason: &str) -> Result<(), SessionEnd> {
         let reason = reason.as_bytes();
         let reason = reason.get(..CLOSE_REASON_BYTES_MAX).unwrap_or(reason);
         let close_frame = async {
@@ -392,7 +389,7 @@ impl Session {
             self.socket.flush().await
         };
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, close_frame).await;
-        Err(SessionEnded)
+        Err(SessionEnd)
     }
 }
 
@@ -414,10 +411,10 @@ fn item_frame<'a>(
     }
 }
 
-fn json_of(frame: &SocketFrame<'_>) -> Result<Vec<u8>, SessionEnded> {
+fn json_of(frame: &SocketFrame<'_>) -> Result<Vec<u8>, SessionEnd> {
     serde_json::to_vec(frame).map_err(|error| {
         tracing::error!(%error, "a frame cannot be written as JSON");
-        SessionEnded
+        SessionEnd
     })
 }
 

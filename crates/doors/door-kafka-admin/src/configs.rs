@@ -12,7 +12,7 @@ use door_kafka::error::{KafkaError, invalid_request};
 use door_kafka::session::Context;
 use kafka_protocol::protocol::StrBytes;
 
-pub(crate) use self::value::Kind;
+pub(crate) use self::value::ValueType;
 
 /// An upper estimate of the memory for one resource's settings in a response that is not yet encoded.
 pub(crate) const RESOURCE_BYTES: usize = 16 << 10;
@@ -23,7 +23,7 @@ pub(crate) struct Entry {
     pub(crate) value: SourcedValue,
     /// The value that this one overrides, or the broker setting that it comes from.
     pub(crate) inherited: Option<SourcedValue>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ValueType,
     pub(crate) is_read_only: bool,
     pub(crate) documentation: Option<&'static str>,
 }

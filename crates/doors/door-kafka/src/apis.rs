@@ -49,8 +49,8 @@ use listener::Budget;
 
 pub(crate) use self::sasl_authenticate::start_raw_sasl;
 use crate::KafkaDoor;
-use crate::codec::{self, Frame, Prefix};
-use crate::error::Close;
+use crate::codec::{self, Frame, HeaderPrefix};
+use crate::error::CloseReason;
 use crate::session::Session;
 
 /// The requests and responses that the table names.
@@ -65,7 +65,7 @@ mod messages {
 /// A decoded request, which starts when it is first polled.
 pub type Job = BoxFuture<'static, Outcome>;
 /// The encoded response, if the request has one.
-pub type Outcome = Result<Option<SegmentedBuf>, Close>;
+pub type Outcome = Result<Option<SegmentedBuf>, CloseReason>;
 
 /// The APIs that a door serves and advertises.
 #[derive(Debug, Clone, Copy)]
@@ -79,7 +79,7 @@ pub struct Api {
     pub key: i16,
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
-    pub start: for<'a> fn(EncodedRequest<'a>) -> BoxFuture<'a, Result<Job, Close>>,
+    pub start: for<'a> fn(EncodedRequest<'a>) -> BoxFuture<'a, Result<Job, CloseReason>>,
     pub decodes: fn(&Bytes, i16) -> bool,
 }
 
@@ -88,13 +88,13 @@ pub struct Api {
 pub struct EncodedRequest<'a> {
     pub budget: &'a Budget,
     pub session: &'a Arc<Session>,
-    pub prefix: Prefix,
+    pub prefix: HeaderPrefix,
     pub frame: Frame,
 }
 
 /// The result of a handler, which returns either its response or `Result<Option<Response>, Close>`.
 #[derive(Debug)]
-pub struct Reply<R>(pub Result<Option<R>, Close>);
+pub struct Reply<R>(pub Result<Option<R>, CloseReason>);
 
 /// Builds rows of the table. It finds `ApiKey`, the requests and the responses in the caller's module `messages`.
 #[macro_export]
@@ -171,13 +171,13 @@ pub(crate) async fn start(
     kafka: &KafkaDoor,
     session: &Arc<Session>,
     budget: &Budget,
-    prefix: Prefix,
+    prefix: HeaderPrefix,
     frame: Frame,
-) -> Result<Job, Close> {
-    let Prefix { key, version, .. } = prefix;
+) -> Result<Job, CloseReason> {
+    let HeaderPrefix { key, version, .. } = prefix;
     let Some(api) = kafka.apis.find(prefix) else {
         if key != ApiKey::ApiVersions as i16 {
-            return Err(Close::Unsupported { key, version });
+            return Err(CloseReason::Unsupported { key, version });
         }
         let response = codec::encode(&api_versions::unsupported(), 0, prefix.correlation_id)?;
         return Ok(Box::pin(ready(Ok(Some(response)))));
@@ -202,19 +202,19 @@ impl ApiTable {
 
     /// Returns true if a frame names an API and version in the table.
     pub fn is_served(self, frame: &[u8]) -> bool {
-        Prefix::parse(frame).is_ok_and(|prefix| self.find(prefix).is_some())
+        HeaderPrefix::parse(frame).is_ok_and(|prefix| self.find(prefix).is_some())
     }
 
     /// Returns true if a frame holds a valid request. For the fuzz target.
     pub fn decodes(self, frame: &Bytes) -> bool {
-        let Ok(prefix) = Prefix::parse(frame) else {
+        let Ok(prefix) = HeaderPrefix::parse(frame) else {
             return false;
         };
         self.find(prefix)
             .is_some_and(|api| (api.decodes)(frame, prefix.version))
     }
 
-    fn find(self, prefix: Prefix) -> Option<&'static Api> {
+    fn find(self, prefix: HeaderPrefix) -> Option<&'static Api> {
         let api = self.all().find(|api| api.key == prefix.key)?;
         api.versions.contains(&prefix.version).then_some(api)
     }
@@ -230,8 +230,8 @@ impl<R> From<R> for Reply<R> {
     }
 }
 
-impl<R> From<Result<Option<R>, Close>> for Reply<R> {
-    fn from(result: Result<Option<R>, Close>) -> Self {
+impl<R> From<Result<Option<R>, CloseReason>> for Reply<R> {
+    fn from(result: Result<Option<R>, CloseReason>) -> Self {
         Self(result)
     }
 }

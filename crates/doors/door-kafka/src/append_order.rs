@@ -1,6 +1,6 @@
 //! Keeps the order of a connection's batches for each partition, although its Produce requests overlap.
 //!
-//! A batch takes a [`Turn`] when it arrives, is checked concurrently with others, and then waits for the batch before it.
+//! A batch takes an [`AppendTicket`] when it arrives, is checked concurrently with others, and then waits for the batch before it.
 //!
 //! A client retries a refused batch, and the batches that it had already sent behind it must not be stored before the retry.
 //! The leader cannot detect this for a producer that it does not know yet, or that is not idempotent. So this module refuses
@@ -53,7 +53,7 @@ pub(crate) struct Position {
 
 /// A batch's place in the order of its partition. Dropping it releases the next batch, so [`wait`](Self::wait) first.
 #[derive(Debug)]
-pub(crate) struct Turn<'a> {
+pub(crate) struct AppendTicket<'a> {
     order: &'a AppendOrder,
     partition: u64,
     mark: OrderingMark,
@@ -73,10 +73,10 @@ enum Refusal {
 }
 
 impl AppendOrder {
-    pub(crate) fn enqueue(&self, topic: &str, index: i32, mark: OrderingMark) -> Turn<'_> {
+    pub(crate) fn enqueue(&self, topic: &str, index: i32, mark: OrderingMark) -> AppendTicket<'_> {
         let partition = self.hasher.hash_one((topic, index));
         let release = Arc::default();
-        Turn {
+        AppendTicket {
             order: self,
             partition,
             mark,
@@ -86,7 +86,7 @@ impl AppendOrder {
     }
 }
 
-impl Turn<'_> {
+impl AppendTicket<'_> {
     pub(crate) async fn wait(&mut self) {
         if let Some(previous) = self.previous.take() {
             previous.notified().await;
@@ -163,7 +163,7 @@ impl Turn<'_> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for AppendTicket<'_> {
     fn drop(&mut self) {
         self.release.notify_one();
         let mut last = self.order.last.lock();

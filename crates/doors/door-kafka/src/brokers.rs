@@ -35,7 +35,7 @@ pub struct Broker {
 
 /// The host names in a node's settings.
 #[derive(Debug, Clone, Default)]
-pub struct OwnHost {
+pub struct ConfiguredHosts {
     /// True if the address of the client port is configured, not derived.
     pub is_main_address_fixed: bool,
     /// The host at which other machines reach the node.
@@ -54,7 +54,7 @@ pub(crate) struct UsedAddress {
     is_overridden: bool,
 }
 
-impl OwnHost {
+impl ConfiguredHosts {
     /// Prefers names to IP addresses, because a certificate may cover only the name, and NAT hides the address.
     pub(crate) fn used_address(
         &self,
@@ -172,10 +172,10 @@ mod tests {
             ("10.0.0.3:1", Some("hark"), Some("public"), None, "hark"),
         ];
         for (local, tls, advertised, bound, expected) in cases {
-            let own = OwnHost {
+            let own = ConfiguredHosts {
                 advertised: advertised.map(str::to_owned),
                 of_extra_ports: vec![None, bound.map(str::to_owned)],
-                ..OwnHost::default()
+                ..ConfiguredHosts::default()
             };
             let used = own.used_address(Port::Extra(1), local.parse().unwrap(), tls);
             assert_eq!((used.host.as_str(), used.port), (expected, 1), "{local}");

@@ -11,7 +11,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, SegmentedBuf
 use listener::Budget;
 use memory::Reservation;
 
-use crate::error::Close;
+use crate::error::CloseReason;
 use crate::limits::REQUEST_FIELDS_MAX;
 
 /// An upper estimate of the memory that a decoded field takes.
@@ -39,21 +39,21 @@ pub struct Frame {
 
 /// The first fields of a request header, which are the same in all versions.
 #[derive(Debug, Clone, Copy)]
-pub struct Prefix {
+pub struct HeaderPrefix {
     pub(crate) key: i16,
     pub version: i16,
     pub correlation_id: i32,
 }
 
 #[derive(Debug)]
-pub struct Decoded<R> {
+pub struct DecodedRequest<R> {
     pub header: RequestHeader,
     pub request: R,
     fields: usize,
 }
 
-impl Prefix {
-    pub(crate) fn parse(mut frame: &[u8]) -> Result<Self, Close> {
+impl HeaderPrefix {
+    pub(crate) fn parse(mut frame: &[u8]) -> Result<Self, CloseReason> {
         let mut parse = || {
             Some(Self {
                 key: frame.try_get_i16().ok()?,
@@ -61,7 +61,7 @@ impl Prefix {
                 correlation_id: frame.try_get_i32().ok()?,
             })
         };
-        parse().ok_or(Close::ShortHeader)
+        parse().ok_or(CloseReason::ShortHeader)
     }
 }
 
@@ -72,8 +72,8 @@ impl Frame {
         api: &'static str,
         version: i16,
         budget: &Budget,
-    ) -> Result<Decoded<R>, Close> {
-        let malformed = |why| Close::Malformed { api, version, why };
+    ) -> Result<DecodedRequest<R>, CloseReason> {
+        let malformed = |why| CloseReason::Malformed { api, version, why };
         let length = self.bytes.len();
         match decode(&self.bytes, version, UNCOUNTED_FIELDS) {
             Err(_) if length > UNCOUNTED_FIELDS => {}
@@ -95,7 +95,7 @@ pub fn decode<R: Decodable + HeaderVersion>(
     frame: &Bytes,
     version: i16,
     fields_max: usize,
-) -> Result<Decoded<R>, String> {
+) -> Result<DecodedRequest<R>, String> {
     let mut fields = FieldLimitedBuf {
         bytes: frame.clone(),
         left: fields_max,
@@ -107,7 +107,7 @@ pub fn decode<R: Decodable + HeaderVersion>(
         .iter()
         .any(|it| *it as i16 == header.request_api_key);
     let request = R::decode(&mut fields, version).map_err(|error| error.to_string())?;
-    Ok(Decoded {
+    Ok(DecodedRequest {
         header,
         request,
         fields: fields_max - fields.left,
@@ -119,11 +119,11 @@ pub fn encode<R: Encodable + HeaderVersion>(
     response: &R,
     version: i16,
     correlation_id: i32,
-) -> Result<SegmentedBuf, Close> {
+) -> Result<SegmentedBuf, CloseReason> {
     let body =
         |frame: &mut SegmentedBuf| response.encode(frame, version).map_err(|it| it.to_string());
     let frame = encode_frame(correlation_id, R::header_version(version), &body);
-    frame.map_err(Close::Unencodable)
+    frame.map_err(CloseReason::Unencodable)
 }
 
 /// Has no type parameter, so that it is compiled once for all APIs.

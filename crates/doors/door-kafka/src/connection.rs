@@ -18,12 +18,12 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use self::receive::Receiver;
 use crate::KafkaService;
 use crate::apis::{Job, Outcome};
-use crate::error::Close;
+use crate::error::CloseReason;
 use crate::session::Session;
 use crate::share::exchange::end_session;
 
 /// A request or response with its permit for being in flight. The permits bound the length of the channels.
-struct InFlight<T> {
+struct InFlightMessage<T> {
     value: T,
     turn: OwnedSemaphorePermit,
 }
@@ -56,15 +56,15 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
 
 /// Runs the jobs concurrently. Each job is first polled in the order of arrival, and outcomes are passed on in that order.
 async fn run(
-    mut jobs: UnboundedReceiver<InFlight<Job>>,
-    finished: UnboundedSender<InFlight<Outcome>>,
+    mut jobs: UnboundedReceiver<InFlightMessage<Job>>,
+    finished: UnboundedSender<InFlightMessage<Outcome>>,
 ) {
     let mut running = FuturesOrdered::new();
     loop {
         tokio::select! {
             biased;
-            Some(InFlight { value, turn }) = jobs.recv() => {
-                running.push_back(async move { InFlight { value: value.await, turn } });
+            Some(InFlightMessage { value, turn }) = jobs.recv() => {
+                running.push_back(async move { InFlightMessage { value: value.await, turn } });
             }
             Some(outcome) = running.next() => drop(finished.send(outcome)),
             else => return,
@@ -72,14 +72,16 @@ async fn run(
     }
 }
 
-fn log(session: &Session, why: &Close) {
+fn log(session: &Session, why: &CloseReason) {
     let client = session.connection.client;
     match why {
-        Close::Io(error) if error.kind() != ErrorKind::InvalidData => {
+        CloseReason::Io(error) if error.kind() != ErrorKind::InvalidData => {
             tracing::debug!(%client, %why, "a Kafka connection broke");
         }
-        Close::LoginRejected(_) => tracing::debug!(%client, %why, "closing a Kafka connection"),
-        Close::Limit(LimitError::Closing) => {}
+        CloseReason::LoginRejected(_) => {
+            tracing::debug!(%client, %why, "closing a Kafka connection");
+        }
+        CloseReason::Limit(LimitError::Closing) => {}
         _ => tracing::warn!(%client, %why, "closing a Kafka connection"),
     }
 }

@@ -16,12 +16,12 @@ use crate::session::Context;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(crate) struct CutOffMonitor {
+pub(crate) struct IsolationMonitor {
     disconnect: Notify,
     next_check: Mutex<Instant>,
 }
 
-impl CutOffMonitor {
+impl IsolationMonitor {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             disconnect: Notify::new(),

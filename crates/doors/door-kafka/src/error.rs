@@ -19,7 +19,7 @@ pub struct KafkaError {
 
 /// The reason for closing a connection. The protocol has no response for a request that cannot be decoded.
 #[derive(Debug, Error)]
-pub enum Close {
+pub enum CloseReason {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]

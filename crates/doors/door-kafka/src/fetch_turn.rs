@@ -10,9 +10,9 @@ use uuid::Uuid;
 
 /// The last topic that had records in the previous response, if that was cut short.
 #[derive(Debug, Default)]
-pub(crate) struct FetchTurn(Mutex<Option<(Uuid, TopicName)>>);
+pub(crate) struct FetchRotation(Mutex<Option<(Uuid, TopicName)>>);
 
-impl FetchTurn {
+impl FetchRotation {
     /// Rotates the topics, so that those which the previous response did not reach come first.
     pub(crate) fn reorder(&self, topics: &mut [FetchTopic]) {
         if let Some((id, name)) = self.0.lock().take()

@@ -43,6 +43,6 @@ pub mod transactional;
 mod waiting;
 
 pub use apis::ApiTable;
-pub use brokers::OwnHost;
+pub use brokers::ConfiguredHosts;
 pub use service::{KafkaDoor, KafkaService, Port};
 pub use waiting::NotReadyService;

@@ -16,9 +16,9 @@ const REFERRAL_INTERVAL: Duration = Duration::from_secs(30);
 const PARTITIONS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
-pub(crate) struct Referrals(Mutex<HashMap<(TopicId, PartitionIndex), Instant>>);
+pub(crate) struct ReadReplicaReferrals(Mutex<HashMap<(TopicId, PartitionIndex), Instant>>);
 
-impl Referrals {
+impl ReadReplicaReferrals {
     /// Returns true, and notes the time, unless this connection has recently been referred for the partition.
     pub(crate) fn is_due(&self, partition: (TopicId, PartitionIndex), now: Instant) -> bool {
         let mut referred = self.0.lock();
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_consumer_that_returns_is_served_before_it_is_referred_again() {
-        let referrals = Referrals::default();
+        let referrals = ReadReplicaReferrals::default();
         let start = Instant::now();
         let is_due = |(index, seconds)| {
             let partition = (TopicId::from_bytes([1; 16]), PartitionIndex(index));

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 const PARTITIONS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
-pub(crate) struct Redirects(Mutex<HashMap<(TopicId, PartitionIndex), (NodeId, LeaderEpoch)>>);
+pub(crate) struct LeaderRedirects(Mutex<HashMap<(TopicId, PartitionIndex), (NodeId, LeaderEpoch)>>);
 
-impl Redirects {
+impl LeaderRedirects {
     /// Returns true if another node leads the partition, and this connection has not been redirected in this epoch.
     pub(crate) fn is_due(
         &self,

@@ -8,7 +8,7 @@ use listener::{Connection, LimitError, Service, Stream};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 
-use crate::{ApiTable, OwnHost, connection};
+use crate::{ApiTable, ConfiguredHosts, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const PREALLOCATIONS_MAX: usize = 8;
 pub struct KafkaDoor {
     pub(crate) door: Door,
     pub(crate) apis: ApiTable,
-    pub(crate) own_host: Arc<OwnHost>,
+    pub(crate) own_host: Arc<ConfiguredHosts>,
     pub(crate) requests: Arc<RequestCounter>,
     pub(crate) preallocations: Arc<Semaphore>,
 }
@@ -56,7 +56,7 @@ impl KafkaDoor {
     }
 
     #[must_use]
-    pub fn with_own_host(mut self, own_host: OwnHost) -> Self {
+    pub fn with_own_host(mut self, own_host: ConfiguredHosts) -> Self {
         self.own_host = Arc::new(own_host);
         self
     }

@@ -16,13 +16,13 @@ use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
 use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
-use crate::cut_off::CutOffMonitor;
-use crate::fetch_turn::FetchTurn;
+use crate::cut_off::IsolationMonitor;
+use crate::fetch_turn::FetchRotation;
 use crate::limits::{CLIENT_ID_BYTES_MAX, CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
-use crate::nearby::Referrals;
-use crate::redirects::Redirects;
+use crate::nearby::ReadReplicaReferrals;
+use crate::redirects::LeaderRedirects;
 use crate::share::session::ShareSession;
-use crate::transactional::KnownSerials;
+use crate::transactional::TransactionSerials;
 use crate::{ApiTable, KafkaService, Port};
 
 #[derive(Debug)]
@@ -31,12 +31,12 @@ pub struct Session {
     pub(crate) port: Port,
     pub(crate) apis: ApiTable,
     pub(crate) used_address: UsedAddress,
-    pub(crate) redirects: Redirects,
-    pub(crate) referrals: Referrals,
+    pub(crate) redirects: LeaderRedirects,
+    pub(crate) referrals: ReadReplicaReferrals,
     pub(crate) appends: AppendOrder,
-    pub(crate) cut_off: CutOffMonitor,
-    pub(crate) fetch_turn: FetchTurn,
-    pub(crate) serials: KnownSerials,
+    pub(crate) cut_off: IsolationMonitor,
+    pub(crate) fetch_turn: FetchRotation,
+    pub(crate) serials: TransactionSerials,
     pub(crate) share: tokio::sync::Mutex<Option<ShareSession>>,
     /// True if the client library is known to report the base offset -1 as unknown for every record of a batch.
     pub(crate) knows_unknown_offsets: AtomicBool,
@@ -78,12 +78,12 @@ impl Session {
             port: service.port,
             apis: service.kafka.apis,
             used_address,
-            redirects: Redirects::default(),
-            referrals: Referrals::default(),
+            redirects: LeaderRedirects::default(),
+            referrals: ReadReplicaReferrals::default(),
             appends: AppendOrder::default(),
-            cut_off: CutOffMonitor::new(Instant::now()),
-            fetch_turn: FetchTurn::default(),
-            serials: KnownSerials::default(),
+            cut_off: IsolationMonitor::new(Instant::now()),
+            fetch_turn: FetchRotation::default(),
+            serials: TransactionSerials::default(),
             share: tokio::sync::Mutex::default(),
             knows_unknown_offsets: AtomicBool::new(false),
             identity: Mutex::new(Identity { door, client_id }),

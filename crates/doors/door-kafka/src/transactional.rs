@@ -22,9 +22,9 @@ const REMEMBERED_MAX: usize = 64;
 /// next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its connection knows of. A live client
 /// whose EndTxn is refused sends it again.
 #[derive(Debug, Default)]
-pub(crate) struct KnownSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
+pub(crate) struct TransactionSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
 
-impl KnownSerials {
+impl TransactionSerials {
     pub(crate) fn get(&self, producer: ProducerId) -> Option<Serial> {
         self.0
             .lock()

@@ -17,7 +17,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
 use crate::apis::{ApiTable, api_versions};
-use crate::codec::{Prefix, decode, encode};
+use crate::codec::{HeaderPrefix, decode, encode};
 
 /// Connections are short, so that silent clients cannot occupy all slots.
 const LIFETIME: Duration = Duration::from_secs(2);
@@ -77,11 +77,11 @@ async fn exchange(
 }
 
 fn respond(apis: ApiTable, frame: &Bytes) -> Option<SegmentedBuf> {
-    let Prefix {
+    let HeaderPrefix {
         key,
         version,
         correlation_id,
-    } = Prefix::parse(frame).ok()?;
+    } = HeaderPrefix::parse(frame).ok()?;
     let encoded = match (ApiKey::try_from(key).ok()?, apis.is_served(frame)) {
         (ApiKey::ApiVersions, false) => encode(&api_versions::unsupported(), 0, correlation_id),
         (ApiKey::ApiVersions, true) => {

@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::decode::{Decoder, Packet};
 use crate::encode::ClientLimits;
-use crate::fault::{BUSY, Fault, KEEP_ALIVE_TIMEOUT, SHUTTING_DOWN, TAKEN_OVER};
+use crate::fault::{BUSY, KEEP_ALIVE_TIMEOUT, ProtocolFault, SHUTTING_DOWN, TAKEN_OVER};
 use crate::handshake;
 use crate::input::{Input, ReadError};
 use crate::output::Output;
-use crate::throttling::Throttling;
+use crate::throttling::ReadThrottle;
 
 /// The number of buffers that a connection writes before it lets other tasks run.
 const WRITES_PER_TURN: usize = 16;
@@ -64,16 +64,16 @@ struct SendHalf<'a> {
     output: Output,
     limits: ClientLimits,
     unanswered_pings: usize,
-    throttling: Throttling<'a>,
+    throttling: ReadThrottle<'a>,
     /// False once a write has failed, or a refusal has gone unanswered.
     may_send: bool,
 }
 
 #[derive(Debug)]
-enum End {
+enum CloseReason {
     Disconnect(Disconnection),
     Lost,
-    Fault(Fault),
+    Fault(ProtocolFault),
 }
 
 pub(crate) async fn serve<'a>(
@@ -112,7 +112,7 @@ pub(crate) async fn serve<'a>(
             output,
             limits: established.limits,
             unanswered_pings: 0,
-            throttling: Throttling::new(&connection.activity),
+            throttling: ReadThrottle::new(&connection.activity),
             may_send: true,
         };
         (receiving, sending, established.keep_alive)
@@ -121,8 +121,8 @@ pub(crate) async fn serve<'a>(
     let mut end = run(&mut receiving, &mut sending, keep_alive).await;
     if matches!(
         end,
-        End::Lost
-            | End::Fault(Fault {
+        CloseReason::Lost
+            | CloseReason::Fault(ProtocolFault {
                 code: TAKEN_OVER | SHUTTING_DOWN,
                 ..
             })
@@ -133,9 +133,9 @@ pub(crate) async fn serve<'a>(
     }
 
     let (reason, why) = match &end {
-        End::Disconnect(_) => (Reason::Normal, None),
-        End::Lost => (Reason::ConnectionLost, None),
-        End::Fault(fault) => (fault.reason(), Some(fault.text.as_str())),
+        CloseReason::Disconnect(_) => (Reason::Normal, None),
+        CloseReason::Lost => (Reason::ConnectionLost, None),
+        CloseReason::Fault(fault) => (fault.reason(), Some(fault.text.as_str())),
     };
     sending.session.report_end(reason, why);
     Box::pin(sending.close(end)).await;
@@ -145,7 +145,7 @@ async fn run(
     receiving: &mut ReceiveHalf<'_>,
     sending: &mut SendHalf<'_>,
     keep_alive: Duration,
-) -> End {
+) -> CloseReason {
     let door = receiving.door;
     let mut heard = Instant::now();
     let mut memory_checked = Instant::now();
@@ -181,24 +181,24 @@ async fn run(
         tokio::select! {
             biased;
             end = pump => if let Some(end) = end { return end },
-            () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
+            () = &mut closing => return CloseReason::Fault(ProtocolFault::new(SHUTTING_DOWN, LimitError::Closing)),
             read = receiving.input.fill(&mut receiving.stream), if may_read => match read {
                 Ok(()) => {
                     heard = Instant::now();
                     sending.unanswered_pings += usize::from(sending.throttling.needs_pong(heard, keep_alive));
                 }
-                Err(ReadError::Gone) => return End::Lost,
-                Err(ReadError::Fault(fault)) => return End::Fault(fault),
+                Err(ReadError::Gone) => return CloseReason::Lost,
+                Err(ReadError::Fault(fault)) => return CloseReason::Fault(fault),
             },
             // The alarm is set again only when it fires or must fire sooner, not for each packet.
             () = &mut alarm, if timer.is_some() => match timer.filter(|it| *it > alarm.deadline()) {
                 Some(later) => alarm.as_mut().reset(later),
                 None if timer == silent => {
                     let why = "the client has sent nothing within its keep-alive time";
-                    return End::Fault(Fault::new(KEEP_ALIVE_TIMEOUT, why));
+                    return CloseReason::Fault(ProtocolFault::new(KEEP_ALIVE_TIMEOUT, why));
                 }
                 None if sending.holds_scarce_memory() => {
-                    return End::Fault(Fault::new(BUSY, door.budget().cut_off()));
+                    return CloseReason::Fault(ProtocolFault::new(BUSY, door.budget().cut_off()));
                 }
                 None => memory_checked = Instant::now(),
             },
@@ -212,7 +212,7 @@ async fn run(
 
 impl ReceiveHalf<'_> {
     /// Passes the buffered packets on. Returns true if the session has room for more.
-    fn pass_packets(&mut self, sending: &mut SendHalf<'_>) -> Result<bool, End> {
+    fn pass_packets(&mut self, sending: &mut SendHalf<'_>) -> Result<bool, CloseReason> {
         let mut traffic = MqttTraffic::default();
         let passed = self.pass_counted(sending, &mut traffic);
         sending.session.count_received(traffic);
@@ -223,14 +223,14 @@ impl ReceiveHalf<'_> {
         &mut self,
         sending: &mut SendHalf<'_>,
         traffic: &mut MqttTraffic,
-    ) -> Result<bool, End> {
+    ) -> Result<bool, CloseReason> {
         loop {
             let (queued, unsent) = sending.backlog();
             if !self.input.has_room(queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
                 return Ok(false);
             }
 
-            let Some(frame) = self.input.next_frame().map_err(End::Fault)? else {
+            let Some(frame) = self.input.next_frame().map_err(CloseReason::Fault)? else {
                 return Ok(true);
             };
             traffic.packets += 1;
@@ -239,11 +239,11 @@ impl ReceiveHalf<'_> {
             match self
                 .decoder
                 .decode(frame, &mut self.input.buffer)
-                .map_err(End::Fault)?
+                .map_err(CloseReason::Fault)?
             {
                 Packet::Session(packet) => {
                     let counted = sending.session.set_alias_bytes(self.decoder.alias_bytes());
-                    counted.map_err(|it| End::Fault(it.into()))?;
+                    counted.map_err(|it| CloseReason::Fault(it.into()))?;
                     if let InboundPacket::Publish(_, message) | InboundPacket::Resend(_, message) =
                         &packet
                     {
@@ -252,14 +252,16 @@ impl ReceiveHalf<'_> {
                     sending.session.receive(packet);
                 }
                 Packet::Ping => sending.unanswered_pings += 1,
-                Packet::Disconnect(disconnection) => return Err(End::Disconnect(disconnection)),
+                Packet::Disconnect(disconnection) => {
+                    return Err(CloseReason::Disconnect(disconnection));
+                }
             }
         }
     }
 
     /// Handles the packets that have already arrived. A client that disconnects and connects again at once must not lose its last
     /// publishes, or have its will published.
-    async fn last_packets(&mut self, sending: &mut SendHalf<'_>) -> Option<End> {
+    async fn last_packets(&mut self, sending: &mut SendHalf<'_>) -> Option<CloseReason> {
         for _ in 0..LAST_READS_MAX {
             timeout(Duration::ZERO, self.input.fill(&mut self.stream))
                 .await
@@ -288,10 +290,12 @@ impl SendHalf<'_> {
     }
 
     /// Drives the session and writes its packets, until either must wait.
-    fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+    fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.output.step = self.throttling.output_step();
         for _ in 0..WRITES_PER_TURN {
-            self.session.drive(cx).map_err(|it| End::Fault(it.into()))?;
+            self.session
+                .drive(cx)
+                .map_err(|it| CloseReason::Fault(it.into()))?;
             if !self.may_send {
                 return Ok(());
             }
@@ -299,12 +303,12 @@ impl SendHalf<'_> {
             let has_added = self
                 .fill_output()
                 .inspect_err(|_| self.may_send = false)
-                .map_err(End::Fault)?;
+                .map_err(CloseReason::Fault)?;
             match self.output.poll_write(cx, &mut self.stream) {
                 Poll::Ready(Err(_)) => {
                     self.may_send = false;
                     self.output = Output::default();
-                    return Err(End::Lost);
+                    return Err(CloseReason::Lost);
                 }
                 _ if has_added || !had_room && self.output.has_room() => {}
                 _ => return Ok(()),
@@ -315,7 +319,7 @@ impl SendHalf<'_> {
     }
 
     /// Returns true if a packet was taken from the session.
-    fn fill_output(&mut self) -> Result<bool, Fault> {
+    fn fill_output(&mut self) -> Result<bool, ProtocolFault> {
         let mut has_added = false;
         let mut time = None;
         let mut traffic = MqttTraffic::default();
@@ -359,7 +363,7 @@ impl SendHalf<'_> {
     }
 
     /// Answers the packets received so far, then stores the session while the client reads the rest.
-    async fn close(mut self, end: End) {
+    async fn close(mut self, end: CloseReason) {
         self.session.begin_closing();
         poll_fn(|cx| {
             while self.pump(cx).is_err() {}
@@ -381,8 +385,8 @@ impl SendHalf<'_> {
         let (notify_stored, stored) = oneshot::channel();
         let store_session = async {
             let disconnection = match end {
-                End::Disconnect(disconnection) => disconnection,
-                End::Lost | End::Fault(_) => Disconnection::default(),
+                CloseReason::Disconnect(disconnection) => disconnection,
+                CloseReason::Lost | CloseReason::Fault(_) => Disconnection::default(),
             };
             session.close(disconnection).await;
             let _ = notify_stored.send(());
@@ -392,12 +396,12 @@ impl SendHalf<'_> {
             output.write(&mut stream).await?;
             match &end {
                 // DISCONNECT has no acknowledgement. The end of the connection shows that no crash can publish the will any more.
-                End::Disconnect(_) => drop(timeout(STORE_TIMEOUT, stored).await),
-                End::Fault(fault) => {
+                CloseReason::Disconnect(_) => drop(timeout(STORE_TIMEOUT, stored).await),
+                CloseReason::Fault(fault) => {
                     limits.disconnect(&mut output.buffer, fault);
                     output.write(&mut stream).await?;
                 }
-                End::Lost => {}
+                CloseReason::Lost => {}
             }
             stream.shutdown().await
         };

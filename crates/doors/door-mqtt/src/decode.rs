@@ -13,7 +13,7 @@ use tokio_util::codec::Decoder as _;
 
 pub(crate) use self::connect::{ConnectPacket, decode_connect, version_of};
 use self::message::{Aliases, check_texts, qos};
-use crate::fault::{Fault, INVALID_FILTER, MALFORMED, PROTOCOL_ERROR};
+use crate::fault::{INVALID_FILTER, MALFORMED, PROTOCOL_ERROR, ProtocolFault};
 use crate::frame::{Fields, Frame, Version};
 
 pub(crate) const PUBLISH: u8 = 0x30;
@@ -75,7 +75,11 @@ impl Decoder {
     }
 
     /// Removes and decodes the complete packet at the start of `input`.
-    pub(crate) fn decode(&mut self, frame: Frame, input: &mut BytesMut) -> Result<Packet, Fault> {
+    pub(crate) fn decode(
+        &mut self,
+        frame: Frame,
+        input: &mut BytesMut,
+    ) -> Result<Packet, ProtocolFault> {
         self.check_frame(frame, input)?;
         match self.version {
             Version::V5 => self.of_version_5(complete(v5::Codec::default().decode(input)?)?),
@@ -87,7 +91,7 @@ impl Decoder {
         self.aliases.bytes()
     }
 
-    fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), Fault> {
+    fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), ProtocolFault> {
         let is_version_5 = self.version == Version::V5;
         // Version 3.1 marks repeats of PUBREL, SUBSCRIBE and UNSUBSCRIBE too.
         if let (Version::V31, Some(first @ (0x6A | 0x8A | 0xAA))) =
@@ -115,14 +119,14 @@ impl Decoder {
             _ => true,
         };
 
-        Fault::unless(
+        ProtocolFault::unless(
             is_valid,
             MALFORMED,
             "the packet has a wrong length, or reserved bits are set",
         )
     }
 
-    fn of_version_3(&mut self, packet: v3::Packet) -> Result<Packet, Fault> {
+    fn of_version_3(&mut self, packet: v3::Packet) -> Result<Packet, ProtocolFault> {
         Ok(Packet::Session(match packet {
             v3::Packet::Publish(publish) => self.aliases.publish(*publish)?,
             v3::Packet::PublishAck { packet_id } => InboundPacket::PubAck(packet_id),
@@ -158,7 +162,7 @@ impl Decoder {
         }))
     }
 
-    fn of_version_5(&mut self, packet: v5::Packet) -> Result<Packet, Fault> {
+    fn of_version_5(&mut self, packet: v5::Packet) -> Result<Packet, ProtocolFault> {
         Ok(Packet::Session(match packet {
             v5::Packet::Publish(publish) => self.aliases.publish(*publish)?,
             v5::Packet::PublishAck(ack) => InboundPacket::PubAck(ack.packet_id),
@@ -192,10 +196,10 @@ impl Decoder {
         }))
     }
 
-    fn disconnection(&self, disconnect: &v5::Disconnect) -> Result<Disconnection, Fault> {
+    fn disconnection(&self, disconnect: &v5::Disconnect) -> Result<Disconnection, ProtocolFault> {
         let expiry = disconnect.session_expiry_interval_secs.map(SessionExpiry);
         let text = "a session that began without an expiry interval cannot get one in DISCONNECT";
-        Fault::unless(
+        ProtocolFault::unless(
             self.is_persistent || !expiry.is_some_and(SessionExpiry::is_persistent),
             PROTOCOL_ERROR,
             text,
@@ -212,12 +216,12 @@ fn subscription(
     text: &str,
     options: v5::SubscriptionOptions,
     id: Option<u32>,
-) -> Result<SubscriptionRequest, Fault> {
+) -> Result<SubscriptionRequest, ProtocolFault> {
     let filter = filter(text)?;
     let is_shared = SharedSubscription::of(&filter)
-        .map_err(|it| Fault::new(INVALID_FILTER, it))?
+        .map_err(|it| ProtocolFault::new(INVALID_FILTER, it))?
         .is_some();
-    Fault::unless(
+    ProtocolFault::unless(
         !(is_shared && options.no_local),
         PROTOCOL_ERROR,
         "a shared subscription cannot have No Local",
@@ -238,13 +242,13 @@ fn subscription(
     })
 }
 
-fn filters(texts: &[ByteString]) -> Result<Vec<Filter>, Fault> {
+fn filters(texts: &[ByteString]) -> Result<Vec<Filter>, ProtocolFault> {
     texts.iter().map(|it| filter(it)).collect()
 }
 
-fn filter(text: &str) -> Result<Filter, Fault> {
+fn filter(text: &str) -> Result<Filter, ProtocolFault> {
     text.parse()
-        .map_err(|it| Fault::of_name(it, INVALID_FILTER))
+        .map_err(|it| ProtocolFault::of_name(it, INVALID_FILTER))
 }
 
 /// Checks a SUBSCRIBE of version 3, in which only the QoS follows each filter.
@@ -257,14 +261,14 @@ fn has_no_reserved_options(mut body: Fields<'_>) -> Option<()> {
     Some(())
 }
 
-fn complete<P>(decoded: Option<(P, u32)>) -> Result<P, Fault> {
+fn complete<P>(decoded: Option<(P, u32)>) -> Result<P, ProtocolFault> {
     decoded
         .map(|(packet, _)| packet)
-        .ok_or_else(|| Fault::new(MALFORMED, "the packet is incomplete"))
+        .ok_or_else(|| ProtocolFault::new(MALFORMED, "the packet is incomplete"))
 }
 
-fn unexpected() -> Fault {
-    Fault::new(
+fn unexpected() -> ProtocolFault {
+    ProtocolFault::new(
         PROTOCOL_ERROR,
         "a client cannot send this kind of packet here",
     )

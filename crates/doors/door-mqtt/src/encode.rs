@@ -13,7 +13,7 @@ use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Encoder as _;
 
 use crate::decode::PUBLISH;
-use crate::fault::{self, Fault};
+use crate::fault::{self, ProtocolFault};
 use crate::frame::{Frame, Version, put_header};
 
 /// The version and the limits that a client has stated in CONNECT.
@@ -66,7 +66,7 @@ impl ClientLimits {
     }
 
     /// Writes the CONNACK of a refusal. Version 3 has none for a broken packet.
-    pub(crate) fn refuse_connect(self, to: &mut BytesMut, fault: &Fault) {
+    pub(crate) fn refuse_connect(self, to: &mut BytesMut, fault: &ProtocolFault) {
         use v3::ConnectAckReason as Code;
         let return_code = match fault.code {
             _ if self.version == Version::V5 => {
@@ -103,7 +103,7 @@ impl ClientLimits {
     }
 
     /// Writes nothing in version 3, where only clients send DISCONNECT.
-    pub(crate) fn disconnect(self, to: &mut BytesMut, fault: &Fault) {
+    pub(crate) fn disconnect(self, to: &mut BytesMut, fault: &ProtocolFault) {
         if self.version == Version::V5 {
             let reason_code = fault
                 .code
@@ -173,7 +173,11 @@ impl ClientLimits {
     }
 
     /// Writes any packet but PUBLISH. Fails for a refusal that the version cannot express, which must end the connection.
-    pub(crate) fn answer(self, to: &mut BytesMut, packet: OutboundPacket) -> Result<(), Fault> {
+    pub(crate) fn answer(
+        self,
+        to: &mut BytesMut,
+        packet: OutboundPacket,
+    ) -> Result<(), ProtocolFault> {
         if self.version == Version::V5 {
             return self.answer_5(to, packet);
         }
@@ -207,7 +211,7 @@ impl ClientLimits {
         Ok(())
     }
 
-    fn answer_5(self, to: &mut BytesMut, packet: OutboundPacket) -> Result<(), Fault> {
+    fn answer_5(self, to: &mut BytesMut, packet: OutboundPacket) -> Result<(), ProtocolFault> {
         match packet {
             OutboundPacket::PubAck(id, outcome) => {
                 self.put_outcome(to, id, outcome, v5::Packet::PublishAck);
@@ -222,8 +226,12 @@ impl ClientLimits {
                 v5::Packet::PublishComplete(release(id, is_known))
             }),
             OutboundPacket::SubAck(packet_id, granted) => {
-                let granted = Vec::from_iter(granted.into_iter().map(|it| it.map_err(Fault::from)));
-                let code = |it: &Result<Qos, Fault>| {
+                let granted = Vec::from_iter(
+                    granted
+                        .into_iter()
+                        .map(|it| it.map_err(ProtocolFault::from)),
+                );
+                let code = |it: &Result<Qos, ProtocolFault>| {
                     it.as_ref().map_or_else(|it| it.code, |it| qos(*it).value())
                 };
                 let reason = |it| {
@@ -273,7 +281,7 @@ impl ClientLimits {
         outcome: Result<(), Refusal>,
         kind: fn(v5::PublishAck) -> v5::Packet,
     ) {
-        let fault = outcome.err().map(Fault::from);
+        let fault = outcome.err().map(ProtocolFault::from);
         let code = fault.as_ref().map_or(0, |it| it.code);
         let reason_code = code
             .try_into()
@@ -296,7 +304,7 @@ impl ClientLimits {
     fn put_5(
         self,
         to: &mut BytesMut,
-        fault: Option<&Fault>,
+        fault: Option<&ProtocolFault>,
         packet: impl Fn(Option<ByteString>) -> v5::Packet,
     ) {
         let start = to.len();

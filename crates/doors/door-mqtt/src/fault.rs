@@ -30,12 +30,12 @@ pub(crate) const ADMINISTRATIVE_ACTION: u8 = 0x98;
 
 /// A reason code of version 5, and a text for the client and the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fault {
+pub(crate) struct ProtocolFault {
     pub(crate) code: u8,
     pub(crate) text: String,
 }
 
-impl Fault {
+impl ProtocolFault {
     pub(crate) fn new(code: u8, text: impl ToString) -> Self {
         let text = door::Refusal::new(ErrorCode::InvalidRequest, text)
             .message()
@@ -75,7 +75,7 @@ impl Fault {
     }
 }
 
-impl From<Refusal> for Fault {
+impl From<Refusal> for ProtocolFault {
     fn from(refusal: Refusal) -> Self {
         let code = match refusal.reason {
             RefusalReason::NotAuthorized => NOT_AUTHORIZED,
@@ -92,7 +92,7 @@ impl From<Refusal> for Fault {
     }
 }
 
-impl From<DecodeError> for Fault {
+impl From<DecodeError> for ProtocolFault {
     fn from(error: DecodeError) -> Self {
         match error {
             DecodeError::InvalidClientId => {
@@ -106,7 +106,7 @@ impl From<DecodeError> for Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ProtocolFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }

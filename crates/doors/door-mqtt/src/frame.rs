@@ -3,7 +3,7 @@
 
 use bytes::{BufMut as _, BytesMut};
 
-use crate::fault::{Fault, MALFORMED};
+use crate::fault::{MALFORMED, ProtocolFault};
 
 /// The protocol of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,12 +28,12 @@ pub(crate) struct Fields<'a>(pub(crate) &'a mut [u8]);
 
 impl Frame {
     /// Returns `None` until the header is complete.
-    pub(crate) fn parse(input: &[u8]) -> Result<Option<Self>, Fault> {
+    pub(crate) fn parse(input: &[u8]) -> Result<Option<Self>, ProtocolFault> {
         let Some((first_byte, rest)) = input.split_first() else {
             return Ok(None);
         };
         let Some((length, size)) = variable_integer(rest) else {
-            return Fault::unless(
+            return ProtocolFault::unless(
                 rest.len() < 4,
                 MALFORMED,
                 "the length of a packet has more than four bytes",

@@ -21,7 +21,8 @@ use crate::connection::{EstablishedSession, Transport};
 use crate::decode::{ConnectPacket, Decoder, decode_connect, version_of};
 use crate::encode::{ClientLimits, ConnAck};
 use crate::fault::{
-    BAD_LOGIN, BUSY, Fault, MALFORMED, NOT_AUTHORIZED, QUOTA_EXCEEDED, SHUTTING_DOWN, UNAVAILABLE,
+    BAD_LOGIN, BUSY, MALFORMED, NOT_AUTHORIZED, ProtocolFault, QUOTA_EXCEEDED, SHUTTING_DOWN,
+    UNAVAILABLE,
 };
 use crate::frame::Version;
 use crate::input::{Input, ReadError};
@@ -84,7 +85,8 @@ pub(crate) async fn accept(
     });
 
     let opened = opened.await;
-    match opened.unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why)))) {
+    match opened.unwrap_or_else(|why| Err(ReadError::Fault(ProtocolFault::new(SHUTTING_DOWN, why))))
+    {
         Ok((session, budget, decoder, keep_alive, has_id)) => {
             connection.activity.set_agent(session.client_id());
             let packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
@@ -153,7 +155,7 @@ impl ClaimedIdentity {
         }
     }
 
-    fn report(&self, door: &Door, fault: &Fault) {
+    fn report(&self, door: &Door, fault: &ProtocolFault) {
         door.client().report_mqtt_refusal(RefusalEvent {
             packet: RefusedPacket::Connect,
             reason: fault.reason(),
@@ -166,13 +168,13 @@ impl ClaimedIdentity {
     }
 }
 
-fn limit_fault(why: LimitError) -> Fault {
+fn limit_fault(why: LimitError) -> ProtocolFault {
     match why {
-        LimitError::PlainText => Fault::new(
+        LimitError::PlainText => ProtocolFault::new(
             NOT_AUTHORIZED,
             "this node takes encrypted connections only; use TLS",
         ),
-        why => Fault::new(UNAVAILABLE, why),
+        why => ProtocolFault::new(UNAVAILABLE, why),
     }
 }
 
@@ -186,7 +188,7 @@ async fn receive_connect(
         input.fill(stream).await?;
         *version = version_of(&input.buffer).unwrap_or(*version);
         let is_connect = input.buffer.first() == Some(&0x10);
-        let frame = Fault::unless(
+        let frame = ProtocolFault::unless(
             is_connect,
             MALFORMED,
             "the first packet is not an MQTT CONNECT",
@@ -235,7 +237,7 @@ async fn log_in(
     outcome
 }
 
-fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {
+fn login_fault(error: &AccessError, proof: &LoginProof) -> ProtocolFault {
     let code = match (error, proof) {
         (AccessError::TooManyLogins, _) => BUSY,
         (AccessError::Connections(_), _) => QUOTA_EXCEEDED,
@@ -243,7 +245,7 @@ fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {
         (_, LoginProof::None | LoginProof::Certificate { .. }) => NOT_AUTHORIZED,
         _ => BAD_LOGIN,
     };
-    Fault::new(code, error)
+    ProtocolFault::new(code, error)
 }
 
 async fn end_with(stream: &mut dyn Transport, packet: &[u8]) -> std::io::Result<()> {

@@ -11,7 +11,7 @@ use listener::{Budget, LimitError};
 use memory::{Reservation, UploadReservation};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::fault::{BUSY, Fault, TOO_LARGE};
+use crate::fault::{BUSY, ProtocolFault, TOO_LARGE};
 use crate::frame::Frame;
 
 const READ_BYTES: usize = 8 << 10;
@@ -35,7 +35,7 @@ pub(crate) struct Input {
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Gone,
-    Fault(Fault),
+    Fault(ProtocolFault),
 }
 
 impl Input {
@@ -50,7 +50,7 @@ impl Input {
     }
 
     /// Returns the next packet's frame if the buffer has all of it. The caller must remove the packet.
-    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, Fault> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, ProtocolFault> {
         let Some(frame) = Frame::parse(&self.buffer)? else {
             if self.buffer.is_empty() {
                 self.buffer = BytesMut::new();
@@ -60,7 +60,7 @@ impl Input {
         if frame.bytes > self.packet_bytes_max {
             let size = frame.bytes;
             let max = self.packet_bytes_max;
-            return Err(Fault::new(
+            return Err(ProtocolFault::new(
                 TOO_LARGE,
                 format_args!("a packet of {size} bytes exceeds the limit of {max}"),
             ));
@@ -94,7 +94,7 @@ impl Input {
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), ReadError> {
-        let busy = |why: LimitError| ReadError::Fault(Fault::new(BUSY, why));
+        let busy = |why: LimitError| ReadError::Fault(ProtocolFault::new(BUSY, why));
 
         // A buffer may have twice the capacity that it needs.
         let lacking =

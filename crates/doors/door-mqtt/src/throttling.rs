@@ -10,7 +10,7 @@ use quota::{Quota, Tenant};
 use tokio::time::Instant;
 
 #[derive(Debug)]
-pub(crate) struct Throttling<'a> {
+pub(crate) struct ReadThrottle<'a> {
     activity: &'a Activity,
     tenant: Tenant,
     reads: Option<ThrottledReads>,
@@ -23,7 +23,7 @@ struct ThrottledReads {
     last: Instant,
 }
 
-impl<'a> Throttling<'a> {
+impl<'a> ReadThrottle<'a> {
     pub(crate) fn new(activity: &'a Activity) -> Self {
         Self {
             activity,

@@ -88,7 +88,7 @@ struct DoorState {
     share: ReadAllowance,
     feeds: subscription::Feeds,
     key_feeds: filtered::KeyFeeds,
-    reading_members: Arc<reader_memory::ReadingMembers>,
+    reading_members: Arc<reader_memory::ActiveMembers>,
     request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
     logins_missing: AtomicU64,

@@ -35,13 +35,13 @@ pub struct ReaderMemory {
 /// The group members that currently have a reader of many partitions. Each is stored as a hash of its group, consumer and
 /// topic.
 #[derive(Debug, Default)]
-pub(crate) struct ReadingMembers {
+pub(crate) struct ActiveMembers {
     hasher: RandomState,
     hashes: Mutex<SortedSet<u64>>,
 }
 
 #[derive(Debug)]
-struct MemberEntry(Arc<ReadingMembers>, u64);
+struct MemberEntry(Arc<ActiveMembers>, u64);
 
 impl Door {
     /// Reserves the memory of a reader, unless the amount is small. `member` names the reader's group and consumer.
@@ -95,7 +95,7 @@ impl<'a> ReaderTopics<'a> {
     }
 }
 
-impl ReadingMembers {
+impl ActiveMembers {
     /// Registers a member's reader of `topic`. Returns `None` if the member already has one.
     fn enter(self: &Arc<Self>, member: (&str, &str), topic: &str) -> Option<MemberEntry> {
         let hash = self.hasher.hash_one((member, topic));

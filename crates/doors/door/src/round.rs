@@ -32,19 +32,19 @@ type Outcome = Result<MessageReceipt, Refusal>;
 
 /// A set of messages whose broker calls can run concurrently, because no two calls write to the same partition.
 #[derive(Debug, Default)]
-struct Wave(SortedMap<TopicName, TopicLanes>);
+struct ConcurrentPublishes(SortedMap<TopicName, TopicMessages>);
 
 /// A wave's messages for one topic, by requested partition. Either all of them name a partition, or none does.
 #[derive(Debug)]
-struct TopicLanes {
+struct TopicMessages {
     acks: Acks,
-    lanes: SortedMap<Option<PartitionIndex>, Lane>,
+    lanes: SortedMap<Option<PartitionIndex>, PartitionMessages>,
     /// The delayed messages, each with its index within the round.
     delayed: Vec<(usize, DelayedMessage)>,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct PartitionMessages {
     /// The index of each record within the round.
     positions: Vec<usize>,
     records: Vec<Record>,
@@ -82,14 +82,16 @@ async fn publish_waves<E: From<Refusal>>(
     messages: Vec<Result<Message, E>>,
 ) -> Vec<Result<MessageReceipt, E>> {
     let mut outcomes = Vec::with_capacity(messages.len());
-    let mut waves = Vec::<Wave>::new();
+    let mut waves = Vec::<ConcurrentPublishes>::new();
     for (position, message) in messages.into_iter().enumerate() {
         outcomes.push(match message {
             Err(refusal) => Some(Err(refusal)),
             Ok(message) => {
                 match waves.last_mut().filter(|it| it.has_room_for(&message)) {
                     Some(wave) => wave.add(position, message),
-                    None => waves.push_mut(Wave::default()).add(position, message),
+                    None => waves
+                        .push_mut(ConcurrentPublishes::default())
+                        .add(position, message),
                 }
                 None
             }
@@ -117,7 +119,7 @@ impl Message {
     }
 }
 
-impl Wave {
+impl ConcurrentPublishes {
     fn has_room_for(&self, message: &Message) -> bool {
         self.0.get(&message.topic).is_none_or(|topic| {
             topic.acks == message.acks
@@ -128,11 +130,14 @@ impl Wave {
     }
 
     fn add(&mut self, position: usize, message: Message) {
-        let topic = self.0.entry(message.topic).or_insert_with(|| TopicLanes {
-            acks: message.acks,
-            lanes: SortedMap::new(),
-            delayed: Vec::new(),
-        });
+        let topic = self
+            .0
+            .entry(message.topic)
+            .or_insert_with(|| TopicMessages {
+                acks: message.acks,
+                lanes: SortedMap::new(),
+                delayed: Vec::new(),
+            });
         if let Some(due) = message.due {
             let delayed = DelayedMessage {
                 due,
@@ -166,7 +171,7 @@ impl Wave {
     }
 }
 
-impl Lane {
+impl PartitionMessages {
     async fn publish(
         &self,
         client: &Client,

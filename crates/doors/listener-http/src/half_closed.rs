@@ -29,7 +29,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// The probe of a half-closed connection; `None` until the client closes its sending side.
 #[derive(Default)]
-pub(crate) struct HalfClosed(Option<Box<Probe>>);
+pub(crate) struct HalfCloseDetector(Option<Box<Probe>>);
 
 struct Probe {
     timer: Pin<Box<Sleep>>,
@@ -37,7 +37,7 @@ struct Probe {
     is_sent: bool,
 }
 
-impl HalfClosed {
+impl HalfCloseDetector {
     /// Fails once the client is known to have disconnected. Call it during a request, after flushing all output.
     pub(crate) fn poll_gone(
         &mut self,

@@ -22,7 +22,7 @@ use model::limits::HTTP_HEAD_BYTES_MAX;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::connection::Phase;
-use crate::parking::Exchange;
+use crate::parking::RequestState;
 use crate::socket::Socket;
 use crate::{Connection, ConnectionReuse, Handler};
 
@@ -34,7 +34,7 @@ pub(crate) async fn serve(
     handler: Arc<dyn Handler>,
     reuse: ConnectionReuse,
 ) {
-    let exchange = Arc::new(Exchange::default());
+    let exchange = Arc::new(RequestState::default());
     while let Some(parked) = start_hyper(socket, &exchange, &handler, reuse).await {
         socket = parked;
         if exchange.parked(&mut socket).await.is_none() {
@@ -50,7 +50,7 @@ pub(crate) async fn serve(
 /// Boxes [`run_hyper`], so that a parked connection does not retain that future's memory, and only this crate compiles it.
 fn start_hyper<'a>(
     socket: Box<Socket>,
-    exchange: &'a Arc<Exchange>,
+    exchange: &'a Arc<RequestState>,
     handler: &'a Arc<dyn Handler>,
     reuse: ConnectionReuse,
 ) -> BoxFuture<'a, Option<Box<Socket>>> {
@@ -60,7 +60,7 @@ fn start_hyper<'a>(
 /// Serves requests until the connection ends. Returns the socket if it is parked instead.
 async fn run_hyper(
     socket: Box<Socket>,
-    exchange: &Arc<Exchange>,
+    exchange: &Arc<RequestState>,
     handler: &Arc<dyn Handler>,
     reuse: ConnectionReuse,
 ) -> Option<Box<Socket>> {
@@ -156,10 +156,10 @@ fn headers_in(head: &[u8]) -> HeaderMap {
 /// dropped would be too late: by then hyper already waits for the next request.
 struct TrackedBody {
     body: Body,
-    responding: Option<Responding>,
+    responding: Option<ResponseGuard>,
 }
 
-struct Responding(Arc<Connection>);
+struct ResponseGuard(Arc<Connection>);
 
 impl TrackedBody {
     fn of(response: Response<Body>, connection: &Arc<Connection>) -> Response<Self> {
@@ -167,7 +167,7 @@ impl TrackedBody {
             StatusCode::SWITCHING_PROTOCOLS => Phase::Upgraded,
             _ => Phase::Responding,
         });
-        let responding = Responding(Arc::clone(connection));
+        let responding = ResponseGuard(Arc::clone(connection));
         response.map(|body| Self {
             responding: (!body.is_end_stream()).then_some(responding),
             body,
@@ -175,7 +175,7 @@ impl TrackedBody {
     }
 }
 
-impl Drop for Responding {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
         if self.0.phase() == Phase::Responding {
             self.0.enter(Phase::Idle);

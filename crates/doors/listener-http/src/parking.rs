@@ -30,11 +30,11 @@ const HTTP_10_HEAD: &[u8] = b"GET / HTTP/1.0\r\n\r\n";
 
 /// The request state of a socket. It outlives the hyper connections that serve the socket.
 #[derive(Default)]
-pub(crate) struct Exchange(Mutex<State>);
+pub(crate) struct RequestState(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    request: Option<InFlight>,
+    request: Option<InFlightRequest>,
     /// True if the last request was parked. Thousands of polls can complete at once, so their idle connections are
     /// parked too.
     parks_when_idle: bool,
@@ -42,14 +42,14 @@ struct State {
 }
 
 /// A request whose response hyper has not taken yet.
-struct InFlight {
+struct InFlightRequest {
     response: MaybeDone<BoxFuture<'static, Response<Body>>>,
     placeholder: Option<&'static [u8]>,
     /// Body bytes that the door has not read. A new hyper connection would parse them as the next request.
     unread: Option<Arc<AtomicU64>>,
 }
 
-impl Exchange {
+impl RequestState {
     /// Starts handling a request, unless it is the placeholder for a parked request.
     pub(crate) fn begin(
         &self,
@@ -69,7 +69,7 @@ impl Exchange {
         });
         state.parks_when_idle = false;
         state.has_served = true;
-        state.request = Some(InFlight {
+        state.request = Some(InFlightRequest {
             response: maybe_done(response(request)),
             placeholder,
             unread,
@@ -134,7 +134,7 @@ impl Exchange {
     }
 }
 
-impl InFlight {
+impl InFlightRequest {
     fn can_resume(&self) -> bool {
         let is_read = |unread: &Arc<AtomicU64>| unread.load(Ordering::Acquire) == 0;
         self.placeholder.is_some() && self.unread.as_ref().is_none_or(is_read)

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::Protocol;
 use crate::connection::{Connection, Phase};
-use crate::half_closed::HalfClosed;
+use crate::half_closed::HalfCloseDetector;
 
 pub(crate) struct Socket {
     stream: Stream,
@@ -26,7 +26,7 @@ pub(crate) struct Socket {
     timed: Phase,
     read_timer: Timer,
 
-    half_closed: HalfClosed,
+    half_closed: HalfCloseDetector,
 }
 
 impl Socket {
@@ -43,7 +43,7 @@ impl Socket {
             timed: Phase::Head,
             read_timer,
 
-            half_closed: HalfClosed::default(),
+            half_closed: HalfCloseDetector::default(),
         })
     }
 

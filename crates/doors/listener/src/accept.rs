@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::log_limit::LogLimit;
-use crate::refusal::Refuser;
+use crate::refusal::ConnectionRejecter;
 use crate::registry::{Activity, Registry};
 use crate::slots::{Slot, SlotKind, Slots};
 use crate::transport::Transport;
@@ -84,7 +84,7 @@ impl Listener {
     /// Accepts connections until the future is dropped. Each runs in its own task.
     pub async fn accept(&self, port: &TcpListener, service: Arc<impl Service>) {
         let mut spare = spare_descriptor();
-        let mut refuser = Refuser::new();
+        let mut refuser = ConnectionRejecter::new();
         loop {
             if service.lifetime_max().is_some() {
                 self.0.slots.until_ordinary_is_free().await;
@@ -342,7 +342,7 @@ async fn recover(
     port: &TcpListener,
     service: &impl Service,
     spare: &mut Option<File>,
-    refuser: &mut Refuser,
+    refuser: &mut ConnectionRejecter,
 ) {
     match classify(error) {
         AcceptFailure::ClientGone => {
@@ -370,7 +370,11 @@ fn spare_descriptor() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-async fn refuse_queued(port: &TcpListener, service: &impl Service, refuser: &mut Refuser) -> usize {
+async fn refuse_queued(
+    port: &TcpListener,
+    service: &impl Service,
+    refuser: &mut ConnectionRejecter,
+) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
         match timeout(RETRY_DELAY, next_connection(port)).await {
             Ok(Ok((stream, _))) => {

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
 pub use self::users::UserBudgets;
-use crate::turns::Turns;
+use crate::turns::ResponseScheduler;
 use crate::{LimitError, Limits, Listener};
 
 /// Responses up to this size are not counted against the budget: the connection limit bounds their total.
@@ -50,7 +50,7 @@ struct NodeState {
     responses_waiting: Semaphore,
     /// One permit per CPU.
     decompressions: Arc<Semaphore>,
-    turns: Turns,
+    turns: ResponseScheduler,
 }
 
 impl Budget {
@@ -62,7 +62,7 @@ impl Budget {
             processors,
             responses_waiting: Semaphore::new(2 * RESPONSES_WAITING_MAX),
             decompressions: Arc::new(Semaphore::new(processors)),
-            turns: Turns::default(),
+            turns: ResponseScheduler::default(),
         };
         Self::of(Arc::new(node), Memory::new(listener.limits().memory))
     }

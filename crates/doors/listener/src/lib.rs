@@ -32,7 +32,7 @@ pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
 pub use pacing::PAUSE_MAX;
 pub use readers::{ReaderSlot, ReaderSlots};
-pub use registry::{Activity, Sender};
+pub use registry::{Activity, ClientInfo};
 pub use service::{Clients, Connection, Service};
 pub use shared_port::{ClosingService, SharedPort};
 pub use stream::{LINGER, Stream};

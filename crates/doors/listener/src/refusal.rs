@@ -15,12 +15,12 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) const RECEIVED_BYTES_MAX: usize = 4096;
 
 #[derive(Debug)]
-pub(crate) struct Refuser {
+pub(crate) struct ConnectionRejecter {
     period_start: Instant,
     waited: Duration,
 }
 
-impl Refuser {
+impl ConnectionRejecter {
     pub(crate) fn new() -> Self {
         Self {
             period_start: Instant::now(),

@@ -26,7 +26,7 @@ pub struct Activity {
     pub is_encrypted: bool,
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
-    sender: Mutex<Sender>,
+    sender: Mutex<ClientInfo>,
     /// The listener's start time. All its connections use it as the origin of the clock for rate limits.
     epoch: Instant,
     pub(crate) is_mqtt: AtomicBool,
@@ -39,7 +39,7 @@ pub struct Activity {
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct Sender {
+pub struct ClientInfo {
     pub protocol: &'static str,
     pub user: Option<Box<str>>,
     pub agent: Option<Box<str>>,
@@ -90,7 +90,7 @@ impl Activity {
         (self.received.load(Relaxed), self.sent.load(Relaxed))
     }
 
-    pub fn sender(&self) -> Sender {
+    pub fn sender(&self) -> ClientInfo {
         self.sender.lock().clone()
     }
 

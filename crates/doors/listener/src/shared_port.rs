@@ -37,7 +37,7 @@ pub struct SharedPort<T, B, M> {
 pub struct ClosingService;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Branch {
+enum DetectedProtocol {
     Text,
     Binary,
     Mqtt,
@@ -64,13 +64,13 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         })
     }
 
-    const fn branch(&self, first: u8) -> Branch {
+    const fn branch(&self, first: u8) -> DetectedProtocol {
         match first {
-            HTTP_GET => Branch::Text,
-            _ if self.is_for_mqtt => Branch::Mqtt,
-            ..=BINARY_FIRST_BYTE_MAX => Branch::Binary,
-            MQTT_CONNECT => Branch::Mqtt,
-            _ => Branch::Text,
+            HTTP_GET => DetectedProtocol::Text,
+            _ if self.is_for_mqtt => DetectedProtocol::Mqtt,
+            ..=BINARY_FIRST_BYTE_MAX => DetectedProtocol::Binary,
+            MQTT_CONNECT => DetectedProtocol::Mqtt,
+            _ => DetectedProtocol::Text,
         }
     }
 
@@ -78,19 +78,23 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
     /// arguments for the lifetime of the connection.
     fn dispatch(
         self: &Arc<Self>,
-        branch: Branch,
+        branch: DetectedProtocol,
         stream: Stream,
         connection: Connection,
     ) -> impl Future<Output = ()> + use<T, B, M> {
         // Boxed, so that the other branches do not enlarge the tasks of idle text connections.
         let boxed: BoxFuture<'static, ()> = match branch {
-            Branch::Mqtt => Box::pin(Arc::clone(&self.mqtt).serve(stream, connection)),
+            DetectedProtocol::Mqtt => Box::pin(Arc::clone(&self.mqtt).serve(stream, connection)),
             // The connection may have started in an MQTT slot.
             _ if !connection.slot.change_to(SlotKind::Ordinary) => {
                 Box::pin(Arc::clone(self).refuse_in_mqtt_slot(stream, connection))
             }
-            Branch::Binary => Box::pin(Arc::clone(&self.binary).serve(stream, connection)),
-            Branch::Text => return Either::Right(Arc::clone(&self.text).serve(stream, connection)),
+            DetectedProtocol::Binary => {
+                Box::pin(Arc::clone(&self.binary).serve(stream, connection))
+            }
+            DetectedProtocol::Text => {
+                return Either::Right(Arc::clone(&self.text).serve(stream, connection));
+            }
         };
         Either::Left(boxed)
     }
@@ -133,12 +137,12 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
             return;
         };
         match self.branch(first) {
-            Branch::Text => Arc::clone(&self.text).refuse(stream, connection, why).await,
-            Branch::Binary => {
+            DetectedProtocol::Text => Arc::clone(&self.text).refuse(stream, connection, why).await,
+            DetectedProtocol::Binary => {
                 let binary = Arc::clone(&self.binary);
                 binary.refuse(stream, connection, why).await;
             }
-            Branch::Mqtt => Arc::clone(&self.mqtt).refuse(stream, connection, why).await,
+            DetectedProtocol::Mqtt => Arc::clone(&self.mqtt).refuse(stream, connection, why).await,
         }
     }
 
@@ -146,9 +150,9 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
         let first = received.first().filter(|first| **first != TLS_HANDSHAKE);
         match first.map(|it| self.branch(*it)) {
             None => Vec::new(),
-            Some(Branch::Text) => self.text.refusal(why, received),
-            Some(Branch::Binary) => self.binary.refusal(why, received),
-            Some(Branch::Mqtt) => self.mqtt.refusal(why, received),
+            Some(DetectedProtocol::Text) => self.text.refusal(why, received),
+            Some(DetectedProtocol::Binary) => self.binary.refusal(why, received),
+            Some(DetectedProtocol::Mqtt) => self.mqtt.refusal(why, received),
         }
     }
 

@@ -40,11 +40,11 @@ pub struct Stream {
     write_timer: Timer,
     reads: Pacer,
     writes: Pacer,
-    linger: Option<Box<Linger>>,
+    linger: Option<Box<LingeringClose>>,
 }
 
 #[derive(Debug)]
-struct Linger {
+struct LingeringClose {
     timer: Pin<Box<Sleep>>,
     bytes: usize,
 }
@@ -249,7 +249,9 @@ impl AsyncWrite for Stream {
             let closed = this.transport.io().poll_shutdown(cx);
             ready!(this.with_timeout(cx, closed))?;
         }
-        let linger = this.linger.get_or_insert_with(|| Box::new(Linger::new()));
+        let linger = this
+            .linger
+            .get_or_insert_with(|| Box::new(LingeringClose::new()));
         linger.poll(cx, this.transport.raw_io()).map(Ok)
     }
 }
@@ -257,11 +259,11 @@ impl AsyncWrite for Stream {
 /// Performs a lingering close on a connection that has no [`Stream`].
 pub(crate) async fn linger(mut tcp: TcpStream) {
     let _ = tcp.shutdown().await;
-    let mut linger = Linger::new();
+    let mut linger = LingeringClose::new();
     poll_fn(|cx| linger.poll(cx, Pin::new(&mut tcp))).await;
 }
 
-impl Linger {
+impl LingeringClose {
     fn new() -> Self {
         Self {
             timer: Box::pin(tokio::time::sleep(LINGER)),

@@ -14,7 +14,7 @@ use tokio::task::yield_now;
 const READY_MAX: usize = 2;
 
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Arc<Mutex<State>>);
+pub(crate) struct ResponseScheduler(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -25,9 +25,9 @@ struct State {
 }
 
 /// Counts a response as yielding until it is dropped.
-struct Yielding<'a>(&'a Mutex<State>);
+struct YieldGuard<'a>(&'a Mutex<State>);
 
-impl Turns {
+impl ResponseScheduler {
     /// Lets other tasks run, and returns when it is the caller's turn again. Cancel safe.
     ///
     /// A separate task serves the queue. A semaphore would not do: a response that is no longer polled would keep its permit
@@ -51,7 +51,7 @@ impl Turns {
             // The sender is dropped only at runtime shutdown.
             let _ = queued.await;
         } else {
-            let _yielding = Yielding(&self.0);
+            let _yielding = YieldGuard(&self.0);
             yield_now().await;
         }
     }
@@ -76,7 +76,7 @@ async fn dispatch(state: Arc<Mutex<State>>) {
     }
 }
 
-impl Drop for Yielding<'_> {
+impl Drop for YieldGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().yielding -= 1;
     }
@@ -94,7 +94,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_task_waits_for_a_few_turns_however_many_responses_there_are() {
-        let turns = Arc::new(Turns::default());
+        let turns = Arc::new(ResponseScheduler::default());
         let taken = Arc::new(AtomicUsize::new(0));
         let responses = Vec::from_iter((0..500).map(|_| {
             let turns = Arc::clone(&turns);
@@ -122,7 +122,7 @@ mod tests {
 
     #[tokio::test]
     async fn responses_that_are_not_polled_block_no_other() {
-        let turns = Turns::default();
+        let turns = ResponseScheduler::default();
         let mut stalled = Vec::from_iter((0..10).map(|_| Box::pin(turns.next())));
         assert!(stalled.iter_mut().all(|it| it.now_or_never().is_none()));
         let mut next = pin!(turns.next());

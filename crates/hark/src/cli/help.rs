@@ -38,7 +38,7 @@ const MORE: &str = "\
 `hark help exit-codes` is for scripts. The manual begins at docs/quick-start.md.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Detail {
+pub(super) enum HelpDetail {
     Summary,
     Full,
 }
@@ -49,14 +49,14 @@ struct Example {
     line: &'static str,
 }
 
-pub(super) fn shape(root: Command, detail: Detail) -> Command {
+pub(super) fn shape(root: Command, detail: HelpDetail) -> Command {
     let overview = overview(&root);
     let codes = Command::new("exit-codes")
         .hide(true)
         .arg_required_else_help(true);
     let root = match detail {
-        Detail::Summary => root.mut_args(|it| it.hide_short_help(true)),
-        Detail::Full => root,
+        HelpDetail::Summary => root.mut_args(|it| it.hide_short_help(true)),
+        HelpDetail::Full => root,
     };
     root.mut_subcommands(|it| shape_command(it, &[], detail))
         .subcommand(codes.override_help(CODES_HELP))
@@ -77,7 +77,7 @@ fn overview(root: &Command) -> String {
     format!("{text}\n{MORE}")
 }
 
-fn shape_command(mut command: Command, parents: &[&str], detail: Detail) -> Command {
+fn shape_command(mut command: Command, parents: &[&str], detail: HelpDetail) -> Command {
     let name = command.get_name().to_owned();
     let path = [parents, &[&name]].concat();
     let examples = examples_of(&command, &path);
@@ -90,7 +90,7 @@ fn shape_command(mut command: Command, parents: &[&str], detail: Detail) -> Comm
         sections.push(format!("Examples:{}", lines.collect::<String>()));
     }
 
-    if detail == Detail::Summary {
+    if detail == HelpDetail::Summary {
         let options = command.get_arguments().filter(|it| !it.is_positional());
         let has_many = options.count() > SUMMARY_OPTIONS_MAX;
         command = command.mut_args(|option| {
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_and_a_short_summary() {
-        let mut root = shape(Cli::command(), Detail::Summary);
+        let mut root = shape(Cli::command(), HelpDetail::Summary);
         root.build();
         let shown = root
             .get_subcommands_mut()

@@ -132,7 +132,7 @@ fn code(text: &str) -> Vec<(String, bool)> {
 
 #[test]
 fn every_command_is_accepted_by_the_parser() {
-    let mut parser = help::shape(Cli::command(), help::Detail::Full);
+    let mut parser = help::shape(Cli::command(), help::HelpDetail::Full);
     let mut seen = 0;
     let mut faults = Vec::new();
 

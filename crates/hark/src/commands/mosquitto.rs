@@ -7,7 +7,7 @@ use hark_client::Request;
 use http_api::{
     Acl, EffectName, IMPORT_ENTRIES_MAX, ImportAnswer, ImportRequest, ImportedUser, SecretText,
 };
-use login::mosquitto::{File, Remark, Settings, Severity, Translation, UserEntry};
+use login::mosquitto::{File, ImportDiagnostic, ImportedAccess, Settings, Severity, UserEntry};
 use login::{AclEntry, Effect};
 use model::ErrorCode;
 use serde::Serialize;
@@ -68,7 +68,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
         allows_anonymous: args.allow_anonymous,
         is_strict: args.strict,
     };
-    let mut translation = Translation::new(passwords.as_deref(), acl.as_deref(), settings);
+    let mut translation = ImportedAccess::new(passwords.as_deref(), acl.as_deref(), settings);
     if count(&translation.remarks, Severity::Fatal) > 0 {
         print_remarks(args, &mut translation.remarks);
         let why = "nothing was imported: without the lines marked 'error', clients could gain rights; correct them";
@@ -78,7 +78,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
     let total = send(args, &translation, context).await?;
     let kept = total.passwords_kept.iter();
     for user in kept.filter_map(|it| translation.users.get(it.as_str())) {
-        translation.remarks.push(Remark {
+        translation.remarks.push(ImportDiagnostic {
             line: user.line,
             severity: Severity::Lost,
             text: "this user is an administrator or has a password from `hark user`, which stays"
@@ -115,7 +115,7 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
 /// Sends all requests as a dry run first, so that a conflict or a limit does not leave a partial import.
 async fn send(
     args: &ImportArgs,
-    translation: &Translation<'_>,
+    translation: &ImportedAccess<'_>,
     context: &Context,
 ) -> Outcome<ImportAnswer> {
     if !args.dry_run && whoami(context).await?.login == "off" {
@@ -151,7 +151,7 @@ async fn send(
 
 /// Builds the import requests, marked as dry runs. The rules come first, so that no user can log in before its deny rules
 /// exist.
-fn requests(translation: &Translation<'_>) -> Vec<ImportRequest> {
+fn requests(translation: &ImportedAccess<'_>) -> Vec<ImportRequest> {
     let user = |(name, entry): &(&&str, &UserEntry<'_>)| ImportedUser {
         name: (**name).to_owned(),
         password_hash: entry.hash.map(|it| SecretText(it.to_owned())),
@@ -207,9 +207,9 @@ fn read(path: &Path) -> Outcome<String> {
     Ok(files::text::decoded(&file.bytes).unwrap_or_else(lossy))
 }
 
-fn print_remarks(args: &ImportArgs, remarks: &mut [Remark]) {
+fn print_remarks(args: &ImportArgs, remarks: &mut [ImportDiagnostic]) {
     remarks.sort_by_key(|it| it.line);
-    for Remark {
+    for ImportDiagnostic {
         line,
         severity,
         text,
@@ -234,7 +234,7 @@ fn print_remarks(args: &ImportArgs, remarks: &mut [Remark]) {
     }
 }
 
-fn count(remarks: &[Remark], severity: Severity) -> usize {
+fn count(remarks: &[ImportDiagnostic], severity: Severity) -> usize {
     remarks.iter().filter(|it| it.severity == severity).count()
 }
 

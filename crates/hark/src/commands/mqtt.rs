@@ -17,7 +17,7 @@ use terminal::output::{Format, Table, note};
 use terminal::text::{escaped, excerpt, or_dash, or_unknown, quoted};
 use terminal::time::{ago, now, rough};
 
-use self::bulk::Conditions;
+use self::bulk::SessionConditions;
 
 /// The number of characters that a table shows of a client id, name or filter. One long cell would widen all rows.
 const CELL_CHARS_MAX: usize = 120;
@@ -28,7 +28,7 @@ pub(crate) enum MqttCommand {
     /// List the sessions of MQTT clients, by client id.
     Sessions {
         #[command(flatten)]
-        conditions: Conditions,
+        conditions: SessionConditions,
         /// Maximum number of sessions, up to 1000 [default: 100].
         #[arg(long, env = "HARK_MQTT_SESSIONS_MAX", value_name = "N")]
         max: Option<usize>,
@@ -51,7 +51,7 @@ pub(crate) enum MqttCommand {
     /// Delete all sessions that meet some conditions, without publishing their wills.
     DeleteSessions {
         #[command(flatten)]
-        conditions: Conditions,
+        conditions: SessionConditions,
         /// Do not ask for confirmation; needed in scripts.
         #[arg(long)]
         yes: bool,

@@ -46,7 +46,7 @@ mod version;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use load::Loads;
+use load::ClusterLoad;
 use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
 use properties::PropertyTable;
 use rules::RuleSet;
@@ -115,7 +115,7 @@ pub struct Catalog {
     topics: Map<Arc<str>, Arc<Topic>>,
     topics_by_id: Map<TopicId, Arc<Topic>>,
     /// Partition counts per node, derived from the topics.
-    loads: Arc<Loads>,
+    loads: Arc<ClusterLoad>,
     /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
     /// The number of deleted topic ids per creator, kept only for the creators with the most. Counted from version 21 on.

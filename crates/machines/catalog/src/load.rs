@@ -16,13 +16,13 @@ pub struct ReplicaLoad {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Loads {
+pub(crate) struct ClusterLoad {
     nodes: SortedMap<NodeId, ReplicaLoad>,
     partitions: usize,
     gossip_topics: usize,
 }
 
-impl Loads {
+impl ClusterLoad {
     pub(crate) fn of(&self, node: NodeId) -> ReplicaLoad {
         self.nodes.get(&node).copied().unwrap_or_default()
     }

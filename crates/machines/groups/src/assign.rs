@@ -53,7 +53,7 @@ pub fn assign(
 }
 
 /// The indices of the members that subscribe to the same set of existing topics.
-struct Class {
+struct SubscriptionClass {
     topics: SortedSet<TopicId>,
     members: Vec<usize>,
 }
@@ -61,7 +61,7 @@ struct Class {
 /// The current assignment: topic → member index → partition indices.
 type Holdings = SortedMap<TopicId, SortedMap<usize, SortedSet<u32>>>;
 
-fn classes(topics: &SortedMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<Class> {
+fn classes(topics: &SortedMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<SubscriptionClass> {
     let mut by_topics: SortedMap<SortedSet<TopicId>, Vec<usize>> = SortedMap::new();
     for (index, member) in members.iter().enumerate() {
         let wanted = member
@@ -75,7 +75,7 @@ fn classes(topics: &SortedMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<
     }
     by_topics
         .into_iter()
-        .map(|(topics, members)| Class { topics, members })
+        .map(|(topics, members)| SubscriptionClass { topics, members })
         .collect()
 }
 

@@ -20,8 +20,8 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 
-use self::consumer::{Consumer, Hold};
-use self::pace::{Batch, Pace};
+use self::consumer::{Consumer, UncommittedRange};
+use self::pace::{Batch, ConsumerPace};
 pub use self::stall::PartitionStall;
 use crate::InstanceId;
 use crate::topics::partitions_of;
@@ -38,7 +38,7 @@ pub struct DeliveryTracker {
     /// For each partition, the first offset that was delivered but not committed, and the time at which it became the first.
     first_uncommitted: SortedMap<PartitionId, (Offset, Instant)>,
     /// The latest batch limit of any consumer, which new consumers inherit.
-    pace: Option<Pace>,
+    pace: Option<ConsumerPace>,
     has_released: bool,
 }
 
@@ -92,7 +92,7 @@ impl DeliveryTracker {
                 consumer.batch = None;
                 consumer.pace
             }
-            None => self.pace.map(Pace::inherited),
+            None => self.pace.map(ConsumerPace::inherited),
         };
         pace.map_or(requested, |pace| pace.session(now, requested))
     }
@@ -127,7 +127,7 @@ impl DeliveryTracker {
     ) -> DeliveryAllowance {
         let known = self.consumers.remove(claim.consumer);
         let mut consumer = known.unwrap_or_else(|| Consumer {
-            pace: self.pace.map(Pace::inherited),
+            pace: self.pace.map(ConsumerPace::inherited),
             ..Consumer::default()
         });
         consumer.last_seen = now;
@@ -141,7 +141,7 @@ impl DeliveryTracker {
         let mut partitions = claim.assigned.to_vec();
         partitions.retain(|id| self.acquire(now, *id, claim.consumer, &mut consumer, group));
         // Limit the batch size only if another consumer is active and could take over after a session timeout.
-        let is_contended = |_: &Pace| self.consumers.values().any(|it| it.is_active(now));
+        let is_contended = |_: &ConsumerPace| self.consumers.values().any(|it| it.is_active(now));
         let pace = consumer.pace.filter(is_contended);
         let room = claim.max_uncommitted.map_or(usize::MAX, |max| {
             let room = u64::from(max).saturating_sub(consumer.uncommitted(claim.topic));
@@ -207,7 +207,9 @@ impl DeliveryTracker {
             }
             let offsets = start..offsets.end;
             let wanted = None;
-            consumer.holds.insert(id, Hold { offsets, wanted });
+            consumer
+                .holds
+                .insert(id, UncommittedRange { offsets, wanted });
         }
 
         if claim.after.is_none() && delivery.records > 0 {
@@ -339,7 +341,9 @@ impl DeliveryTracker {
             {
                 let offsets = start..end;
                 let wanted = None;
-                consumer.holds.insert(id, Hold { offsets, wanted });
+                consumer
+                    .holds
+                    .insert(id, UncommittedRange { offsets, wanted });
                 self.readers.insert(id, claim.consumer.clone());
             }
         }

@@ -33,7 +33,7 @@ pub(crate) struct Member {
     pub(crate) assignment: Assignment,
     /// The partitions that a cooperative member of a mixed group reads until it has seen its assignment. Sorted.
     pub(crate) revoked: Arc<[PartitionId]>,
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: AwaitedEvent,
     /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
     /// Set for a reconciling member. Its subscription is `ByServer`, and it has no `assignment`.
@@ -52,7 +52,7 @@ pub(crate) struct Reconciliation {
 /// The event that a member's parked request waits for. A waiting member cannot send heartbeats, so its session does not
 /// expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Waiting {
+pub(crate) enum AwaitedEvent {
     /// No parked request, so the session timer runs.
     No,
     /// The end of the join phase.
@@ -63,7 +63,7 @@ pub(crate) enum Waiting {
     Write(WriteId),
 }
 
-impl Waiting {
+impl AwaitedEvent {
     /// Returns the token of a parked request that has no reply queued yet.
     pub(crate) const fn token(self) -> Option<CallId> {
         match self {
@@ -85,7 +85,7 @@ impl Member {
             subscription: join.subscription,
             assignment: Assignment::None,
             revoked: Arc::default(),
-            waiting: Waiting::No,
+            waiting: AwaitedEvent::No,
             expires: Instant::ZERO,
             reconciliation: None,
         }
@@ -102,7 +102,7 @@ impl Member {
             subscription: stored.subscription.clone(),
             assignment: stored.assignment.clone(),
             revoked: Arc::default(),
-            waiting: Waiting::No,
+            waiting: AwaitedEvent::No,
             expires: now.after(stored.session_timeout),
             reconciliation: None,
         }
@@ -120,7 +120,7 @@ impl Member {
             subscription: MemberSubscription::ByServer { topics },
             assignment: Assignment::None,
             revoked: Arc::default(),
-            waiting: Waiting::No,
+            waiting: AwaitedEvent::No,
             expires: now.after(state.session_timeout),
             reconciliation: Some(Box::new(Reconciliation {
                 matched_at: 0,
@@ -182,11 +182,11 @@ impl Member {
     }
 
     pub(crate) const fn is_joining(&self) -> bool {
-        matches!(self.waiting, Waiting::Join(_))
+        matches!(self.waiting, AwaitedEvent::Join(_))
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        self.waiting == Waiting::No && self.deadline() <= now
+        self.waiting == AwaitedEvent::No && self.deadline() <= now
     }
 
     /// Returns the time at which the member is removed, unless it is heard from or gives up its revoked partitions.

@@ -7,7 +7,7 @@ use model::{Instant, PartitionId};
 use sorted::{Entry, SortedMap};
 
 use crate::consumer_protocol::is_standard_assignor;
-use crate::member::{Member, Waiting};
+use crate::member::{AwaitedEvent, Member};
 use crate::{
     Assignment, CallId, Error, InstanceId, JoinRequest, MemberId, MemberSubscription,
     ReconcilingMember,
@@ -265,7 +265,7 @@ impl Members {
     }
 
     /// Sets what a member waits for. Returns the token of the parked request that this replaces.
-    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Option<CallId> {
+    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: AwaitedEvent) -> Option<CallId> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());
         let before = core::mem::replace(&mut member.waiting, waiting);

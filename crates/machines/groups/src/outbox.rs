@@ -18,7 +18,7 @@ pub(crate) struct Write {
 }
 
 #[derive(Debug)]
-struct InFlight {
+struct InFlightWrite {
     write: Write,
     /// `Some(true)` if the write was persisted, `Some(false)` if it failed.
     outcome: Option<bool>,
@@ -27,7 +27,7 @@ struct InFlight {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Output>,
-    writes: SortedMap<WriteId, InFlight>,
+    writes: SortedMap<WriteId, InFlightWrite>,
     last_ticket: WriteId,
 }
 
@@ -61,7 +61,7 @@ impl Outbox {
         let records = write.records.clone();
         self.writes.insert(
             self.last_ticket,
-            InFlight {
+            InFlightWrite {
                 write,
                 outcome: None,
             },

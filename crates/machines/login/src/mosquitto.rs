@@ -12,11 +12,11 @@ use crate::{AclEntry, ValidationError, check_no_credential, check_user_name};
 
 /// The users and rules that Mosquitto's files stand for. It borrows their text.
 #[derive(Debug, Default)]
-pub struct Translation<'a> {
+pub struct ImportedAccess<'a> {
     pub users: SortedMap<&'a str, UserEntry<'a>>,
     /// Without repeats, and denials first: an interrupted import then allows no more than a complete one.
     pub rules: Vec<AclEntry>,
-    pub remarks: Vec<Remark>,
+    pub remarks: Vec<ImportDiagnostic>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +50,7 @@ pub enum File {
 
 /// A remark on one line. It never quotes a password or a hash.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remark {
+pub struct ImportDiagnostic {
     pub line: Line,
     pub severity: Severity,
     pub text: String,
@@ -66,7 +66,7 @@ pub enum Severity {
     Fatal,
 }
 
-impl<'a> Translation<'a> {
+impl<'a> ImportedAccess<'a> {
     pub fn new(passwords: Option<&'a str>, acl: Option<&'a str>, settings: Settings) -> Self {
         let mut translation = Self::default();
         for (line, text) in lines(File::Passwords, passwords.unwrap_or_default()) {
@@ -101,7 +101,7 @@ impl<'a> Translation<'a> {
     }
 
     fn remark(&mut self, line: Line, severity: Severity, text: impl Into<String>) {
-        self.remarks.push(Remark {
+        self.remarks.push(ImportDiagnostic {
             line,
             severity,
             text: text.into(),

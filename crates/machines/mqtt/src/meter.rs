@@ -14,7 +14,7 @@ const OVERDRAFTS_MAX: usize = 8;
 #[derive(Debug, Clone)]
 pub struct MemoryMeter {
     totals: Arc<Totals>,
-    overdraft: Option<Arc<Overdraft>>,
+    overdraft: Option<Arc<OverdraftSlot>>,
 }
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ struct Totals {
 
 /// One user's slot, which is freed on drop.
 #[derive(Debug)]
-struct Overdraft {
+struct OverdraftSlot {
     totals: Arc<Totals>,
     slot: usize,
     /// Keeps the address of the name unique.
@@ -57,7 +57,7 @@ impl MemoryMeter {
             return None;
         }
         let take = |slot: &AtomicUsize| slot.compare_exchange(0, id, Relaxed, Relaxed).is_ok();
-        let overdraft = Overdraft {
+        let overdraft = OverdraftSlot {
             slot: slots.iter().position(take)?,
             totals: Arc::clone(&self.totals),
             _tenant: tenant.clone(),
@@ -108,7 +108,7 @@ impl MemoryMeter {
     }
 }
 
-impl Drop for Overdraft {
+impl Drop for OverdraftSlot {
     fn drop(&mut self) {
         if let Some(slot) = self.totals.overdrawn_by.get(self.slot) {
             slot.store(0, Relaxed);

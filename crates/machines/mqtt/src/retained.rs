@@ -28,9 +28,9 @@ const DELETION_MILLIS: i64 = 120_000;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
-    names: SortedMap<Box<str>, Retained>,
+    names: SortedMap<Box<str>, RetainedEntry>,
     /// The last record of a name in each further log; see [`RecordVersion`]. Only names with several logs have an entry.
-    runners_up: SortedMap<Box<str>, Vec<Retained>>,
+    runners_up: SortedMap<Box<str>, Vec<RetainedEntry>>,
     totals: Totals,
 }
 
@@ -56,7 +56,7 @@ struct Totals {
 }
 
 #[derive(Debug, Clone)]
-struct Retained {
+struct RetainedEntry {
     position: Position,
     timestamp: Timestamp,
     /// The time at which a message turns into a deletion, or a deletion is forgotten.
@@ -104,7 +104,7 @@ impl RetainedIndex {
         };
         let is_deletion = record.value.as_ref().is_none_or(|it| it.is_empty());
         let timestamp = record.timestamp.unwrap_or_default();
-        let new = Retained {
+        let new = RetainedEntry {
             position: Position::of(source.link, delivered),
             timestamp,
             expires: if !is_deletion {
@@ -151,7 +151,7 @@ impl RetainedIndex {
     /// Forgets the records before the topic's `start`, and those of the links that `is_kept` rejects.
     pub fn trim(&mut self, start: &Cursor, is_kept: impl Fn(TopicId) -> bool) {
         let is_removed =
-            |it: &Retained| !is_kept(it.position.link) || is_before(it.position, start);
+            |it: &RetainedEntry| !is_kept(it.position.link) || is_before(it.position, start);
         self.remove_runners_up(is_removed);
         for name in self.remove_if(is_removed) {
             self.promote_runner_up(&name);
@@ -185,19 +185,19 @@ impl RetainedIndex {
         }
     }
 
-    fn insert(&mut self, name: &str, value: Retained) {
+    fn insert(&mut self, name: &str, value: RetainedEntry) {
         self.totals.add(name, &value);
         self.names.insert(name.into(), value);
     }
 
-    fn take(&mut self, name: &str) -> Option<Retained> {
+    fn take(&mut self, name: &str) -> Option<RetainedEntry> {
         let value = self.names.remove(name)?;
         self.totals.remove(name, &value);
         Some(value)
     }
 
     /// Removes the matching entries, and returns the removed names that have runners-up.
-    fn remove_if(&mut self, is_removed: impl Fn(&Retained) -> bool) -> Vec<Box<str>> {
+    fn remove_if(&mut self, is_removed: impl Fn(&RetainedEntry) -> bool) -> Vec<Box<str>> {
         let mut contested = Vec::new();
         for (name, it) in self.names.extract_if(.., |_, it| is_removed(it)) {
             self.totals.remove(&name, &it);
@@ -219,7 +219,7 @@ impl Drop for RetainedIndex {
 }
 
 impl Totals {
-    fn add(&mut self, name: &str, it: &Retained) {
+    fn add(&mut self, name: &str, it: &RetainedEntry) {
         (it.tenant).hold(
             Quota::RetainedNames,
             (it.size > 0).into(),
@@ -234,7 +234,7 @@ impl Totals {
         self.next_expiry = Some(self.next_expiry.map_or(it.expires, |at| at.min(it.expires)));
     }
 
-    fn remove(&mut self, name: &str, it: &Retained) {
+    fn remove(&mut self, name: &str, it: &RetainedEntry) {
         (it.tenant).release(
             Quota::RetainedNames,
             (it.size > 0).into(),
@@ -248,7 +248,7 @@ impl Totals {
     }
 }
 
-impl Retained {
+impl RetainedEntry {
     fn version(&self, source: RetainedSource<'_>) -> RecordVersion {
         self.version_in((source.generation_of)(self.position.link))
     }

@@ -28,7 +28,7 @@ pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,
 };
-use self::saving::{Saver, Urgency};
+use self::saving::{SaveScheduler, SaveUrgency};
 use self::sent_values::SentValues;
 use crate::{Filter, RetainedReplay, SessionProgress, SessionUpdate, StoredSession, Subscription};
 
@@ -56,7 +56,7 @@ pub struct Session {
     is_closing: bool,
     receiver: Receiver,
     window: Window,
-    saver: Saver,
+    saver: SaveScheduler,
     outputs: VecDeque<Output>,
 }
 
@@ -64,7 +64,7 @@ impl Session {
     pub fn new(now: Instant, stored: StoredSession, home: SessionHome, options: Options) -> Self {
         let header = stored.header;
         let progress = stored.progress;
-        let mut saver = Saver::new(now, header.expiry.is_persistent());
+        let mut saver = SaveScheduler::new(now, header.expiry.is_persistent());
         let seed = header.connection.seed();
 
         let mut window = Window::new(
@@ -272,7 +272,7 @@ impl Session {
         if self.cursor(&topic) != cursor.as_ref() {
             self.cursors.retain(|it| it.0 != topic);
             self.cursors.extend(cursor.map(|it| (topic, it)));
-            self.saver.note(Urgency::Idle);
+            self.saver.note(SaveUrgency::Idle);
         }
     }
 

@@ -18,11 +18,11 @@ pub const fn nearness(from: NodeId, to: NodeId) -> (u32, u16) {
 
 /// The node ids in use. Unused ids are holes in the hypercube.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Cube {
+pub struct Hypercube {
     nodes: SortedSet<NodeId>,
 }
 
-impl Cube {
+impl Hypercube {
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().copied()
     }
@@ -51,7 +51,7 @@ impl Cube {
     }
 }
 
-impl FromIterator<NodeId> for Cube {
+impl FromIterator<NodeId> for Hypercube {
     fn from_iter<I: IntoIterator<Item = NodeId>>(ids: I) -> Self {
         Self {
             nodes: ids.into_iter().collect(),

@@ -74,11 +74,11 @@ struct Feed {
     /// Distinguishes this feed from an earlier one for the same peer and topic, whose replies must be ignored.
     start: u64,
     only: Option<PartitionIndex>,
-    logs: SortedMap<PartitionIndex, Ends>,
+    logs: SortedMap<PartitionIndex, LogEnds>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Ends {
+struct LogEnds {
     ours: Offset,
     theirs: Offset,
 }
@@ -169,9 +169,9 @@ impl EdgeFeeds {
         let logs = theirs.iter().map(|&(index, theirs)| {
             (
                 index,
-                Ends {
+                LogEnds {
                     theirs,
-                    ..Ends::default()
+                    ..LogEnds::default()
                 },
             )
         });

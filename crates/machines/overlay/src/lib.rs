@@ -2,7 +2,7 @@
 //!
 //! The crate has no clock, randomness or I/O.
 //!
-//! [`Cube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
+//! [`Hypercube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
 //! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Disseminator`] is
 //! the state machine that each member runs. Edge nodes are outside the tree, and use [`feeds::EdgeFeeds`].
 
@@ -20,6 +20,6 @@ pub mod spread;
 pub mod swarm;
 
 pub use assigned::assigned_replicas;
-pub use cube::{Cube, distance, nearness};
+pub use cube::{Hypercube, distance, nearness};
 pub use hash::draw;
 pub use members::{Members, Peer, SubcubeMembers, TreePosition};

@@ -19,7 +19,7 @@ use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 
 use self::index::{Index, Rank};
-use self::lanes::{Lanes, Locks};
+use self::lanes::{LeaseCounts, ReadyByPartition};
 pub(crate) use self::parked::BLOCK;
 pub use self::parked::{ParkedRange, ParkingPolicy};
 use self::positions::Positions;
@@ -299,8 +299,12 @@ impl OpenMessages {
         }
         self.index = Index {
             key_order,
-            lanes: self.index.lanes.as_ref().map(|_| Lanes::default()),
-            locks: self.index.locks.as_ref().map(Locks::cleared),
+            lanes: self
+                .index
+                .lanes
+                .as_ref()
+                .map(|_| ReadyByPartition::default()),
+            locks: self.index.locks.as_ref().map(LeaseCounts::cleared),
             unreadable: core::mem::take(&mut self.index.unreadable),
             ..Index::default()
         };

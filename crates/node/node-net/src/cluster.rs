@@ -12,7 +12,7 @@ use catalog::{Catalog, Command, CommandOutcome, Node};
 use control::{Control, Status};
 use futures_util::future::BoxFuture;
 use model::{Clock as _, NodeId, Timestamp};
-use overlay::Cube;
+use overlay::Hypercube;
 use peer::membership::{Liveness, MemberRow, MemberView, Membership as _, ObservedMember};
 use peer::{DeliveryState, Release, Service};
 use sorted::SortedSet;
@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::join_progress::JoinProgress;
-use crate::majority::{self, Majority};
+use crate::majority::{self, QuorumMonitor};
 use crate::transport::Links;
 
 pub const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -248,7 +248,7 @@ impl Cluster for NodeCluster {
             .filter(|_| majority.answers)
             .map(catalog::RaftId::node);
 
-        let cube: Cube = catalog.hubs().map(|node| node.id).collect();
+        let cube: Hypercube = catalog.hubs().map(|node| node.id).collect();
         let node = |node: &Arc<Node>| {
             let (liveness, since, round_trip) = self.observed(node, view);
             NodeOverview {
@@ -411,13 +411,13 @@ impl NodeCluster {
         controller.is_some_and(|controller| controller != node) && self.majority(&status).answers
     }
 
-    fn majority(&self, status: &Status) -> Majority {
+    fn majority(&self, status: &Status) -> QuorumMonitor {
         if self.is_edge() {
-            return Majority::of(status, true, |id| self.is_down(id));
+            return QuorumMonitor::of(status, true, |id| self.is_down(id));
         }
         if !self.links.gossip().is_started() {
             let is_silent = |id| id != self.me && !self.progress.has_responded(id);
-            return Majority::of(status, true, is_silent);
+            return QuorumMonitor::of(status, true, is_silent);
         }
         let view = self.seen();
         let catalog = self.control.view();
@@ -429,7 +429,7 @@ impl NodeCluster {
             Liveness::Alive | Liveness::Suspected => false,
         };
         let is_led = self.control.is_led();
-        Majority::of(status, is_led, |id| id != self.me && is_silent(id))
+        QuorumMonitor::of(status, is_led, |id| id != self.me && is_silent(id))
     }
 
     /// Returns the cluster's health, or `None` before gossip has started.

@@ -5,12 +5,12 @@ use model::NodeId;
 use sorted::SortedSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Majority {
+pub struct QuorumMonitor {
     pub silent: Vec<NodeId>,
     pub answers: bool,
 }
 
-impl Majority {
+impl QuorumMonitor {
     /// Evaluates the voters in `status`. `is_led` says that this node hears from a controller; without one there is no
     /// majority, whatever `is_silent` says.
     pub fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {

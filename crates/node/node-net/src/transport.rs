@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Catalog, PeerIdentity, Refusal};
-use control::{MemberLiveness, Observer};
+use control::{CatalogObserver, MemberLiveness};
 use futures_util::future::BoxFuture;
 use model::ClusterId;
 use model::{Entropy as _, NodeId};
@@ -41,7 +41,7 @@ pub struct Links(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     peers: Peers,
-    state: Observer,
+    state: CatalogObserver,
     book: AddressBook,
     gossip: Gossip,
     routes: Routes,
@@ -59,13 +59,13 @@ struct Inner {
 }
 
 #[derive(Debug)]
-struct CatalogAdmission(Observer);
+struct CatalogAdmission(CatalogObserver);
 
 impl Links {
     /// Enables outgoing calls. Incoming calls need [`services::serve`].
     pub fn new(
         security: PeerSecurity,
-        state: Observer,
+        state: CatalogObserver,
         gossip: Gossip,
         clock: SystemClock,
         failure_grace: Duration,

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use catalog::Refusal;
-use control::Observer;
+use control::CatalogObserver;
 use model::NodeId;
 use peer::PeerSecurity;
 
@@ -22,9 +22,9 @@ impl ClusterPlan {
     pub(crate) fn identify(
         &mut self,
         data: &Path,
-        state: Option<&Observer>,
+        state: Option<&CatalogObserver>,
     ) -> Result<PeerSecurity> {
-        if !self.is_edge && state.is_some_and(Observer::was_edge) {
+        if !self.is_edge && state.is_some_and(CatalogObserver::was_edge) {
             return Err(StartError::DirectoryOfEdgeNode);
         }
         let member = state.and_then(|state| Some((state.member()?, state.view())));

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use door_kafka::OwnHost;
+use door_kafka::ConfiguredHosts;
 
 use crate::plan::NodePlan;
 use crate::{ListenAddress, PeerAddress};
@@ -45,9 +45,9 @@ fn parse_advertised(text: &str) -> Result<PeerAddress, String> {
 }
 
 /// Returns the node's configured host names, which a cluster of one gives to Kafka clients.
-pub(crate) fn own_host(plan: &NodePlan) -> OwnHost {
+pub(crate) fn own_host(plan: &NodePlan) -> ConfiguredHosts {
     let name = |bind: &ListenAddress| bind.name().map(str::to_owned);
-    OwnHost {
+    ConfiguredHosts {
         is_main_address_fixed: plan.advertised_http.is_some(),
         advertised: plan.cluster.advertise.clone(),
         of_main_port: name(&plan.http),

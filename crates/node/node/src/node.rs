@@ -27,7 +27,7 @@ use crate::join::{Join, JoinOutcome};
 use crate::membership::{self, Membership};
 use crate::plan::NodePlan;
 use crate::ports::{NodeAddresses, Ports};
-use crate::storage::{self, PendingStore, VitalFiles};
+use crate::storage::{self, PendingStore, RequiredFiles};
 use crate::{PeerAddress, fatal, former, notices};
 
 /// Delay before a pending registration is reported as [`Event::Waiting`].
@@ -64,7 +64,7 @@ pub struct Node {
     registration: Registration,
     broker: Broker,
     doors: Doors,
-    files: VitalFiles,
+    files: RequiredFiles,
     tasks: JoinSet<()>,
 }
 
@@ -144,7 +144,7 @@ impl Node {
         Ok(Self {
             own,
             member,
-            files: VitalFiles::of(&plan.data),
+            files: RequiredFiles::of(&plan.data),
             doors,
             links,
             control,

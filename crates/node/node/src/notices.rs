@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DEBOUNCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Notice {
+enum HealthNotice {
     Down(NodeId),
     Back(NodeId),
     MajorityLost(Vec<NodeId>),
@@ -38,20 +38,23 @@ pub(crate) async fn run(cluster: Arc<NodeCluster>) {
     loop {
         if let Some(health) = cluster.health() {
             let now = Instant::ZERO.after(begun.elapsed());
-            notices.observe(now, health).iter().for_each(Notice::log);
+            notices
+                .observe(now, health)
+                .iter()
+                .for_each(HealthNotice::log);
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
 impl HealthLog {
-    fn observe(&mut self, now: Instant, health: ClusterHealth) -> Vec<Notice> {
+    fn observe(&mut self, now: Instant, health: ClusterHealth) -> Vec<HealthNotice> {
         // Forget removed nodes, so that they are not reported as back.
         self.down.retain(|node| health.nodes.contains(node));
         let down = health.down.difference(&self.down).copied();
         let back = self.down.difference(&health.down).copied();
-        let mut notices: Vec<Notice> = down.map(Notice::Down).collect();
-        notices.extend(back.map(Notice::Back));
+        let mut notices: Vec<HealthNotice> = down.map(HealthNotice::Down).collect();
+        notices.extend(back.map(HealthNotice::Back));
         self.down = health.down;
 
         if health.majority_lost.is_some() == self.is_majority_lost {
@@ -60,15 +63,15 @@ impl HealthLog {
             self.differs_since = None;
             self.is_majority_lost = !self.is_majority_lost;
             notices.push(match health.majority_lost {
-                Some(silent) => Notice::MajorityLost(silent),
-                None => Notice::MajorityBack,
+                Some(silent) => HealthNotice::MajorityLost(silent),
+                None => HealthNotice::MajorityBack,
             });
         }
         notices
     }
 }
 
-impl Notice {
+impl HealthNotice {
     fn log(&self) {
         match self {
             Self::Down(node) => tracing::warn!(target: TARGET, "node {node} is down"),
@@ -92,7 +95,7 @@ mod tests {
     }
 
     /// Time in milliseconds, all nodes, down nodes, majority lost, expected notices.
-    type Observation<'a> = (u64, &'a [u16], &'a [u16], bool, Vec<Notice>);
+    type Observation<'a> = (u64, &'a [u16], &'a [u16], bool, Vec<HealthNotice>);
 
     #[test]
     fn each_change_of_cluster_health_is_logged_once() {
@@ -101,20 +104,32 @@ mod tests {
         let two = NodeId(2);
         let observations: [Observation<'_>; 10] = [
             (0, &[0, 1, 2], &[], false, vec![]),
-            (500, &[0, 1, 2], &[1], false, vec![Notice::Down(one)]),
+            (500, &[0, 1, 2], &[1], false, vec![HealthNotice::Down(one)]),
             (1000, &[0, 1, 2], &[1], false, vec![]),
-            (1500, &[0, 1, 2], &[1, 2], true, vec![Notice::Down(two)]),
+            (
+                1500,
+                &[0, 1, 2],
+                &[1, 2],
+                true,
+                vec![HealthNotice::Down(two)],
+            ),
             (3000, &[0, 1, 2], &[1, 2], true, vec![]),
             (
                 3500,
                 &[0, 1, 2],
                 &[1, 2],
                 true,
-                vec![Notice::MajorityLost(vec![one, two])],
+                vec![HealthNotice::MajorityLost(vec![one, two])],
             ),
             (9000, &[0, 1, 2], &[1, 2], true, vec![]),
-            (9500, &[0, 1, 2], &[1], false, vec![Notice::Back(two)]),
-            (11_500, &[0, 1, 2], &[1], false, vec![Notice::MajorityBack]),
+            (9500, &[0, 1, 2], &[1], false, vec![HealthNotice::Back(two)]),
+            (
+                11_500,
+                &[0, 1, 2],
+                &[1],
+                false,
+                vec![HealthNotice::MajorityBack],
+            ),
             (12_000, &[0, 2], &[], false, vec![]),
         ];
         for (millis, nodes, down, is_lost, expected) in observations {

@@ -23,14 +23,14 @@ const DATABASES: [&str; 4] = ["control.db", "control.db-wal", "hark.db", "hark.d
 /// A running node that will stop before the start, and so release its ports and the data directory.
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "it holds only a closure")]
-pub struct Predecessor<'a> {
+pub struct PreviousProcess<'a> {
     pub has_port: &'a dyn Fn(u16) -> bool,
 }
 
 /// Returns the error with which a start would fail, or the warnings that it would give about its ports.
 pub fn check<'a>(
     plan: &'a mut NodePlan,
-    predecessor: Option<Predecessor<'a>>,
+    predecessor: Option<PreviousProcess<'a>>,
 ) -> LocalBoxFuture<'a, Result<Vec<String>>> {
     Box::pin(async move {
         let is_released = |port| predecessor.is_some_and(|it| (it.has_port)(port));

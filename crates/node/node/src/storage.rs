@@ -67,9 +67,9 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
 /// The files without which a node must stop. If it kept running after their deletion, it would acknowledge messages that
 /// are lost at the next restart.
 #[derive(Debug)]
-pub(crate) struct VitalFiles(Vec<(PathBuf, u64)>);
+pub(crate) struct RequiredFiles(Vec<(PathBuf, u64)>);
 
-impl VitalFiles {
+impl RequiredFiles {
     /// Notes the files of an open data directory.
     pub(crate) fn of(data: &Path) -> Self {
         let names = [

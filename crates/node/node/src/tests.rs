@@ -4,7 +4,7 @@ use catalog::{Catalog, Command, RaftId};
 use control::{Role, Status};
 use model::{BootId, NodeId};
 use node_net::join_progress::{JoinProgress, ProbeRound};
-use node_net::majority::{Majority, lost};
+use node_net::majority::{QuorumMonitor, lost};
 use node_net::transport::AddressBook;
 use sorted::SortedSet;
 
@@ -66,7 +66,7 @@ fn a_majority_needs_more_than_half_of_the_voters_to_answer() {
     ];
     for (voters, controller, silent, answers) in cases {
         let status = status(voters, controller);
-        let seen = |is_led| Majority::of(&status, is_led, |id| silent.contains(&id.0));
+        let seen = |is_led| QuorumMonitor::of(&status, is_led, |id| silent.contains(&id.0));
         assert_eq!(seen(true).answers, answers, "{voters:?} without {silent:?}");
         assert_eq!(seen(true).silent.len(), silent.len());
         let decides = voters.is_empty() || controller == Some(0);

@@ -136,7 +136,7 @@ impl FrameHead {
     pub fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Self::peek_batch(bytes),
-            seal::MAGIC => seal::Head::peek(bytes).map(|head| Self::from(&head)),
+            seal::MAGIC => seal::EnvelopeHeader::peek(bytes).map(|head| Self::from(&head)),
             other => Err(FrameError::Magic(other)),
         }
     }
@@ -169,8 +169,8 @@ impl FrameHead {
     }
 }
 
-impl From<&seal::Head> for FrameHead {
-    fn from(head: &seal::Head) -> Self {
+impl From<&seal::EnvelopeHeader> for FrameHead {
+    fn from(head: &seal::EnvelopeHeader) -> Self {
         Self {
             base_offset: head.base_offset,
             last_offset: head.last_offset,

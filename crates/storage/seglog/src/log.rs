@@ -67,11 +67,11 @@ use self::files::SegmentFileCache;
 use self::flush::FlushState;
 use self::journal::{Journal, Preallocation};
 use self::partition::Partition;
-use self::poison::Poison;
+use self::poison::PoisonState;
 use self::queue::Queue;
-use self::retain::Garbage;
+use self::retain::PendingDeletions;
 use self::waits::WaitCounts;
-use self::wake::Wakes;
+use self::wake::WakeSignals;
 
 pub use options::LogOptions;
 pub(crate) use read::trim_leading_gap;
@@ -106,7 +106,7 @@ pub struct Log {
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,
     checkpointing: Mutex<CheckpointState>,
-    garbage: Mutex<Garbage>,
+    garbage: Mutex<PendingDeletions>,
     files: SegmentFileCache,
     /// Groups with a smaller sequence number are covered by the checkpoint.
     covered: AtomicU64,
@@ -114,12 +114,12 @@ pub struct Log {
     begins_at: AtomicU64,
     /// True after the first large append. From then on, checkpoints allow extent entries in the journal.
     wants_extents: AtomicBool,
-    poison: Poison,
+    poison: PoisonState,
     /// True after the reserve file was deleted. Some of its space may still be free.
     reserve_released: AtomicBool,
     closed: AtomicBool,
     waits: WaitCounts,
-    wakes: Wakes,
+    wakes: WakeSignals,
 }
 
 impl Log {

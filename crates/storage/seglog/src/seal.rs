@@ -38,7 +38,7 @@ use wire::Batch;
 pub use check::{KEY_CHECK_FILE, verify_keys};
 pub(crate) use check::{Visit, check_or_create};
 pub use envelope::{ENVELOPE_HEAD_BYTES, ENVELOPE_OVERHEAD_BYTES};
-pub(crate) use envelope::{Envelope, Head, MAGIC};
+pub(crate) use envelope::{Envelope, EnvelopeHeader, MAGIC};
 pub use keys::{KeyId, KeyRingError};
 use xaes::{NONCE_BYTES, TAG_BYTES, Xaes};
 

@@ -58,8 +58,8 @@ use change::{Change, NewStart};
 use fault::Fault;
 use growth::Preallocator;
 use read::Readers;
-use reserve::Reserve;
-use sharing::Sharing;
+use reserve::DiskReserve;
+use sharing::LockingMode;
 use state::SharedState;
 use writer::Writer;
 
@@ -125,7 +125,7 @@ impl SqliteStore {
 
         let database = open_file(&*disk)?;
         let path = directory.join(DATABASE_FILE);
-        let sharing = Sharing::on(&*disk);
+        let sharing = LockingMode::on(&*disk);
         let connection = open_writer(&*disk, &path, &options, sharing)?;
 
         let has_records = schema::has_records(&connection)?;
@@ -441,11 +441,11 @@ fn open_writer(
     disk: &dyn Disk,
     path: &Path,
     options: &SqliteOptions,
-    sharing: Sharing,
+    sharing: LockingMode,
 ) -> Result<Connection, StoreError> {
     match schema::open_writer(path, options, sharing) {
         Err(StoreError::Full | StoreError::Io { .. }) => {
-            let freed = Reserve::new(options.reserve_bytes).release(disk);
+            let freed = DiskReserve::new(options.reserve_bytes).release(disk);
             freed.map_err(|source| io_error("free the reserve", source))?;
             match schema::open_writer(path, options, sharing) {
                 Err(StoreError::Io { .. }) if reserve::is_full(disk) => Err(StoreError::Full),

@@ -25,7 +25,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, Error, OptionalExtension as _, Transaction, TransactionBehavior};
 
 use fault::{full, of_io};
-use reserve::Reserve;
+use reserve::DiskReserve;
 
 pub use fault::{is_full, may_be_full};
 
@@ -44,14 +44,14 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct StateDb {
     connection: Connection,
-    reserve: Reserve,
+    reserve: DiskReserve,
     changes_until_try: u8,
 }
 
 impl StateDb {
     /// Opens the database, or creates it with mode 0600. Every commit is synced.
     pub fn open(path: &Path) -> rusqlite::Result<Self> {
-        let reserve = Reserve::beside(path);
+        let reserve = DiskReserve::beside(path);
 
         // Create the file first, because SQLite would make it world-readable, and copies its mode to the WAL. Any error
         // is left for SQLite to report.

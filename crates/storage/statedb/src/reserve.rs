@@ -14,13 +14,13 @@ const AMPLE_BYTES: u64 = 64 << 20;
 const BLOCK_BYTES: u64 = 512;
 
 #[derive(Debug)]
-pub(crate) struct Reserve {
+pub(crate) struct DiskReserve {
     path: PathBuf,
     log: PathBuf,
     is_kept: bool,
 }
 
-impl Reserve {
+impl DiskReserve {
     /// Returns the reserve of a database. A reserve file from a previous process is kept.
     pub(crate) fn beside(database: &Path) -> Self {
         Self {

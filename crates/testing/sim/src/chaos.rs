@@ -32,7 +32,7 @@ pub struct ChaosReport {
 /// The file system's policy for overwriting a block. Derived from the seed without drawing from the RNG, so that other
 /// random choices are unaffected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Rewrites {
+enum OverwritePolicy {
     /// Overwrite in place, like ext4.
     InPlace,
     /// Copy on write, like btrfs.
@@ -41,7 +41,7 @@ enum Rewrites {
     CopiedIfShared,
 }
 
-impl Rewrites {
+impl OverwritePolicy {
     const fn of(seed: u64) -> Self {
         match seed % 4 {
             1 => Self::Copied,
@@ -53,7 +53,7 @@ impl Rewrites {
 
 #[derive(Debug)]
 struct Faults {
-    rewrites: Rewrites,
+    rewrites: OverwritePolicy,
     power: bool,
     writes: bool,
     syncs: bool,
@@ -65,7 +65,7 @@ struct Faults {
 
 impl Faults {
     fn draw(seed: u64, rng: &mut Rng) -> Self {
-        let rewrites = Rewrites::of(seed);
+        let rewrites = OverwritePolicy::of(seed);
         Self {
             rewrites,
             power: rng.chance(60),
@@ -73,7 +73,7 @@ impl Faults {
             syncs: rng.chance(35),
             reads: rng.chance(25),
             // Copy on write only matters if disk space is limited.
-            space: rng.chance(35) || rewrites != Rewrites::InPlace,
+            space: rng.chance(35) || rewrites != OverwritePolicy::InPlace,
             slow: rng.chance(20),
             rot: rng.chance(30),
         }
@@ -96,7 +96,7 @@ fn live(driver: &mut Driver, seed: u64) -> Result<ChaosReport, Violation> {
     let mut faults = Faults::draw(seed, &mut rng);
     driver
         .disk
-        .set_copy_on_write(faults.rewrites == Rewrites::Copied);
+        .set_copy_on_write(faults.rewrites == OverwritePolicy::Copied);
     let mut report = ChaosReport::default();
     for (number, step) in plan::steps(seed, STEPS).into_iter().enumerate() {
         let lived = one_step(driver, step, &faults, &mut rng);
@@ -128,7 +128,7 @@ fn one_step(
         // Clear I/O faults, which would make reopening fail. A full disk must not, so fill it.
         driver.disk.heal();
         fill_before_a_start(&driver.disk, faults);
-        if faults.rewrites != Rewrites::InPlace {
+        if faults.rewrites != OverwritePolicy::InPlace {
             // Otherwise closing the store would use up the space that reopening needs.
             driver.disk.set_capacity(None);
         }
@@ -172,7 +172,7 @@ fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
         let room = driver.disk.used() + rng.below(12_000);
         disk.set_capacity(rng.chance(60).then_some(room));
     }
-    if faults.rewrites == Rewrites::CopiedIfShared && rng.chance(3) {
+    if faults.rewrites == OverwritePolicy::CopiedIfShared && rng.chance(3) {
         if rng.chance(70) {
             disk.copy_all_files();
         } else {
@@ -215,8 +215,8 @@ fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
     let tight = faults.space && !used.is_multiple_of(3);
     // On copy-on-write disks, recovery needs free space to rewrite the last group commit.
     let least = match faults.rewrites {
-        Rewrites::InPlace => 0,
-        Rewrites::Copied | Rewrites::CopiedIfShared => engine::JOURNAL_FILE_BYTES,
+        OverwritePolicy::InPlace => 0,
+        OverwritePolicy::Copied | OverwritePolicy::CopiedIfShared => engine::JOURNAL_FILE_BYTES,
     };
     disk.set_capacity(tight.then_some(used + least + used % 5_000));
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::host::{SimCluster, pass};
-use crate::life::Life;
+use crate::life::ProcessHandle;
 use crate::links::Machine;
 use crate::state::node_id;
 
@@ -25,7 +25,7 @@ pub(crate) struct Call {
     pub(crate) cluster: SimCluster,
     pub(crate) from: Machine,
     pub(crate) to: Machine,
-    pub(crate) caller: Life,
+    pub(crate) caller: ProcessHandle,
     pub(crate) is_bulk: bool,
     /// The time that the call has spent on a slow link, and that its deadline does not include yet.
     pub(crate) queued_us: Arc<AtomicU64>,

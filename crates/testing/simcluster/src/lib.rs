@@ -26,7 +26,7 @@ mod state;
 mod view;
 
 pub use host::{Host, SimCluster};
-pub use life::{Life, REQUEST_TIMEOUT};
-pub use links::{Links, Machine, NetworkFault, Quality};
+pub use life::{ProcessHandle, REQUEST_TIMEOUT};
+pub use links::{LinkQuality, Links, Machine, NetworkFault};
 pub use state::{ClusterState, Node, Process, machine_of, node_id};
 pub use view::View;

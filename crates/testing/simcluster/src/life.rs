@@ -17,15 +17,15 @@ const ENDED: u8 = 2;
 
 /// A handle to one process's run state. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub struct Life(Arc<LifeInner>);
+pub struct ProcessHandle(Arc<ProcessHandleInner>);
 
 #[derive(Debug, Default)]
-struct LifeInner {
+struct ProcessHandleInner {
     state: AtomicU8,
     changed: Notify,
 }
 
-impl Life {
+impl ProcessHandle {
     pub fn has_ended(&self) -> bool {
         self.state() == ENDED
     }

@@ -11,7 +11,7 @@ use sorted::SortedSet;
 pub type Machine = usize;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Quality {
+pub struct LinkQuality {
     /// Lost datagrams per thousand.
     pub loss: u64,
     /// Duplicated datagrams per thousand.
@@ -20,7 +20,7 @@ pub struct Quality {
     pub delay: (Duration, Duration),
 }
 
-impl Quality {
+impl LinkQuality {
     /// A healthy LAN.
     pub const GOOD: Self = Self {
         loss: 0,
@@ -63,7 +63,7 @@ pub enum NetworkFault {
     /// Each machine reaches only its two neighbours.
     Ring,
     /// All links are slow and lossy.
-    Bad(Quality),
+    Bad(LinkQuality),
     Good,
 }
 
@@ -71,7 +71,7 @@ pub enum NetworkFault {
 pub struct Links {
     rng: Rng,
     machines: usize,
-    quality: Quality,
+    quality: LinkQuality,
     cut: SortedSet<(Machine, Machine)>,
     /// A machine that is isolated whatever the current fault is. Healing does not reconnect it.
     pub away: Option<Machine>,
@@ -82,7 +82,7 @@ impl Links {
         Self {
             rng: Rng::new(seed),
             machines,
-            quality: Quality::GOOD,
+            quality: LinkQuality::GOOD,
             cut: SortedSet::new(),
             away: None,
         }
@@ -90,7 +90,7 @@ impl Links {
 
     pub(crate) fn instant(machines: usize) -> Self {
         Self {
-            quality: Quality::INSTANT,
+            quality: LinkQuality::INSTANT,
             ..Self::new(0, machines)
         }
     }
@@ -130,7 +130,7 @@ impl Links {
 
     pub fn heal(&mut self) {
         self.reconnect();
-        self.quality = Quality::GOOD;
+        self.quality = LinkQuality::GOOD;
     }
 
     /// Restores all cut links, and leaves their delay and loss as they are.
@@ -155,7 +155,7 @@ impl Links {
             4 => NetworkFault::OneWay(one, rng.below(self.machines as u64) as Machine),
             5 => NetworkFault::Bridge(one),
             6 => NetworkFault::Ring,
-            7 => NetworkFault::Bad(Quality::draw(rng)),
+            7 => NetworkFault::Bad(LinkQuality::draw(rng)),
             _ => NetworkFault::Good,
         };
         self.set(&network_fault);

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::call::Call;
 use crate::host::{SimCluster, pass};
-use crate::life::Life;
+use crate::life::ProcessHandle;
 use crate::links::Machine;
 use crate::state::{Process, machine_of, node_id};
 use crate::view::View;
@@ -28,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Member {
     cluster: SimCluster,
     machine: Machine,
-    life: Life,
+    life: ProcessHandle,
     view: View,
 }
 

@@ -9,7 +9,7 @@ use catalog::Catalog;
 use model::{ClusterId, NodeId, Rng};
 
 use crate::edge::EdgeConnections;
-use crate::life::Life;
+use crate::life::ProcessHandle;
 use crate::links::{Links, Machine};
 use crate::raft::MockRaft;
 use crate::slow_link::SlowLink;
@@ -55,7 +55,7 @@ pub struct Node {
 
 #[derive(Debug, Clone)]
 pub struct Process {
-    pub life: Life,
+    pub life: ProcessHandle,
     pub view: View,
     /// `None` until the process serves.
     pub broker: Option<Broker>,
@@ -93,7 +93,7 @@ impl ClusterState {
     /// Starts a process with the catalog that it finds on its disk.
     pub fn start(&mut self, machine: Machine, catalog: Arc<Catalog>) -> Process {
         let process = Process {
-            life: Life::default(),
+            life: ProcessHandle::default(),
             view: View::new(catalog),
             broker: None,
         };
@@ -119,7 +119,7 @@ impl ClusterState {
     }
 
     /// Returns a machine's process and broker, if it serves.
-    pub fn broker_on(&self, machine: Machine) -> Option<(Life, Broker)> {
+    pub fn broker_on(&self, machine: Machine) -> Option<(ProcessHandle, Broker)> {
         let process = self.nodes.get(machine)?.process.as_ref()?;
         Some((process.life.clone(), process.broker.clone()?))
     }

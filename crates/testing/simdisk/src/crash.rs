@@ -37,7 +37,7 @@ pub(super) fn survivors(
     crash: Crash,
     rng: &mut Rng,
 ) -> SortedMap<Inode, Node> {
-    let odds = Odds::draw(crash, rng);
+    let odds = SurvivalProbability::draw(crash, rng);
     let mut found = SortedMap::new();
     let mut open = vec![ROOT];
     while let Some(inode) = open.pop() {
@@ -58,12 +58,12 @@ pub(super) fn survivors(
 }
 
 /// The probability that an unsynced change survives.
-struct Odds {
+struct SurvivalProbability {
     percent: u64,
     by_sector: bool,
 }
 
-impl Odds {
+impl SurvivalProbability {
     fn draw(crash: Crash, rng: &mut Rng) -> Self {
         let percent = match crash {
             Crash::LoseAll => 0,

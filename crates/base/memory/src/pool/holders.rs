@@ -14,7 +14,7 @@ use super::Pool;
 /// hold less memory than the holder's user.
 const TENURE_DIVISOR: u32 = 10;
 
-pub(crate) trait Reclaimable: Send + Sync {
+pub(crate) trait ReclaimSource: Send + Sync {
     /// Frees the memory, or signals its owner to free it.
     fn reclaim(&self);
 
@@ -28,7 +28,7 @@ pub(super) struct Holders {
     /// The holders of each user, keyed by [`Pool::id`]. No entry is empty.
     users: SortedMap<usize, UserHolders>,
     /// Holders that were asked to release their memory and have not done so yet.
-    asked: SortedMap<u64, Arc<dyn Reclaimable>>,
+    asked: SortedMap<u64, Arc<dyn ReclaimSource>>,
 }
 
 struct UserHolders {
@@ -41,17 +41,17 @@ struct Holder {
     since: Instant,
     /// The minimum time before the holder can be evicted.
     tenure: Duration,
-    memory: Arc<dyn Reclaimable>,
+    memory: Arc<dyn ReclaimSource>,
 }
 
 pub(super) struct Victim {
     pub(super) number: u64,
-    pub(super) memory: Arc<dyn Reclaimable>,
+    pub(super) memory: Arc<dyn ReclaimSource>,
 }
 
 impl Pool {
     /// Registers a holder whose memory can be reclaimed, and returns its id.
-    pub(crate) fn enter(&self, memory: Arc<dyn Reclaimable>, tenure: Duration) -> u64 {
+    pub(crate) fn enter(&self, memory: Arc<dyn ReclaimSource>, tenure: Duration) -> u64 {
         let mut holders = self.0.pool.holders.lock();
         let number = holders.next;
         holders.next += 1;

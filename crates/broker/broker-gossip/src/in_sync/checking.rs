@@ -11,7 +11,7 @@ use sorted::SortedSet;
 use tokio::time::{Instant, sleep};
 
 use super::comparing::Comparison;
-use super::{SyncObstacle, Verdict};
+use super::{SyncObstacle, SyncVerdict};
 use crate::Gossip;
 
 /// The time within which a replica must get the records that other hubs had, like the lag allowed for a follower in leader
@@ -109,7 +109,7 @@ impl Gossip {
                 behind.insert(topic.id);
             }
         }
-        let verdict = Verdict {
+        let verdict = SyncVerdict {
             generation,
             at: self.node.now(),
             behind,

@@ -11,7 +11,7 @@ use crate::Gossip;
 
 /// One of this node's origin logs that lacks records which it once had.
 #[derive(Debug)]
-struct ShortLog<'a> {
+struct IncompleteOriginLog<'a> {
     topic: &'a GossipTopic,
     known_end: Offset,
     /// The highest end offset on a hub that has answered.
@@ -46,7 +46,7 @@ impl Gossip {
         topic: &'a GossipTopic,
         own: PartitionIndex,
         comparison: &Comparison,
-    ) -> Option<ShortLog<'a>> {
+    ) -> Option<IncompleteOriginLog<'a>> {
         if topic.is_closed() || topic.gossip.own().is_some() {
             return None;
         }
@@ -61,16 +61,21 @@ impl Gossip {
 
         let logs = comparison.furthest.get(&topic.id);
         let furthest = logs.and_then(|it| it.get(&topic.partition_id(own)));
-        (local_end < known_end).then(|| ShortLog {
+        (local_end < known_end).then(|| IncompleteOriginLog {
             topic,
             known_end,
             stored_end: furthest.map_or(Offset::ZERO, |(end, _)| *end),
         })
     }
 
-    async fn restore(&self, logs: &[ShortLog<'_>], own: PartitionIndex, comparison: &Comparison) {
+    async fn restore(
+        &self,
+        logs: &[IncompleteOriginLog<'_>],
+        own: PartitionIndex,
+        comparison: &Comparison,
+    ) {
         // The ends are saved, because the hubs that know them may fail before the records have arrived.
-        let unsaved = logs.iter().filter_map(|ShortLog { topic, .. }| {
+        let unsaved = logs.iter().filter_map(|IncompleteOriginLog { topic, .. }| {
             let heard = topic.partition(own)?.known_end();
             let is_new = heard > topic.gossip.own_log_progress.lock().saved_end;
             is_new.then(|| (GossipTopic::clone(topic), topic.partition_id(own), heard))

@@ -9,7 +9,7 @@ use model::NodeId;
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::Verdict;
+use super::SyncVerdict;
 use crate::Gossip;
 use crate::rpc::{RESPONSE_TIMEOUT, Request, Response};
 
@@ -62,7 +62,7 @@ impl Gossip {
             .remote
             .request(hub, revision, request, RESPONSE_TIMEOUT);
         if let Ok(Response::TopicsBehind(topics)) = asked.await {
-            let verdict = Verdict {
+            let verdict = SyncVerdict {
                 generation,
                 at: self.node.now(),
                 behind: topics.into_iter().collect(),

@@ -6,7 +6,7 @@ use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex, TopicName};
 use sorted::{SortedMap, SortedSet};
 
-use super::record::Reason;
+use super::record::SubscriptionReason;
 use crate::Gossip;
 
 impl Gossip {
@@ -18,7 +18,7 @@ impl Gossip {
     /// Returns the topics that this node subscribes to only through recent reads.
     pub fn recently_read_topics(&self) -> Vec<TopicName> {
         let mut own = self.own_subscriptions();
-        own.retain(|_, why| *why == Reason::Read);
+        own.retain(|_, why| *why == SubscriptionReason::Read);
         own.into_keys().collect()
     }
 
@@ -28,13 +28,15 @@ impl Gossip {
             SortedMap::from_iter(topics.map(|topic| (topic.name.clone(), SortedMap::new())));
         for (node, topic, why) in self.all_subscriptions() {
             let listed = all.entry(topic).or_default().entry(node).or_insert(why);
-            if why == Reason::Explicit {
+            if why == SubscriptionReason::Explicit {
                 *listed = why;
             }
         }
         let entries = all.into_iter().map(|(name, nodes)| {
             let topic = self.topics.by_name(&name);
-            let readers = nodes.iter().filter(|(_, why)| **why == Reason::Read);
+            let readers = nodes
+                .iter()
+                .filter(|(_, why)| **why == SubscriptionReason::Read);
             TopicSubscribers {
                 topic: name,
                 mode: topic.as_ref().map(|topic| topic.mode()),
@@ -46,16 +48,19 @@ impl Gossip {
         entries.collect()
     }
 
-    fn own_subscriptions(&self) -> SortedMap<TopicName, Reason> {
+    fn own_subscriptions(&self) -> SortedMap<TopicName, SubscriptionReason> {
         let gossiped = self.subscribed().filter(|(it, _)| !it.is_closed());
         let mut topics =
             SortedMap::from_iter(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
         let own = self.directory.own();
-        topics.extend(self.live_topics(&own).map(|it| (it, Reason::Explicit)));
+        topics.extend(
+            self.live_topics(&own)
+                .map(|it| (it, SubscriptionReason::Explicit)),
+        );
         topics
     }
 
-    fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
+    fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, SubscriptionReason)> {
         let me = self.node.id();
         let catalog = self.node.catalog();
         let profiles = self.directory.registered();
@@ -64,12 +69,14 @@ impl Gossip {
         let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
         for profile in &profiles {
             let live = self.live_topics(profile);
-            all.extend(live.map(|topic| (profile.node, topic, Reason::Explicit)));
+            all.extend(live.map(|topic| (profile.node, topic, SubscriptionReason::Explicit)));
             let pending = profile
                 .pending
                 .iter()
                 .filter(|(node, _)| catalog.node(*node).is_some());
-            all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
+            all.extend(
+                pending.map(|(node, topic)| (*node, topic.clone(), SubscriptionReason::Explicit)),
+            );
         }
 
         // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
@@ -80,7 +87,9 @@ impl Gossip {
             let entries = log
                 .into_iter()
                 .flat_map(|log| &log.subscriptions)
-                .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
+                .filter(|(_, why)| {
+                    **why == SubscriptionReason::Read || !with_profile.contains(&node.id)
+                });
             all.extend(entries.filter_map(|(id, why)| {
                 let topic = self.topics.by_id(*id).filter(|it| !it.is_closed())?;
                 Some((node.id, topic.name.clone(), *why))

@@ -13,13 +13,13 @@ const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 17;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(super) enum SubscriptionReason {
     Explicit,
     /// Clients read the topic on that node.
     Read,
 }
 
-pub(super) type Subscriptions = SortedMap<TopicId, Reason>;
+pub(super) type Subscriptions = SortedMap<TopicId, SubscriptionReason>;
 
 pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + subscriptions.len() * ENTRY_BYTES);
@@ -27,8 +27,8 @@ pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     for (topic, why) in subscriptions {
         out.put_slice(topic.as_bytes());
         out.put_u8(match why {
-            Reason::Explicit => 1,
-            Reason::Read => 2,
+            SubscriptionReason::Explicit => 1,
+            SubscriptionReason::Read => 2,
         });
     }
     out.freeze()
@@ -43,8 +43,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
     let entry = |entry: &[u8; ENTRY_BYTES]| {
         let (id, why) = entry.split_last_chunk::<1>()?;
         let why = match why {
-            [1] => Reason::Explicit,
-            [2] => Reason::Read,
+            [1] => SubscriptionReason::Explicit,
+            [2] => SubscriptionReason::Read,
             _ => return None,
         };
         Some((TopicId::from_bytes(id.try_into().ok()?), why))
@@ -65,8 +65,8 @@ mod tests {
     #[test]
     fn subscriptions_round_trip() {
         let topics = [
-            (TopicId::from_bytes([7; 16]), Reason::Explicit),
-            (TopicId::from_bytes([9; 16]), Reason::Read),
+            (TopicId::from_bytes([7; 16]), SubscriptionReason::Explicit),
+            (TopicId::from_bytes([9; 16]), SubscriptionReason::Read),
         ];
         let subscriptions = Subscriptions::from(topics);
         let bytes = encode(&subscriptions);
@@ -82,7 +82,7 @@ mod tests {
     fn malformed_records_are_rejected() {
         let good = encode(&Subscriptions::from([(
             TopicId::from_bytes([7; 16]),
-            Reason::Read,
+            SubscriptionReason::Read,
         )]));
         let mut other_version = good.to_vec();
         other_version[0] = 2;

@@ -14,7 +14,7 @@ use crate::queues;
 /// never joins, and stream processors commit only at their checkpoints.
 const OUTSIDE_COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(5 * 60);
 
-pub(super) struct Evidence<'a> {
+pub(super) struct DiagnosisInput<'a> {
     pub(super) group: &'a GroupDescription,
     pub(super) lagging: Vec<LaggingPartition<'a>>,
     /// May include partitions that the caller must not see, and records that were committed since.
@@ -38,7 +38,7 @@ pub(super) struct LaggingPartition<'a> {
 
 type Owners<'a> = HashMap<(&'a TopicName, PartitionIndex), &'a GroupMember>;
 
-impl<'a> Evidence<'a> {
+impl<'a> DiagnosisInput<'a> {
     /// Returns the findings, most important first.
     pub(super) fn findings(mut self) -> Vec<DiagnosticFinding> {
         if let Some(queue) = &self.group.queue {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_api::{DiagnosticFinding, GroupCommit, GroupDescription, GroupMember, GroupReport};
 use model::{Offset, PartitionIndex, Timestamp};
 
-use super::rules::{Evidence, LaggingPartition};
+use super::rules::{DiagnosisInput, LaggingPartition};
 use crate::message::survey::StalledPartition;
 
 /// A group whose members `a` and `b` are each 3 messages behind, in partitions 0 and 1 of topic `t`.
@@ -84,7 +84,7 @@ fn findings(change: fn(&mut Case)) -> Vec<DiagnosticFinding> {
         has_newer: case.predecessor != Some(position.partition.0),
         is_gossip: false,
     });
-    let evidence = Evidence {
+    let evidence = DiagnosisInput {
         group: &report.group,
         lagging: lagging.collect(),
         stalls: case.stalls,

@@ -17,7 +17,7 @@ use super::join::TopicSource;
 
 /// The outcome of one attempt to find a group's initial offsets.
 #[derive(Debug, Default)]
-pub(super) struct MissedEnds {
+pub(super) struct InitialOffsetAttempt {
     new: Vec<(PartitionId, Offset)>,
     /// The topics that have a stored placeholder.
     known: Vec<Arc<Topic>>,
@@ -32,7 +32,7 @@ pub(super) fn start_of(poll: &MemberPoll<'_>, source: &TopicSource) -> ReadStart
     }
 }
 
-impl MissedEnds {
+impl InitialOffsetAttempt {
     /// Records the outcome of the attempt for one topic. `missed` is the placeholder if the attempt has left out a
     /// partition.
     pub(super) fn note(

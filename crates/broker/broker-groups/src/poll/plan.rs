@@ -16,7 +16,7 @@ use wire::cursor::Cursor;
 
 use super::MemberPoll;
 use super::join::TopicSource;
-use super::missed_end::{self, MissedEnds};
+use super::missed_end::{self, InitialOffsetAttempt};
 use crate::Groups;
 use crate::slot::Membership;
 
@@ -147,7 +147,7 @@ impl Groups {
 
         let mut positions = Vec::new();
         let mut unknown = Vec::new();
-        let mut missed = MissedEnds::default();
+        let mut missed = InitialOffsetAttempt::default();
         for (located, (source, partitions)) in join_all(located).await.into_iter().zip(&due) {
             let topic = &source.topic;
             let is_whole = matches!(&located, Ok(Ok(found)) if found.len() == partitions.len());

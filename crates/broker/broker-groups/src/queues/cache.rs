@@ -11,13 +11,13 @@ const OVERHEAD_BYTES: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct RecordCache {
     /// The entries, keyed by the number of their first message.
-    entries: DenseMap<MessageNumber, Cached>,
+    entries: DenseMap<MessageNumber, CacheEntry>,
     bytes: usize,
 }
 
 /// A cached record or batch. It is a copy, so that it keeps no read buffer alive.
 #[derive(Debug)]
-pub(super) enum Cached {
+pub(super) enum CacheEntry {
     Record(Record),
     /// A stored batch, for a share consumer that leases all its records.
     Batch(Box<Batch>),
@@ -34,7 +34,7 @@ impl RecordCache {
 
     /// Adds an entry. Evicts the oldest entries if the cache is full: a queue reads that far ahead only if those are
     /// blocked.
-    pub(super) fn insert(&mut self, number: MessageNumber, cached: Cached) {
+    pub(super) fn insert(&mut self, number: MessageNumber, cached: CacheEntry) {
         self.bytes += cached.cost();
         self.entries.insert(number, cached);
         while self.bytes > BYTES_MAX
@@ -44,7 +44,7 @@ impl RecordCache {
         }
     }
 
-    pub(super) fn take(&mut self, number: MessageNumber) -> Option<Cached> {
+    pub(super) fn take(&mut self, number: MessageNumber) -> Option<CacheEntry> {
         let cached = self.entries.remove(number)?;
         self.bytes -= cached.cost();
         Some(cached)
@@ -55,7 +55,7 @@ impl RecordCache {
     }
 }
 
-impl Cached {
+impl CacheEntry {
     fn cost(&self) -> usize {
         OVERHEAD_BYTES
             + match self {

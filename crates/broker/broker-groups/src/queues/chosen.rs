@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::failed::{SEARCH_TIME_MAX, count_of, first_page};
 use super::reader::message;
-use super::records::Lookup;
+use super::records::RecordLookup;
 use super::{QueueHost, copy};
 use crate::message::queues::{DisposalOutcome, DisposalRequest};
 
@@ -134,7 +134,7 @@ impl QueueHost {
 
             let messages = Vec::from_iter(page.iter().map(|it| it.message));
             for (open, lookup) in page.iter().zip(self.look_up(&messages).await) {
-                if matches!(lookup, Lookup::Found(it) if wanted.remove(&(it.partition, it.offset)))
+                if matches!(lookup, RecordLookup::Found(it) if wanted.remove(&(it.partition, it.offset)))
                 {
                     numbers.push(open.lease.number);
                 }

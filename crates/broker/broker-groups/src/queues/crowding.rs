@@ -11,14 +11,14 @@ use super::host::{HostState, OPEN_MESSAGES_MIN};
 const RESERVE_DIVISOR: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Crowding {
+pub(super) struct PartitionAdmission {
     pub(super) crowded: Vec<PartitionIndex>,
     pub(super) partitions: u32,
     /// The number of messages that may be opened in the other partitions.
     pub(super) room: usize,
 }
 
-impl Crowding {
+impl PartitionAdmission {
     pub(super) fn others(&self) -> Vec<PartitionIndex> {
         let all = (0..self.partitions).map(PartitionIndex);
         all.filter(|it| self.crowded.binary_search(it).is_err())
@@ -33,7 +33,7 @@ impl QueueHost {
     }
 
     /// Returns `None` unless some partitions are crowded, and others are not.
-    pub(super) fn crowding(&self, state: &HostState) -> Option<Crowding> {
+    pub(super) fn crowding(&self, state: &HostState) -> Option<PartitionAdmission> {
         if self.unreserved_room(state) > 0 {
             return None;
         }
@@ -60,7 +60,7 @@ impl QueueHost {
 
         (1..partitions as usize)
             .contains(&counts.len())
-            .then(|| Crowding {
+            .then(|| PartitionAdmission {
                 crowded: counts
                     .iter()
                     .map(|(partition, _)| partition.index)

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
 use super::reader::message;
-use super::records::Lookup;
 use super::records::QueueRead;
+use super::records::RecordLookup;
 use super::{QueueHost, QueueService, copy};
 
 const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -173,12 +173,12 @@ impl QueueHost {
         let mut result = Ok(());
         for (failed, lookup) in failed.iter().zip(self.look_up(&messages).await) {
             match lookup {
-                Lookup::Found(it) => copies.push((
+                RecordLookup::Found(it) => copies.push((
                     failed.lease,
                     copy::copy(self.name.as_str(), &own, failed, it),
                 )),
-                Lookup::Missing => missing.push(failed.lease),
-                Lookup::Unavailable => result = Err(format!("topic '{own}' cannot be read")),
+                RecordLookup::Missing => missing.push(failed.lease),
+                RecordLookup::Unavailable => result = Err(format!("topic '{own}' cannot be read")),
             }
         }
         self.feed(Input::Missing(missing));

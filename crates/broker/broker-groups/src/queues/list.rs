@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use wire::Cursor;
 
 use super::failed::{SEARCH_TIME_MAX, first_page};
-use super::records::{Lookup, kept};
+use super::records::{RecordLookup, kept};
 use super::{QueueHost, copy};
 
 impl QueueHost {
@@ -85,9 +85,9 @@ impl QueueHost {
     }
 }
 
-fn described(open: OpenMessage, lookup: Lookup) -> QueueMessage {
+fn described(open: OpenMessage, lookup: RecordLookup) -> QueueMessage {
     let (partition, offset, record) = match lookup {
-        Lookup::Found(it) => (it.partition, it.offset, Some(it.record)),
+        RecordLookup::Found(it) => (it.partition, it.offset, Some(it.record)),
         _ => (open.message.partition.index, open.message.offset, None),
     };
     QueueMessage {

@@ -14,7 +14,7 @@ use tasks::join_all;
 use tokio::time::sleep;
 
 use super::QueueHost;
-use super::cache::Cached;
+use super::cache::CacheEntry;
 use super::host::HostState;
 use super::reader::message;
 
@@ -122,7 +122,7 @@ impl QueueHost {
             for (message, delivered) in found.iter().filter(|(_, it)| may_cache(&it.record)) {
                 for number in state.queue.numbers_at(id, message.offset) {
                     let record = broker_read::detached(&delivered.record);
-                    state.cache.insert(number, Cached::Record(record));
+                    state.cache.insert(number, CacheEntry::Record(record));
                 }
             }
         });

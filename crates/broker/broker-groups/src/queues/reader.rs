@@ -21,7 +21,7 @@ use wire::mqtt::check_name;
 use wire::{Batch, Cursor};
 
 use super::QueueHost;
-use super::cache::{Cached, RecordCache};
+use super::cache::{CacheEntry, RecordCache};
 use super::host::HostState;
 use super::key_filter::key_filter;
 use super::records::QueueRead;
@@ -399,14 +399,14 @@ impl QueueHost {
         let mut records = found.messages.iter().zip(found.records);
         for (number, opened) in state.queue.positions_since(first) {
             if let Some((_, Some(record))) = records.find(|(it, _)| *it == opened) {
-                state.cache.insert(number, Cached::Record(record));
+                state.cache.insert(number, CacheEntry::Record(record));
             }
         }
         for (partition, batch) in found.batches {
             let header = batch.header();
             let count = header.record_count as usize;
             if let Some(first) = state.queue.mark_batch(partition, header.base_offset, count) {
-                state.cache.insert(first, Cached::Batch(batch));
+                state.cache.insert(first, CacheEntry::Batch(batch));
             }
         }
         if is_at_end || state.queue.deliverable() > 0 {

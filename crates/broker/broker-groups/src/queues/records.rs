@@ -22,7 +22,7 @@ pub(crate) const LOOKUP_BYTES_MAX: usize = 32 << 20;
 const SMALL_LOOKUP_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Clone)]
-pub(super) enum Lookup {
+pub(super) enum RecordLookup {
     Found(Delivered),
     /// Deleted by retention or compaction, or damaged.
     Missing,
@@ -124,7 +124,7 @@ impl QueueHost {
     }
 
     /// Returns the record of each message, in order. A redriven copy is returned as its original.
-    pub(super) async fn look_up(&self, messages: &[Message]) -> Vec<Lookup> {
+    pub(super) async fn look_up(&self, messages: &[Message]) -> Vec<RecordLookup> {
         let bytes: usize = messages.iter().map(|it| it.bytes as usize).sum();
         let permits = bytes
             .saturating_sub(SMALL_LOOKUP_BYTES)
@@ -134,10 +134,10 @@ impl QueueHost {
             0 => None,
             permits => lookups.acquire_many(permits as u32).await.ok(),
         };
-        let mut wanted = SortedMap::<PartitionId, SortedMap<Offset, Lookup>>::new();
+        let mut wanted = SortedMap::<PartitionId, SortedMap<Offset, RecordLookup>>::new();
         for message in messages {
             let of_partition = wanted.entry(message.partition).or_default();
-            of_partition.insert(message.offset, Lookup::Unavailable);
+            of_partition.insert(message.offset, RecordLookup::Unavailable);
         }
         for (partition, records) in &mut wanted {
             if let Err(error) = self.read_partition(*partition, records).await {
@@ -147,7 +147,7 @@ impl QueueHost {
         let lookup = |it: &Message| wanted.get(&it.partition)?.get(&it.offset).cloned();
         messages
             .iter()
-            .map(|it| lookup(it).unwrap_or(Lookup::Unavailable))
+            .map(|it| lookup(it).unwrap_or(RecordLookup::Unavailable))
             .collect()
     }
 
@@ -164,11 +164,13 @@ impl QueueHost {
     async fn read_partition(
         &self,
         id: PartitionId,
-        wanted: &mut SortedMap<Offset, Lookup>,
+        wanted: &mut SortedMap<Offset, RecordLookup>,
     ) -> Result<(), FetchError> {
         let Some(name) = self.name_of(id.topic).await? else {
             if self.services.node.catalog().is_deleted(id.topic) {
-                wanted.values_mut().for_each(|it| *it = Lookup::Missing);
+                wanted
+                    .values_mut()
+                    .for_each(|it| *it = RecordLookup::Missing);
             }
             return Ok(());
         };
@@ -190,12 +192,12 @@ impl QueueHost {
 
             wanted
                 .range_mut(first..next)
-                .for_each(|(_, it)| *it = Lookup::Missing);
+                .for_each(|(_, it)| *it = RecordLookup::Missing);
             for found in &polled.records {
                 if let Some(slot) = wanted.get_mut(&found.offset) {
                     let record = kept(&found.record);
                     let found = Delivered { record, ..*found };
-                    *slot = Lookup::Found(if is_copy {
+                    *slot = RecordLookup::Found(if is_copy {
                         copy::original(found)
                     } else {
                         found

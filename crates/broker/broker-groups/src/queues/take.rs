@@ -16,9 +16,9 @@ use queue::{
 use tokio::time::{Instant, timeout_at};
 
 use super::QueueHost;
-use super::cache::{Cached, is_granted};
+use super::cache::{CacheEntry, is_granted};
 use super::host::{HostState, PendingReply, converted, stored_reply, undelivered};
-use super::records::Lookup;
+use super::records::RecordLookup;
 use crate::message::queues::TakeId;
 use crate::message::wrong_response;
 
@@ -34,7 +34,7 @@ pub(super) struct RunningTake<'a> {
 }
 
 /// An answer that waits for its write.
-struct PendingAnswer {
+struct PendingSettlement {
     /// The error of each lease that did not parse, in the order of the request.
     parsed: Vec<LeaseResult>,
     reply: PendingReply,
@@ -161,17 +161,17 @@ impl QueueHost {
         state: &mut HostState,
         leases: &[String],
         verdict: Verdict,
-    ) -> PendingAnswer {
+    ) -> PendingSettlement {
         let parsed: Vec<Result<Lease, LeaseError>> = leases.iter().map(|it| it.parse()).collect();
         let leases = parsed.iter().flatten().copied().collect();
-        PendingAnswer {
+        PendingSettlement {
             parsed: parsed.into_iter().map(|it| it.map(drop)).collect(),
             reply: self.submit(state, Request::Answer { leases, verdict }).1,
         }
     }
 }
 
-impl PendingAnswer {
+impl PendingSettlement {
     async fn results(mut self) -> Result<Vec<LeaseResult>, GroupError> {
         let QueueReply::Answered(results) = stored_reply(&mut self.reply).await? else {
             return Err(wrong_response());
@@ -235,21 +235,21 @@ impl RunningTake<'_> {
             let partition = grant.message.partition.index;
             let offset = grant.message.offset;
             let cached = cached.map(|record| {
-                Lookup::Found(Delivered {
+                RecordLookup::Found(Delivered {
                     partition,
                     offset,
                     record,
                 })
             });
             match cached.or_else(|| read.next()) {
-                Some(Lookup::Found(delivered)) => records.push(LeasedRecord {
+                Some(RecordLookup::Found(delivered)) => records.push(LeasedRecord {
                     delivered,
                     lease: grant.lease,
                     duration: grant.duration,
                     attempt: grant.attempt,
                 }),
-                Some(Lookup::Missing) => missing.push(grant.lease),
-                Some(Lookup::Unavailable) | None => unreadable.push(grant),
+                Some(RecordLookup::Missing) => missing.push(grant.lease),
+                Some(RecordLookup::Unavailable) | None => unreadable.push(grant),
             }
         }
 
@@ -277,7 +277,7 @@ impl RunningTake<'_> {
         while let Some(rest @ [grant, ..]) = self.grants.get(done..) {
             let partition = grant.message.partition.index;
             match cache.take(grant.lease.number) {
-                Some(Cached::Batch(batch))
+                Some(CacheEntry::Batch(batch))
                     if selection.is_some_and(|it| it.partitions.contains(&partition))
                         && is_granted(&batch, rest) =>
                 {
@@ -291,8 +291,8 @@ impl RunningTake<'_> {
                     });
                     continue;
                 }
-                Some(Cached::Record(record)) => singles.push((*grant, Some(record))),
-                Some(Cached::Batch(_)) | None => singles.push((*grant, None)),
+                Some(CacheEntry::Record(record)) => singles.push((*grant, Some(record))),
+                Some(CacheEntry::Batch(_)) | None => singles.push((*grant, None)),
             }
             done += 1;
         }

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::QueueHost;
 use super::host::HostState;
-use super::records::Lookup;
+use super::records::RecordLookup;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -39,7 +39,7 @@ impl QueueHost {
 
     async fn probe(&self, message: Message) {
         let found = self.look_up(&[message]).await;
-        if !matches!(found.first(), Some(Lookup::Unavailable)) {
+        if !matches!(found.first(), Some(RecordLookup::Unavailable)) {
             self.update(|state| {
                 state.unreadable.remove(&message.partition);
                 self.handle(state, Input::Unreadable(message.partition, None));

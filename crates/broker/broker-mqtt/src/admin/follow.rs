@@ -18,7 +18,7 @@ use wire::Cursor;
 use super::MqttRecord;
 use super::names::error_of;
 use super::position::StreamPosition;
-use crate::connection::Resumption;
+use crate::connection::ResumePositions;
 use crate::{Mqtt, MqttCaller, MqttConnect, MqttConnection};
 
 /// The identifier of shared subscriptions. Their messages come from queues, and so do not move the position.
@@ -187,7 +187,7 @@ impl MqttFollower {
 
     fn subscribe(&mut self, filters: Vec<Filter>, resumed: Option<StreamPosition>) {
         if let Some(resumed) = resumed {
-            self.connection.resume_at(Resumption {
+            self.connection.resume_at(ResumePositions {
                 starts: resumed.into_starts(),
                 are_shared: filters
                     .iter()

@@ -22,7 +22,7 @@ use wire::Cursor;
 use super::MqttConnection;
 use super::budget::attached_size;
 use super::membership::too_many;
-use crate::registry::{Eviction, Handle};
+use crate::registry::{ConnectionHandle, Eviction};
 use crate::retained::IndexFreshness;
 use crate::rights::Rights;
 use crate::store::Publisher;
@@ -35,7 +35,7 @@ type Job = BoxFuture<'static, Result<Input, Refusal>>;
 
 /// The running jobs of a session. There are at most three: a request of the client, a read and a save.
 #[derive(Default)]
-pub(super) struct Jobs(Vec<Job>);
+pub(super) struct SessionJobs(Vec<Job>);
 
 /// The limits of one SUBSCRIBE packet.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct SubscribeLimits {
     shares: usize,
 }
 
-impl Jobs {
+impl SessionJobs {
     /// Returns the result of a job that has ended.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<Input>, Refusal> {
         for (index, job) in self.0.iter_mut().enumerate() {
@@ -62,7 +62,7 @@ impl Jobs {
     }
 }
 
-impl fmt::Debug for Jobs {
+impl fmt::Debug for SessionJobs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Jobs").field(&self.0.len()).finish()
     }
@@ -159,7 +159,7 @@ impl MqttConnection {
 impl Mqtt {
     async fn store_round(
         &self,
-        handle: &Handle,
+        handle: &ConnectionHandle,
         publisher: &Publisher,
         round: &[Publication],
     ) -> Result<Input, Refusal> {
@@ -315,7 +315,11 @@ impl Mqtt {
         Ok(Input::Reread(entries.collect()))
     }
 
-    async fn save(&self, handle: &Handle, update: SessionUpdate) -> Result<Input, Refusal> {
+    async fn save(
+        &self,
+        handle: &ConnectionHandle,
+        update: SessionUpdate,
+    ) -> Result<Input, Refusal> {
         let has_edits = !update.edits.is_empty();
         let request = Request::Save {
             client: handle.client.clone(),

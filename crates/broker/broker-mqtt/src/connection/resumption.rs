@@ -9,14 +9,14 @@ use wire::Cursor;
 use super::MqttConnection;
 
 #[derive(Debug)]
-pub(crate) struct Resumption {
+pub(crate) struct ResumePositions {
     pub(crate) starts: StartCursors,
     /// Says for each filter of the next SUBSCRIBE whether it is shared. Those continue where their queues are.
     pub(crate) are_shared: Vec<bool>,
 }
 
 impl MqttConnection {
-    pub(crate) fn resume_at(&mut self, resumption: Resumption) {
+    pub(crate) fn resume_at(&mut self, resumption: ResumePositions) {
         self.sources.resumption = Some(Box::new(resumption));
     }
 

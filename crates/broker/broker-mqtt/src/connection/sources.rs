@@ -13,12 +13,12 @@ use wire::Cursor;
 
 use super::backlog::Backlog;
 use super::budget::attached_size;
-use super::{MqttConnection, Resumption};
+use super::{MqttConnection, ResumePositions};
 use crate::Mqtt;
 use crate::feed::Feed;
 
 #[derive(Debug)]
-pub(super) struct Sources {
+pub(super) struct MessageSources {
     service: Arc<Mqtt>,
     pub(super) routes: Arc<Routes>,
     /// The ends of the topics at the time of the connect.
@@ -26,7 +26,7 @@ pub(super) struct Sources {
     /// Rotated, so that no topic starves the others.
     pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
     pub(super) backlog: Backlog,
-    pub(super) resumption: Option<Box<Resumption>>,
+    pub(super) resumption: Option<Box<ResumePositions>>,
     /// The memory of the subscriptions in the feeds.
     pub(super) bytes: usize,
 }
@@ -37,7 +37,7 @@ pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor
     start.map_or_else(Cursor::awaiting, |it| Cursor::clone(it))
 }
 
-impl Sources {
+impl MessageSources {
     pub(super) fn new(service: &Arc<Mqtt>, online_since: StartCursors) -> Self {
         Self {
             service: Arc::clone(service),
@@ -72,7 +72,7 @@ impl Sources {
     }
 }
 
-impl Drop for Sources {
+impl Drop for MessageSources {
     fn drop(&mut self) {
         self.feeds
             .iter()

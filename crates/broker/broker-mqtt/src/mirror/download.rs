@@ -17,7 +17,7 @@ use crate::registry::Eviction;
 use crate::{Mqtt, unavailable};
 
 #[derive(Debug, Default)]
-pub(crate) struct Download {
+pub(crate) struct SessionDownload {
     /// The other nodes that have handed their copies over. Empty after a failure.
     consulted: Vec<NodeId>,
 }
@@ -31,14 +31,14 @@ impl Mqtt {
         user: Option<&str>,
         is_clean: bool,
         is_abandoned: &AtomicBool,
-    ) -> Result<Download, Refusal> {
+    ) -> Result<SessionDownload, Refusal> {
         let export = || self.export_from_cluster(client);
         let Some(Reply::Session(mut copy)) = export().await else {
-            return Ok(Download::default());
+            return Ok(SessionDownload::default());
         };
         let tombstone = self.tombstone_of(client).await.map_err(unavailable)?;
         if tombstone.is_some_and(|it| it.covers(&copy.header)) {
-            return Ok(Download::default());
+            return Ok(SessionDownload::default());
         }
         if copy.header.is_closed_to(user, self.node.time()) {
             return Err(other_user());
@@ -56,7 +56,7 @@ impl Mqtt {
             self.evict(copy.header.connection, Eviction::TakenOver)
                 .await;
         }
-        let mut download = Download::default();
+        let mut download = SessionDownload::default();
         let mut is_final = true;
         while is_final && !copy.header.is_tombstone() {
             check_awaited(is_abandoned)?;
@@ -76,7 +76,7 @@ impl Mqtt {
             is_outdated = false;
             match export().await {
                 Some(Reply::Session(newer)) => copy = newer,
-                Some(_) => return Ok(Download::default()),
+                Some(_) => return Ok(SessionDownload::default()),
                 None => is_final = false,
             }
         }
@@ -135,7 +135,11 @@ impl Mqtt {
     }
 
     /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers.
-    pub(crate) fn verify_packet_ids(&self, download: &Download, progress: &mut SessionProgress) {
+    pub(crate) fn verify_packet_ids(
+        &self,
+        download: &SessionDownload,
+        progress: &mut SessionProgress,
+    ) {
         let is_consulted =
             |it: Option<NodeId>| it.is_some_and(|it| self.has_consulted(download, it));
         if !self.issuers(progress).into_iter().all(is_consulted) {
@@ -143,7 +147,7 @@ impl Mqtt {
         }
     }
 
-    fn has_consulted(&self, download: &Download, node: NodeId) -> bool {
+    fn has_consulted(&self, download: &SessionDownload, node: NodeId) -> bool {
         node == self.node.id() || download.consulted.contains(&node)
     }
 

@@ -8,21 +8,21 @@ use sorted::SortedMap;
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
-pub(crate) struct Mirror {
-    marked: Mutex<SortedMap<ClientId, Mark>>,
+pub(crate) struct UploadQueue {
+    marked: Mutex<SortedMap<ClientId, PendingUpload>>,
     pub(super) wake: Notify,
     /// Set at shutdown, when the cluster takes over the wills that are not published yet.
     pub(crate) is_final: AtomicBool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct PendingUpload {
     changes: u64,
     /// The session's last closed connection, if the cluster may count it as open.
     pub(super) closed: Option<ConnectionId>,
 }
 
-impl Mirror {
+impl UploadQueue {
     pub(crate) fn mark(&self, client: &ClientId, closed: Option<ConnectionId>) {
         let mut marked = self.marked.lock();
         let mark = marked.entry(client.clone()).or_default();
@@ -45,12 +45,12 @@ impl Mirror {
         self.marked.lock().keys().cloned().collect()
     }
 
-    pub(super) fn mark_of(&self, client: &ClientId) -> Option<Mark> {
+    pub(super) fn mark_of(&self, client: &ClientId) -> Option<PendingUpload> {
         self.marked.lock().get(client).copied()
     }
 
     /// Removes a mark, unless its session has changed again.
-    pub(super) fn unmark(&self, client: &ClientId, uploaded: Mark) {
+    pub(super) fn unmark(&self, client: &ClientId, uploaded: PendingUpload) {
         let mut marked = self.marked.lock();
         if marked.get(client) == Some(&uploaded) {
             marked.remove(client);

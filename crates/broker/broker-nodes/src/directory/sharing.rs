@@ -39,7 +39,7 @@ pub(super) struct Peer {
 }
 
 #[derive(Debug)]
-struct Delivery {
+struct ProfileDelivery {
     to: NodeId,
     incarnation: Incarnation,
     profiles: Vec<Arc<NodeProfile>>,
@@ -92,7 +92,7 @@ impl NodeDirectory {
     }
 
     /// Returns up to `limit` deliveries, and marks them as running.
-    fn due_deliveries(&self, limit: usize) -> Vec<Delivery> {
+    fn due_deliveries(&self, limit: usize) -> Vec<ProfileDelivery> {
         let profiles = self.profiles.lock().clone();
         if profiles.is_empty() {
             return Vec::new();
@@ -135,7 +135,7 @@ impl NodeDirectory {
             };
             if !profiles.is_empty() {
                 peer.is_call_running = true;
-                deliveries.push(Delivery {
+                deliveries.push(ProfileDelivery {
                     to: node.id,
                     incarnation: node.incarnation,
                     profiles,
@@ -145,7 +145,7 @@ impl NodeDirectory {
         deliveries
     }
 
-    async fn deliver(&self, delivery: Delivery) {
+    async fn deliver(&self, delivery: ProfileDelivery) {
         let profiles = delivery.profiles.iter().map(|it| NodeProfile::clone(it));
         let profiles = profiles.collect();
         let sent = self.call(delivery.to, Request::Profiles { profiles }).await;

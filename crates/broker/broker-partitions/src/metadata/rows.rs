@@ -28,7 +28,8 @@ pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
         id: TopicId::from_bytes(row.get(0)?),
         name: topic_name(row, 1)?,
         partitions: row.get(2)?,
-        created: Timestamp::from_millis(row.get(3)?).ok_or_else(|| invalid_column(3, Negative))?,
+        created: Timestamp::from_millis(row.get(3)?)
+            .ok_or_else(|| invalid_column(3, NegativeNumberError))?,
         applied: row.get(4)?,
         held: SortedSet::new(),
         settings: TopicSettings {
@@ -63,7 +64,8 @@ pub(super) fn partition(row: &Row<'_>) -> rusqlite::Result<PartitionId> {
 pub(super) fn producers(row: &Row<'_>) -> rusqlite::Result<SavedProducers> {
     Ok(SavedProducers {
         partition: partition(row)?,
-        up_to: Offset::from_wire(row.get(2)?).ok_or_else(|| invalid_column(2, Negative))?,
+        up_to: Offset::from_wire(row.get(2)?)
+            .ok_or_else(|| invalid_column(2, NegativeNumberError))?,
         table: row.get(3)?,
     })
 }
@@ -89,4 +91,4 @@ fn invalid_column(
 
 #[derive(Debug, thiserror::Error)]
 #[error("unexpected negative number")]
-struct Negative;
+struct NegativeNumberError;

@@ -29,7 +29,7 @@ pub struct NodeBudget {
     remote: PeerBudget,
     answers: PeerBudget,
     /// One permit for each peer, which a response for a reader holds while it waits for `answers`.
-    reader_queues: PerNode,
+    reader_queues: PeerSemaphores,
     pub(super) disk_reads: Arc<Semaphore>,
     /// Limits the scans of readers, with no more permits than `disk_reads` has. Readers queue here first, so that other disk
     /// work waits only for a read that is already running.
@@ -54,12 +54,12 @@ pub struct NodeBudget {
 struct PeerBudget {
     all: Arc<Semaphore>,
     all_bytes: usize,
-    per_node: PerNode,
+    per_node: PeerSemaphores,
 }
 
 /// A semaphore for each peer.
 #[derive(Debug)]
-struct PerNode {
+struct PeerSemaphores {
     by_node: Mutex<SortedMap<NodeId, Arc<Semaphore>>>,
     permits: usize,
 }
@@ -98,7 +98,7 @@ impl NodeBudget {
             keys: FairPool::new(plan.keys),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
-            reader_queues: PerNode::new(1),
+            reader_queues: PeerSemaphores::new(1),
         }
     }
 
@@ -161,7 +161,7 @@ impl PeerBudget {
         Self {
             all: Arc::new(Semaphore::new(all_bytes)),
             all_bytes,
-            per_node: PerNode::new(node_bytes),
+            per_node: PeerSemaphores::new(node_bytes),
         }
     }
 
@@ -177,7 +177,7 @@ impl PeerBudget {
     }
 }
 
-impl PerNode {
+impl PeerSemaphores {
     fn new(permits: usize) -> Self {
         Self {
             by_node: Mutex::default(),

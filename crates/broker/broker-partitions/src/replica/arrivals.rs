@@ -27,7 +27,7 @@ struct Mark {
 
 /// The end that a log had at an earlier time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PastEnd {
+pub enum HistoricalEnd {
     /// This offset or, if many records arrived around that time, a somewhat higher one.
     AtLeast(Offset),
     /// The time precedes this leader's election, at which the log ended here.
@@ -53,13 +53,13 @@ impl ArrivalTimes {
     }
 
     /// Returns the end at `time` of a log that now ends at `end`.
-    pub(super) fn end_at(&self, time: Instant, end: Offset) -> PastEnd {
+    pub(super) fn end_at(&self, time: Instant, end: Offset) -> HistoricalEnd {
         if self.last_append <= time {
-            return PastEnd::AtLeast(end);
+            return HistoricalEnd::AtLeast(end);
         }
         match self.marks.iter().rfind(|it| it.at <= time) {
-            Some(mark) => PastEnd::AtLeast(mark.end),
-            None => PastEnd::AtMost(self.marks.first().map_or(end, |it| it.end)),
+            Some(mark) => HistoricalEnd::AtLeast(mark.end),
+            None => HistoricalEnd::AtMost(self.marks.first().map_or(end, |it| it.end)),
         }
     }
 
@@ -100,7 +100,7 @@ mod tests {
         let true_end = |tick| 5 + ticks.partition_point(|it| *it <= tick) as u64;
         let end_at = |time| arrivals.end_at(time, offset(true_end(u64::MAX)));
         for tick in (0..361_000).step_by(50) {
-            let PastEnd::AtLeast(end) = end_at(time(tick)) else {
+            let HistoricalEnd::AtLeast(end) = end_at(time(tick)) else {
                 panic!("{tick} precedes the election");
             };
             let early = true_end(tick) - end.get();
@@ -111,6 +111,6 @@ mod tests {
             assert!(early == 0 || !outage.contains(&tick), "{early} at {tick}");
         }
         let before = began - Duration::from_secs(1);
-        assert_eq!(end_at(before), PastEnd::AtMost(offset(5)));
+        assert_eq!(end_at(before), HistoricalEnd::AtMost(offset(5)));
     }
 }

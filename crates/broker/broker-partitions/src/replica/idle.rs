@@ -15,7 +15,7 @@ use sorted::SortedSet;
 use tokio::sync::Notify;
 
 use super::Replica;
-use super::outcome::Outcomes;
+use super::outcome::AppendOutcomes;
 
 /// The part of a follower's fetch session that its sleeping replicas share.
 #[derive(Debug)]
@@ -122,7 +122,7 @@ impl Replica {
 
     /// Wakes one follower, or all if `follower` is `None`. Call it before changing the partition, so that earlier fetches are
     /// counted against the earlier state.
-    pub(super) fn wake(&self, outcomes: &mut Outcomes, follower: Option<NodeId>) {
+    pub(super) fn wake(&self, outcomes: &mut AppendOutcomes, follower: Option<NodeId>) {
         outcomes.count_heartbeats();
         outcomes
             .idle
@@ -141,7 +141,7 @@ impl Replica {
     }
 }
 
-impl Outcomes {
+impl AppendOutcomes {
     /// Passes the latest fetch of each sleeper's session to the state machine.
     pub(super) fn count_heartbeats(&mut self) {
         self.idle.sleepers.retain_mut(|(sleeper, known)| {

@@ -55,7 +55,7 @@ impl Replica {
         if jump.is_some() {
             return self.store_jump(&mut log, store, batch, Acks::All);
         }
-        let stored = self.store(&mut log, store, (batch, Acks::All), budget);
+        let stored = self.store(&mut log, store, batch, Acks::All, budget);
         stored.map_err(|error| PublishError::from_append(error, self.id))
     }
 

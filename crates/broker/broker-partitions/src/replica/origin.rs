@@ -31,7 +31,7 @@ pub struct OriginLogState {
 }
 
 #[derive(Debug, Default)]
-pub struct GrownLogs {
+pub struct AppendedLogs {
     pub logs: Mutex<SortedSet<PartitionId>>,
     pub changed: Notify,
 }
@@ -190,7 +190,7 @@ impl Replica {
     }
 }
 
-impl GrownLogs {
+impl AppendedLogs {
     /// Called on the store's thread.
     pub(crate) fn note(&self, log: PartitionId) {
         self.logs.lock().insert(log);

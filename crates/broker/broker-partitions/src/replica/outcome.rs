@@ -27,7 +27,7 @@ pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
 pub type AppendOutcome = Result<Receipt, PublishError>;
 
 #[derive(Debug)]
-pub(super) struct Outcomes {
+pub(super) struct AppendOutcomes {
     pub(super) replica: replica::Replica,
     pub(super) idle: IdleState,
     /// `None` until the first batch is offered, which keeps unused replicas small.
@@ -60,9 +60,9 @@ struct PendingBatch {
 
 /// Outcomes to send once all locks are released.
 #[must_use]
-pub(super) struct Due(Vec<(PendingBatch, Result<NodeSet, PublishError>)>);
+pub(super) struct DueOutcomes(Vec<(PendingBatch, Result<NodeSet, PublishError>)>);
 
-impl Due {
+impl DueOutcomes {
     pub(super) fn send(self) {
         for (waiting, outcome) in self.0 {
             let receipt = |duplicate| {
@@ -201,7 +201,12 @@ impl Replica {
         }
     }
 
-    fn synced(&self, outcomes: &mut Outcomes, header: &BatchHeader, size: u64) -> Due {
+    fn synced(
+        &self,
+        outcomes: &mut AppendOutcomes,
+        header: &BatchHeader,
+        size: u64,
+    ) -> DueOutcomes {
         self.snapshot
             .unsaved_bytes
             .fetch_add(size, Ordering::Relaxed);
@@ -223,7 +228,7 @@ impl Replica {
     }
 
     /// Publishes the new high watermark, and returns the outcomes of the batches that it commits.
-    pub(super) fn commit(&self, outcomes: &mut Outcomes) -> Due {
+    pub(super) fn commit(&self, outcomes: &mut AppendOutcomes) -> DueOutcomes {
         let committed = outcomes.replica.committed();
         debug_assert!(
             committed <= self.synced_end(),
@@ -239,7 +244,7 @@ impl Replica {
             let nodes = outcomes.replica.synced_replicas(waiting.end).collect();
             due.push((waiting, Ok(nodes)));
         }
-        Due(due)
+        DueOutcomes(due)
     }
 
     /// Returns the number of disks that are known to have all committed records.
@@ -260,10 +265,10 @@ impl Replica {
     }
 
     /// Fails all uncommitted batches with an unknown outcome, because another replica may have them.
-    pub(super) fn give_up(outcomes: &mut Outcomes, why: &Outage) -> Due {
+    pub(super) fn give_up(outcomes: &mut AppendOutcomes, why: &Outage) -> DueOutcomes {
         let unknown = || Err(PublishError::OutcomeUnknown(why.clone()));
         let waiting = std::mem::take(&mut outcomes.waiting).into_iter();
-        Due(waiting.map(|waiting| (waiting, unknown())).collect())
+        DueOutcomes(waiting.map(|waiting| (waiting, unknown())).collect())
     }
 
     /// Records a follower's report of the offsets that it has on disk, unless that concerns another epoch.
@@ -298,7 +303,7 @@ impl Replica {
         })
     }
 
-    pub(super) fn update_outcomes<T>(&self, change: impl FnOnce(&mut Outcomes) -> T) -> T {
+    pub(super) fn update_outcomes<T>(&self, change: impl FnOnce(&mut AppendOutcomes) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
         let result = change(&mut outcomes);
@@ -387,7 +392,7 @@ impl Replica {
     }
 }
 
-impl Outcomes {
+impl AppendOutcomes {
     pub(super) fn new(replica: replica::Replica) -> Self {
         Self {
             replica,

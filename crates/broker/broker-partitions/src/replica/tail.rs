@@ -19,7 +19,7 @@ use wire::{Batch, Compression};
 pub struct DecodedBatch {
     batch: Batch,
     records: OnceLock<Records>,
-    charge: Option<Charge>,
+    charge: Option<CacheReservation>,
 }
 
 impl DecodedBatch {
@@ -34,7 +34,7 @@ impl DecodedBatch {
 
     /// Wraps a batch for the cache. Returns `None` if the node's cache is full.
     fn shared(batch: Batch, node_bytes: &Arc<AtomicUsize>) -> Option<Self> {
-        let charge = Charge::new(node_bytes, batch.bytes().len())?;
+        let charge = CacheReservation::new(node_bytes, batch.bytes().len())?;
         Some(Self {
             charge: Some(charge),
             ..Self::once(batch)
@@ -94,12 +94,12 @@ pub fn cache_bytes_max() -> usize {
 
 /// Bytes counted against the node's cache limit until dropped.
 #[derive(Debug)]
-struct Charge {
+struct CacheReservation {
     node_bytes: Arc<AtomicUsize>,
     bytes: AtomicUsize,
 }
 
-impl Charge {
+impl CacheReservation {
     fn new(node_bytes: &Arc<AtomicUsize>, bytes: usize) -> Option<Self> {
         let charge = Self {
             node_bytes: Arc::clone(node_bytes),
@@ -125,7 +125,7 @@ impl Charge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for CacheReservation {
     fn drop(&mut self) {
         let bytes = self.bytes.load(Ordering::Relaxed);
         self.node_bytes.fetch_sub(bytes, Ordering::Relaxed);

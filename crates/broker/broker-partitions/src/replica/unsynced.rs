@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use wire::Batch;
 
 use super::Replica;
-use super::outcome::Outcomes;
+use super::outcome::AppendOutcomes;
 use crate::revision::RevisionCounter;
 
 /// The value of the first usable epoch for a replica from an earlier boot, until the catalog is known to be current.
@@ -37,7 +37,7 @@ pub(super) struct UnsyncedBatches {
 
 /// The replicas of a node that may need a new leader epoch, because they may have lost a batch that a follower has.
 #[derive(Debug, Default)]
-pub struct SpentEpochs {
+pub struct EpochBumpQueue {
     replicas: Mutex<Vec<Weak<Replica>>>,
     pub added: Notify,
     /// True while the catalog does not begin new epochs, so that publishers need not wait for them.
@@ -46,7 +46,7 @@ pub struct SpentEpochs {
     pub attempts: RevisionCounter,
 }
 
-impl SpentEpochs {
+impl EpochBumpQueue {
     pub fn take(&self) -> Vec<Weak<Replica>> {
         std::mem::take(&mut self.replicas.lock())
     }
@@ -143,7 +143,7 @@ impl Replica {
         self.may_offer_unsynced() && self.role.is_replicated.load(Ordering::Relaxed)
     }
 
-    pub(super) fn withdraw_unsynced(&self, outcomes: &mut Outcomes) {
+    pub(super) fn withdraw_unsynced(&self, outcomes: &mut AppendOutcomes) {
         if let Some(unsynced) = &mut outcomes.unsynced {
             unsynced.batches = VecDeque::new();
         }
@@ -151,7 +151,11 @@ impl Replica {
     }
 
     /// Handles the failed write of the batch at `base`. Returns true if a follower may have it.
-    pub(super) fn lose_unsynced(self: &Arc<Self>, outcomes: &mut Outcomes, base: Offset) -> bool {
+    pub(super) fn lose_unsynced(
+        self: &Arc<Self>,
+        outcomes: &mut AppendOutcomes,
+        base: Offset,
+    ) -> bool {
         self.withdraw_unsynced(outcomes);
         let was_sent = base < outcomes.sent_end();
         if was_sent && !self.is_spent(self.leader_epoch()) {
@@ -162,7 +166,7 @@ impl Replica {
 
     /// Returns true if a follower's log ends with a batch that it got from this leader, which may not be durable here yet.
     /// The follower must not truncate it, because it may have confirmed it already.
-    pub(super) fn has_sent(&self, outcomes: &Outcomes, tip: LogEnd) -> bool {
+    pub(super) fn has_sent(&self, outcomes: &AppendOutcomes, tip: LogEnd) -> bool {
         tip.epoch == Some(self.leader_epoch())
             && self.start() < tip.end
             && tip.end <= outcomes.sent_end()
@@ -181,7 +185,7 @@ impl Replica {
     }
 }
 
-impl Outcomes {
+impl AppendOutcomes {
     fn sent_end(&self) -> Offset {
         (self.unsynced.as_ref()).map_or(Offset::ZERO, |it| it.sent_end)
     }

@@ -22,8 +22,8 @@ use sorted::SortedMap;
 use wire::BatchHeader;
 use wire::batch::Producer;
 
-pub use self::pairs::OtherCopy;
-use self::pairs::{Pair, PairTable};
+pub use self::pairs::DuplicateLocation;
+use self::pairs::{DuplicatePair, PairTable};
 pub use self::search::find_copies;
 use crate::log_reader::{BatchVisibility, LogReader};
 
@@ -116,7 +116,7 @@ impl DuplicateTable {
         others
     }
 
-    fn pair(&mut self, pair: Pair) {
+    fn pair(&mut self, pair: DuplicatePair) {
         self.pairs.insert(pair);
         while self.pairs.len() > PAIRS_MAX
             || self.is_short(PoolShare::is_overdrawn) && self.pairs.len() > 1
@@ -195,11 +195,11 @@ impl DuplicateTracker {
         drop(known);
 
         for other in others {
-            self.pair(Pair::by_log(spot, other));
+            self.pair(DuplicatePair::by_log(spot, other));
         }
     }
 
-    fn pair(&self, pair: Pair) {
+    fn pair(&self, pair: DuplicatePair) {
         self.known.lock().pair(pair);
         self.has_pairs.store(true, Ordering::Release);
         self.is_changed.store(true, Ordering::Relaxed);
@@ -210,7 +210,7 @@ impl DuplicateTracker {
     }
 
     /// Returns the copies in other logs of the batch at `spot`.
-    pub fn other_copies(&self, spot: CopyLocation) -> Vec<OtherCopy> {
+    pub fn other_copies(&self, spot: CopyLocation) -> Vec<DuplicateLocation> {
         if !self.has_pairs() {
             return Vec::new();
         }
@@ -255,7 +255,10 @@ impl DuplicateTracker {
 
         for (index, batches) in by_log {
             for (batch, there) in find_copies(store, PartitionId { index, ..id }, batches) {
-                self.pair(Pair::by_log((id.index, batch.base_offset), (index, there)));
+                self.pair(DuplicatePair::by_log(
+                    (id.index, batch.base_offset),
+                    (index, there),
+                ));
             }
         }
     }
@@ -342,7 +345,7 @@ mod tests {
         for (primary, secondary) in [(a, b), (b, a)] {
             let duplicates = DuplicateTracker::default();
             duplicates.note(a, &produced(7, 0, 3));
-            duplicates.pair(Pair {
+            duplicates.pair(DuplicatePair {
                 primary: (primary, at(10)),
                 secondary: (secondary, at(70)),
             });
@@ -350,7 +353,7 @@ mod tests {
             let bytes = duplicates.encode([(a, at(13))].into_iter());
             let back = DuplicateTracker::decode(&bytes).unwrap();
             assert_eq!(back.note(b, &produced(7, 0, 3)), [a]);
-            let expected = OtherCopy {
+            let expected = DuplicateLocation {
                 log: primary,
                 offset: at(10),
                 is_primary: true,

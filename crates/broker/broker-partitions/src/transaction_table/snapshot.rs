@@ -16,7 +16,7 @@ use wire::codec::Format;
 use wire::transaction::Marker;
 
 use super::runs::OffsetRuns;
-use super::{AbortedRange, Damage, HiddenRunBlock, OpenTransactionState, TransactionTable};
+use super::{AbortedRange, DamagedRange, HiddenRunBlock, OpenTransactionState, TransactionTable};
 use crate::log_reader::{BatchVisibility, LogReader};
 
 const VERSION: u8 = 1;
@@ -155,7 +155,7 @@ pub fn replay(
             }
             Err(ReadError::Damaged { at, .. }) => {
                 let stable_end = table.held_from().map_or(at, |first| first.min(at));
-                table.damage.get_or_insert(Damage { at, stable_end });
+                table.damage.get_or_insert(DamagedRange { at, stable_end });
             }
             Err(error) => return Err(error),
         }

@@ -17,7 +17,7 @@ use model::Offset;
 use overlay::spread::Input;
 use sorted::SortedSet;
 
-use super::{TopicSwitcher, WaitingFor};
+use super::{SwitchBlocker, TopicSwitcher};
 use crate::PublishService;
 
 impl PublishService {
@@ -46,7 +46,7 @@ impl TopicSwitcher {
         &self,
         topic: &GossipTopic,
         log: &Arc<Replica>,
-    ) -> Result<(), WaitingFor> {
+    ) -> Result<(), SwitchBlocker> {
         let limit = self.topics.span(topic, log.id.index).limit();
         let jump = first_late_jump(&log.origin.skipped.ranges(), limit);
         let Some(jump) = jump.filter(|_| !self.node.catalog().is_continued(topic.id)) else {
@@ -57,8 +57,8 @@ impl TopicSwitcher {
     }
 
     /// Removes the records after the final offset from all local logs.
-    pub(super) async fn settle_late_messages(&self) -> WaitingFor {
-        let mut awaited = WaitingFor::Nothing;
+    pub(super) async fn settle_late_messages(&self) -> SwitchBlocker {
+        let mut awaited = SwitchBlocker::Nothing;
         for topic in self.topics.gossip_topics() {
             if !topic.is_closed() {
                 continue;
@@ -81,19 +81,19 @@ impl TopicSwitcher {
         topic: &GossipTopic,
         log: &Arc<Replica>,
         end: Offset,
-    ) -> Result<(), WaitingFor> {
+    ) -> Result<(), SwitchBlocker> {
         // The origin may lack these records because it has lost them, and not because it has republished them.
         let may_be_lost =
             self.node.options.has_lost_records && self.publish.has_uploaded.get().is_none();
         let origin = origin_of(&self.node.catalog(), log.id.index);
         if may_be_lost && origin.is_some_and(|it| !self.node.catalog().is_edge(it)) {
-            return Err(WaitingFor::Others);
+            return Err(SwitchBlocker::Others);
         }
 
         // Until the truncation, a reader would get a republished message from both logs.
         log.hide_from(end);
         if !log.is_written() {
-            return Err(WaitingFor::ThisNode);
+            return Err(SwitchBlocker::ThisNode);
         }
 
         let catalog = self.node.catalog();
@@ -106,7 +106,7 @@ impl TopicSwitcher {
                         .any(|it| it.index == log.id.index && it.extent.end > end)
                 };
                 logs.filter(|it| !is_pending(it))
-                    .ok_or(WaitingFor::Others)?;
+                    .ok_or(SwitchBlocker::Others)?;
                 false
             }
             _ => true,
@@ -167,9 +167,9 @@ impl TopicSwitcher {
     }
 }
 
-fn retry_later(topic: &GossipTopic, result: Result<(), PublishError>) -> Result<(), WaitingFor> {
+fn retry_later(topic: &GossipTopic, result: Result<(), PublishError>) -> Result<(), SwitchBlocker> {
     result.map_err(|error| {
         tracing::debug!(topic = %topic.name, %error, "could not move late messages; retrying");
-        WaitingFor::Others
+        SwitchBlocker::Others
     })
 }

@@ -19,9 +19,9 @@ use sorted::SortedMap;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
-use super::lane::Lane;
+use super::lane::PartitionBuffer;
 use super::merge::Page;
-use super::survey::Survey;
+use super::survey::TopicBounds;
 use super::{not_stored, selected, unfinished, updated};
 use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
 
@@ -62,7 +62,7 @@ impl ReadService {
         request: &BrowseRequest,
         current: &Topic,
         chain: &[Arc<Topic>],
-    ) -> (BrowseCursor, SortedMap<TopicId, Survey>) {
+    ) -> (BrowseCursor, SortedMap<TopicId, TopicBounds>) {
         let mut generations = Vec::new();
         let mut surveys = SortedMap::new();
         for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
@@ -122,7 +122,7 @@ impl ReadService {
         &self,
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
-        survey: Survey,
+        survey: TopicBounds,
         before: Option<&BrowsedTopic>,
     ) -> Result<BrowsedTopic, FetchError> {
         let mut lanes = Vec::new();
@@ -134,7 +134,7 @@ impl ReadService {
             };
             let new = page.retained(index, at, &log);
             let start = new.start;
-            let lane = Lane::new(index, BrowseKind::Head, new, log.holes, None);
+            let lane = PartitionBuffer::new(index, BrowseKind::Head, new, log.holes, None);
             ends.push((start, lane.position().offset, log.end.max(start)));
             lanes.push(lane);
         }

@@ -14,7 +14,7 @@ const GROWTH: u64 = 4;
 const WINDOW_BYTES: u64 = 1024 * 1024;
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct PartitionBuffer {
     pub(super) index: PartitionIndex,
     is_forward: bool,
     /// The offsets beyond the queue. The end at which reading continues is never in a hole.
@@ -41,7 +41,7 @@ struct QueuedEntry {
     records: u64,
 }
 
-impl Lane {
+impl PartitionBuffer {
     pub(super) fn new(
         index: PartitionIndex,
         kind: BrowseKind,

@@ -17,7 +17,7 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, timeout};
 use wire::cursor::{BrowseCursor, BrowseKind};
 
-use super::lane::Lane;
+use super::lane::PartitionBuffer;
 use super::window::{EntryContent, WindowEntry};
 use crate::ReadService;
 
@@ -50,8 +50,8 @@ pub(super) struct Page<'a> {
     deadline: Option<Instant>,
 }
 
-struct Merge<'a> {
-    lanes: &'a mut [Lane],
+struct PartitionMerger<'a> {
+    lanes: &'a mut [PartitionBuffer],
     /// The rank and slot of each lane that has more to give.
     order: SortedSet<(i64, usize)>,
     /// The memory that all queues hold.
@@ -64,9 +64,9 @@ impl ReadService {
         &self,
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
-        lanes: &mut [Lane],
+        lanes: &mut [PartitionBuffer],
     ) -> Result<(), FetchError> {
-        let mut merge = Merge::new(lanes);
+        let mut merge = PartitionMerger::new(lanes);
         if merge.order.is_empty() || page.is_full() {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl ReadService {
             }
         }
 
-        lanes.iter_mut().for_each(Lane::rewind);
+        lanes.iter_mut().for_each(PartitionBuffer::rewind);
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl ReadService {
     async fn raise_hidden_lanes(
         &self,
         topic: &Arc<Topic>,
-        merge: &mut Merge<'_>,
+        merge: &mut PartitionMerger<'_>,
         newest: i64,
     ) -> Option<()> {
         let time =
@@ -150,7 +150,7 @@ impl ReadService {
         &self,
         page: &mut Page<'_>,
         topic: &Arc<Topic>,
-        merge: &mut Merge<'_>,
+        merge: &mut PartitionMerger<'_>,
     ) -> Result<(), FetchError> {
         let request = page.request;
         let (first, window_max) = page.window_sizes(merge.order.len());
@@ -207,8 +207,8 @@ impl ReadService {
     }
 }
 
-impl<'a> Merge<'a> {
-    fn new(lanes: &'a mut [Lane]) -> Self {
+impl<'a> PartitionMerger<'a> {
+    fn new(lanes: &'a mut [PartitionBuffer]) -> Self {
         let unread = lanes.iter().enumerate().filter(|(_, it)| it.has_unread());
         Self {
             order: SortedSet::from_iter(unread.map(|(slot, lane)| (lane.rank(), slot))),
@@ -218,7 +218,11 @@ impl<'a> Merge<'a> {
     }
 
     /// Changes a lane, and updates its place in the order.
-    fn change<T>(&mut self, slot: usize, change: impl FnOnce(&mut Lane) -> T) -> Option<T> {
+    fn change<T>(
+        &mut self,
+        slot: usize,
+        change: impl FnOnce(&mut PartitionBuffer) -> T,
+    ) -> Option<T> {
         let lane = self.lanes.get_mut(slot)?;
         self.order.remove(&(lane.rank(), slot));
         self.bytes -= lane.bytes;

@@ -15,7 +15,7 @@ use crate::{ReadService, rpc};
 /// The log bounds of a topic's partitions, and the partitions that are unavailable. An origin log that has not reached this
 /// node is in neither list.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct TopicBounds {
     pub(super) logs: SortedMap<PartitionIndex, LogBounds>,
     pub(super) unavailable: Vec<PartitionOutage>,
 }
@@ -33,15 +33,15 @@ impl ReadService {
         &self,
         request: &BrowseRequest,
         topic: &Arc<Topic>,
-    ) -> Survey {
+    ) -> TopicBounds {
         let topic = self
             .with_subscription(Arc::clone(topic), request.mode)
             .await;
         self.survey(request, &topic).await
     }
 
-    pub(super) async fn survey(&self, request: &BrowseRequest, topic: &Arc<Topic>) -> Survey {
-        let mut survey = Survey::default();
+    pub(super) async fn survey(&self, request: &BrowseRequest, topic: &Arc<Topic>) -> TopicBounds {
+        let mut survey = TopicBounds::default();
         let mut remote = SortedSet::new();
         for index in selected(request, topic) {
             if let Some(replica) = topic.complete_replica(index) {
@@ -90,7 +90,7 @@ impl ReadService {
     }
 }
 
-impl Survey {
+impl TopicBounds {
     pub(super) fn fail(&mut self, topic: &Topic, index: PartitionIndex, why: &Outage) {
         self.logs.remove(&index);
         self.unavailable.push(topic.unavailable(index, why));

@@ -34,7 +34,7 @@ struct RecordFilter<'a> {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Verdict {
+enum FilterDecision {
     Deliver,
     LeaveOut,
     Repeat(RecordVersion),
@@ -79,9 +79,9 @@ impl ReadService {
         let mut repeats = Vec::new();
         for record in std::mem::take(&mut polled.records) {
             match filter.judge(&record) {
-                Verdict::LeaveOut => continue,
-                Verdict::Deliver => {}
-                Verdict::Repeat(value) => repeats.push((polled.records.len(), value)),
+                FilterDecision::LeaveOut => continue,
+                FilterDecision::Deliver => {}
+                FilterDecision::Repeat(value) => repeats.push((polled.records.len(), value)),
             }
             polled.records.push(record);
         }
@@ -125,7 +125,7 @@ impl ReadService {
 }
 
 impl RecordFilter<'_> {
-    fn judge(&mut self, record: &Delivered) -> Verdict {
+    fn judge(&mut self, record: &Delivered) -> FilterDecision {
         let own = RecordVersion::of(self.generation, record);
         self.passed.set(own.partition, own.offset.saturating_add(1));
         let is_skipping = self.is_below_end(own);
@@ -136,7 +136,7 @@ impl RecordFilter<'_> {
         let (own_last, value) = self.look_up(key, own);
         if value == own {
             self.sent.insert((own.partition, own.offset));
-            return Verdict::Deliver;
+            return FilterDecision::Deliver;
         }
         if !self.has_passed(value) {
             return deliver_unless(is_skipping);
@@ -147,9 +147,9 @@ impl RecordFilter<'_> {
         let is_backdated = own_last.is_some_and(|it| it.version == own && it.is_backdated);
         let may_be_backdated = !is_skipping && self.index.may_lack_earlier(self.link.id, own);
         if (is_backdated || may_be_backdated) && self.sent.insert((value.partition, value.offset)) {
-            return Verdict::Repeat(value);
+            return FilterDecision::Repeat(value);
         }
-        Verdict::LeaveOut
+        FilterDecision::LeaveOut
     }
 
     /// Returns the last record of a key in the log of `own`, and the key's value. The index may not have `own` yet.
@@ -192,11 +192,11 @@ impl RecordFilter<'_> {
     }
 }
 
-const fn deliver_unless(is_skipping: bool) -> Verdict {
+const fn deliver_unless(is_skipping: bool) -> FilterDecision {
     if is_skipping {
-        Verdict::LeaveOut
+        FilterDecision::LeaveOut
     } else {
-        Verdict::Deliver
+        FilterDecision::Deliver
     }
 }
 

@@ -17,7 +17,7 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
-use super::watches::{WatchedPositions, Watches};
+use super::watches::{LeaderWatches, WatchedPositions};
 use super::{TopicBackoff, UnavailablePartitions};
 use crate::{ReadService, SLOW_LEADER_WAIT};
 
@@ -87,7 +87,7 @@ impl ReadService {
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
         let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
         let mut watches =
-            Watches::start(&self.calls, remote, until.saturating_duration_since(began));
+            LeaderWatches::start(&self.calls, remote, until.saturating_duration_since(began));
 
         let mut waiter = None;
         let mut changes = self.topics.changes();

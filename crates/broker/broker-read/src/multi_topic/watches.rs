@@ -29,7 +29,7 @@ pub(super) struct WatchResponse {
     ready: Result<Vec<TopicId>, Outage>,
 }
 
-pub(super) struct Watches<'a> {
+pub(super) struct LeaderWatches<'a> {
     shared: &'a SharedCalls,
     remote: WatchedPositions<'a>,
     calls: FuturesUnordered<BoxFuture<'static, WatchResponse>>,
@@ -38,7 +38,7 @@ pub(super) struct Watches<'a> {
     silent: SortedSet<NodeId>,
 }
 
-impl<'a> Watches<'a> {
+impl<'a> LeaderWatches<'a> {
     pub(super) fn start(
         shared: &'a SharedCalls,
         remote: WatchedPositions<'a>,

@@ -8,7 +8,7 @@ use wire::transaction::Marker;
 use super::{ReadPurpose, ScanRange};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Treatment {
+enum BatchAction {
     Deliver,
     Skip,
     /// Ends the read of the log before the batch.
@@ -20,20 +20,20 @@ impl ScanRange<'_> {
     pub(crate) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         match self.treatment_of(batch) {
-            Treatment::Deliver => return false,
-            Treatment::Skip => {
+            BatchAction::Deliver => return false,
+            BatchAction::Skip => {
                 self.skipped += header.size;
                 self.pass(header.last_offset);
             }
-            Treatment::Defer => self.end = self.end.min(header.base_offset),
+            BatchAction::Defer => self.end = self.end.min(header.base_offset),
         }
         true
     }
 
-    fn treatment_of(&self, batch: &Batch) -> Treatment {
+    fn treatment_of(&self, batch: &Batch) -> BatchAction {
         let header = batch.header();
         if header.base_offset >= self.end {
-            return Treatment::Defer;
+            return BatchAction::Defer;
         }
 
         let is_withheld = || {
@@ -41,34 +41,34 @@ impl ScanRange<'_> {
                 && self.replica.is_some_and(|it| it.withholds(&header))
         };
         match self.purpose {
-            ReadPurpose::Peer => Treatment::Deliver,
-            _ if is_withheld() => Treatment::Skip,
-            ReadPurpose::Exact if Marker::read(batch).is_some() => Treatment::Skip,
-            ReadPurpose::Exact => Treatment::Deliver,
-            _ if !BatchVisibility::Published.includes(&header) => Treatment::Skip,
+            ReadPurpose::Peer => BatchAction::Deliver,
+            _ if is_withheld() => BatchAction::Skip,
+            ReadPurpose::Exact if Marker::read(batch).is_some() => BatchAction::Skip,
+            ReadPurpose::Exact => BatchAction::Deliver,
+            _ if !BatchVisibility::Published.includes(&header) => BatchAction::Skip,
             // A partly read batch is always finished.
-            _ if self.next > header.base_offset => Treatment::Deliver,
+            _ if self.next > header.base_offset => BatchAction::Deliver,
             _ => self.treatment_of_copy(batch),
         }
     }
 
     /// Applies the reader's [`DuplicatePolicy`].
-    fn treatment_of_copy(&self, batch: &Batch) -> Treatment {
+    fn treatment_of_copy(&self, batch: &Batch) -> BatchAction {
         let at = (self.partition, batch.header().base_offset);
         if !self.topic.has_other_copies(at) {
-            return Treatment::Deliver;
+            return BatchAction::Deliver;
         }
 
         match self.duplicates {
-            DuplicatePolicy::All => Treatment::Deliver,
-            DuplicatePolicy::AllWithKeys if has_keys(batch) => Treatment::Deliver,
-            DuplicatePolicy::Primary if self.topic.has_primary_copy(at, None) => Treatment::Skip,
-            DuplicatePolicy::Primary => Treatment::Deliver,
-            _ if self.topic.has_passed_copy(at, self.received) => Treatment::Skip,
+            DuplicatePolicy::All => BatchAction::Deliver,
+            DuplicatePolicy::AllWithKeys if has_keys(batch) => BatchAction::Deliver,
+            DuplicatePolicy::Primary if self.topic.has_primary_copy(at, None) => BatchAction::Skip,
+            DuplicatePolicy::Primary => BatchAction::Deliver,
+            _ if self.topic.has_passed_copy(at, self.received) => BatchAction::Skip,
             // The other copy is in this response, but the reader may not get it: a merge by time can leave records for a later
             // read, and a client may resume in the middle of the response. So leave the decision to the next read.
-            _ if self.topic.has_passed_copy(at, self.positions) => Treatment::Defer,
-            DuplicatePolicy::FirstReached | DuplicatePolicy::AllWithKeys => Treatment::Deliver,
+            _ if self.topic.has_passed_copy(at, self.positions) => BatchAction::Defer,
+            DuplicatePolicy::FirstReached | DuplicatePolicy::AllWithKeys => BatchAction::Deliver,
         }
     }
 }

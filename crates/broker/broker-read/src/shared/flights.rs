@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 /// A key, and whether its calls are long polls.
 type Slot<K> = (Arc<K>, bool);
-type Table<K, V> = Mutex<SortedMap<Slot<K>, Weak<Flight<K, V>>>>;
+type Table<K, V> = Mutex<SortedMap<Slot<K>, Weak<InFlightCall<K, V>>>>;
 
 /// The latest call for each key.
-pub(super) struct Flights<K: Ord, V>(Arc<Table<K, V>>);
+pub(super) struct InFlightCalls<K: Ord, V>(Arc<Table<K, V>>);
 
-struct Flight<K: Ord, V> {
+struct InFlightCall<K: Ord, V> {
     result: Shared<BoxFuture<'static, V>>,
     is_sent: Arc<AtomicBool>,
     until: Instant,
@@ -26,7 +26,7 @@ struct Flight<K: Ord, V> {
     table: Arc<Table<K, V>>,
 }
 
-impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K, V> {
+impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> InFlightCalls<K, V> {
     /// Returns the result of `call` or of an equal one.
     ///
     /// A long poll joins another one that ends no later. A caller without a `wait` needs a result that is newer than its
@@ -61,7 +61,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
                     call.await
                 };
 
-                let flight = Arc::new(Flight {
+                let flight = Arc::new(InFlightCall {
                     result: result.boxed().shared(),
                     is_sent,
                     until,
@@ -89,7 +89,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Flights<K
     }
 }
 
-impl<K: Ord, V: Clone> Flight<K, V> {
+impl<K: Ord, V: Clone> InFlightCall<K, V> {
     fn admits(&self, until: Instant) -> bool {
         match self.slot {
             (_, true) => self.until <= until && self.result.peek().is_none(),
@@ -98,7 +98,7 @@ impl<K: Ord, V: Clone> Flight<K, V> {
     }
 }
 
-impl<K: Ord, V> Drop for Flight<K, V> {
+impl<K: Ord, V> Drop for InFlightCall<K, V> {
     fn drop(&mut self) {
         let mut table = self.table.lock();
         if table
@@ -110,13 +110,13 @@ impl<K: Ord, V> Drop for Flight<K, V> {
     }
 }
 
-impl<K: Ord, V> Default for Flights<K, V> {
+impl<K: Ord, V> Default for InFlightCalls<K, V> {
     fn default() -> Self {
         Self(Arc::default())
     }
 }
 
-impl<K: Ord, V> fmt::Debug for Flights<K, V> {
+impl<K: Ord, V> fmt::Debug for InFlightCalls<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Flights").finish_non_exhaustive()
     }
@@ -133,7 +133,7 @@ mod tests {
 
     /// Calls at each of these milliseconds with its wait in seconds, and returns the times at which their calls were sent.
     async fn sent_at(callers: &[(u64, u64)]) -> Vec<u128> {
-        let flights = Flights::default();
+        let flights = InFlightCalls::default();
         let began = Instant::now();
         let call = async |&(at, wait): &(u64, u64)| {
             sleep(Duration::from_millis(at)).await;

@@ -8,14 +8,14 @@ use model::NodeId;
 use sorted::SortedSet;
 
 #[derive(Debug, Default)]
-pub(super) struct SickFollowers {
+pub(super) struct UnhealthyFollowers {
     unable_to_write: SortedSet<NodeId>,
     /// The nodes that can write only to internal topics.
     in_headroom: SortedSet<NodeId>,
     slow: SortedSet<NodeId>,
 }
 
-impl SickFollowers {
+impl UnhealthyFollowers {
     pub(super) fn reported(watchdog: &Watchdog) -> Self {
         let mut this = Self::default();
         for (node, condition) in watchdog.unhealthy_nodes() {

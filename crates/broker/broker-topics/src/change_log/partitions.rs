@@ -4,7 +4,7 @@ use catalog::{Catalog, PartitionState, Topic};
 use model::{NodeId, TopicName};
 use sorted::SortedMap;
 
-use super::Line;
+use super::LogLine;
 
 const NAMED_MAX: usize = 5;
 
@@ -80,7 +80,7 @@ impl<'a> PartitionChanges<'a> {
         }
     }
 
-    pub(super) fn lines(&self) -> Vec<Line> {
+    pub(super) fn lines(&self) -> Vec<LogLine> {
         let groups = self.groups.iter();
         groups.map(|(change, which)| change.line(which)).collect()
     }
@@ -102,30 +102,30 @@ impl<'a> PartitionChanges<'a> {
 }
 
 impl Change {
-    fn line(self, affected: &AffectedPartitions) -> Line {
+    fn line(self, affected: &AffectedPartitions) -> LogLine {
         let count = count(affected.count);
         let names = affected.names();
         match self {
             Self::Leaderless { from } => {
-                Line::Warning(format!("no node leads {count} after node {from}: {names}"))
+                LogLine::Warning(format!("no node leads {count} after node {from}: {names}"))
             }
-            Self::Failover { from, to } => Line::Info(format!(
+            Self::Failover { from, to } => LogLine::Info(format!(
                 "failover: node {to} takes over {count} from node {from}, which is down or stopping: {names}"
             )),
-            Self::Reclaimed { from, to } => Line::Info(format!(
+            Self::Reclaimed { from, to } => LogLine::Info(format!(
                 "node {to} reclaims {count} from node {from} as the preferred leader: {names}"
             )),
-            Self::HandedOver { from, to } => Line::Info(format!(
+            Self::HandedOver { from, to } => LogLine::Info(format!(
                 "node {from} hands over {count} to node {to}: {names}"
             )),
-            Self::Elected { to } => Line::Info(format!(
+            Self::Elected { to } => LogLine::Info(format!(
                 "node {to} leads {count} that had no leader: {names}"
             )),
-            Self::LeftIsr(node) => Line::Info(format!(
+            Self::LeftIsr(node) => LogLine::Info(format!(
                 "node {node} is no longer in sync for {count}: {names}"
             )),
             Self::JoinedIsr(node) => {
-                Line::Info(format!("node {node} is in sync for {count}: {names}"))
+                LogLine::Info(format!("node {node} is in sync for {count}: {names}"))
             }
         }
     }

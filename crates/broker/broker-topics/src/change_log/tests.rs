@@ -39,7 +39,7 @@ fn logged(catalog: &mut Catalog, commands: impl IntoIterator<Item = Command>) ->
     for command in commands {
         catalog.apply(&command).unwrap();
     }
-    let text = |(Line::Info(text) | Line::Warning(text))| text;
+    let text = |(LogLine::Info(text) | LogLine::Warning(text))| text;
     describe(&before, catalog, ME)
         .into_iter()
         .map(text)

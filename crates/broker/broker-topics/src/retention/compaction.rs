@@ -28,7 +28,7 @@ use wire::mqtt::RETAINED_SUFFIX;
 
 use self::offset_map::OffsetMap;
 pub use self::predecessor::SuccessorKeys;
-use self::survivors::{ExpiryOffsets, RecordFilter, Survivors};
+use self::survivors::{CompactedBatches, ExpiryOffsets, RecordFilter};
 use super::Retention;
 
 /// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
@@ -242,7 +242,7 @@ impl Retention {
         &self,
         pass: &CompactionPass,
         offsets: Range<Offset>,
-        work: impl FnOnce(&mut Survivors<'_>) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&mut CompactedBatches<'_>) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let topic = Arc::clone(&pass.topic);
         let newest = Arc::clone(&pass.newest);
@@ -282,7 +282,9 @@ impl Retention {
                 is_pinned: &is_pinned,
                 is_aborted: &|header| log.withholds(header),
             };
-            work(&mut Survivors::new(store, id, start, offsets, filter))
+            work(&mut CompactedBatches::new(
+                store, id, start, offsets, filter,
+            ))
         });
         read.await
     }

@@ -26,7 +26,7 @@ const SECOND_ROUND_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The results of asking nodes for their replicas of one topic.
 #[derive(Debug, Default)]
-struct Survey {
+struct ReplicaReports {
     asked: SortedSet<NodeId>,
     reachable: SortedSet<NodeId>,
     views: SortedMap<NodeId, ReplicaView>,
@@ -36,7 +36,7 @@ struct Survey {
 
 /// The logs of a topic with their writers, and the logs that each node should hold.
 #[derive(Debug, Default)]
-struct Layout {
+struct ReplicaLayout {
     writers: SortedMap<PartitionIndex, Option<NodeId>>,
     nodes: SortedMap<NodeId, (ReplicaRole, Vec<PartitionIndex>)>,
 }
@@ -82,9 +82,9 @@ impl Admin {
         (logs, followers)
     }
 
-    async fn survey(&self, topic: &Arc<Topic>) -> (Layout, Survey) {
-        let mut survey = Survey::default();
-        let layout = |survey: &Survey| match topic.as_gossip() {
+    async fn survey(&self, topic: &Arc<Topic>) -> (ReplicaLayout, ReplicaReports) {
+        let mut survey = ReplicaReports::default();
+        let layout = |survey: &ReplicaReports| match topic.as_gossip() {
             Some(topic) => self.gossip_layout(&topic, survey),
             None => leader_layout(topic),
         };
@@ -100,7 +100,13 @@ impl Admin {
         (layout(&survey), survey)
     }
 
-    async fn ask(&self, topic: &Topic, nodes: Vec<NodeId>, limit: Duration, survey: &mut Survey) {
+    async fn ask(
+        &self,
+        topic: &Topic,
+        nodes: Vec<NodeId>,
+        limit: Duration,
+        survey: &mut ReplicaReports,
+    ) {
         let me = self.node.id();
         let now = self.node.time();
         let last_known = &self.topics.last_known;
@@ -136,12 +142,12 @@ impl Admin {
         }
     }
 
-    fn gossip_layout(&self, topic: &GossipTopic, survey: &Survey) -> Layout {
+    fn gossip_layout(&self, topic: &GossipTopic, survey: &ReplicaReports) -> ReplicaLayout {
         let catalog = self.node.catalog();
         let logs = survey.views.values().flat_map(ReplicaView::logs);
         let logs = logs.filter(|log| log.extent.end > Offset::ZERO);
         let logs = SortedSet::from_iter(logs.map(|log| log.index));
-        let mut layout = Layout::default();
+        let mut layout = ReplicaLayout::default();
         for log in &logs {
             let writer = origin_of(&catalog, *log);
             layout.writers.insert(*log, writer);
@@ -164,8 +170,8 @@ impl Admin {
     }
 }
 
-fn leader_layout(topic: &Topic) -> Layout {
-    let mut layout = Layout::default();
+fn leader_layout(topic: &Topic) -> ReplicaLayout {
+    let mut layout = ReplicaLayout::default();
     for (index, state) in topic.indexes().zip(&topic.agreed().partitions) {
         layout.writers.insert(index, state.leader);
         for node in &state.replicas {
@@ -178,9 +184,9 @@ fn leader_layout(topic: &Topic) -> Layout {
     layout
 }
 
-impl Survey {
+impl ReplicaReports {
     /// Returns the size of each log, and the number of records that each node lacks.
-    fn measure(&self, layout: &Layout, mode: Mode) -> (Vec<LogProgress>, Vec<NodeProgress>) {
+    fn measure(&self, layout: &ReplicaLayout, mode: Mode) -> (Vec<LogProgress>, Vec<NodeProgress>) {
         let fullest = self.fullest_replicas(layout, mode);
         let logs = layout
             .writers
@@ -224,7 +230,11 @@ impl Survey {
 
     /// Returns the replica of each log that the others are compared with: that of a leader that responded, or else the
     /// longest. Responses are not simultaneous, so a follower may seem to be ahead of its leader.
-    fn fullest_replicas(&self, layout: &Layout, mode: Mode) -> HashMap<PartitionIndex, &LogExtent> {
+    fn fullest_replicas(
+        &self,
+        layout: &ReplicaLayout,
+        mode: Mode,
+    ) -> HashMap<PartitionIndex, &LogExtent> {
         let mut fullest = HashMap::new();
         for (node, view) in &self.views {
             let is_reachable = self.reachable.contains(node);

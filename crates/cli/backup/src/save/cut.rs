@@ -6,7 +6,7 @@ use std::time::Duration;
 use archive::contents::SavedGroup;
 use archive::{Request, Response};
 use backup_records::calls::unexpected;
-use backup_records::log::{CopyError, Cut};
+use backup_records::log::{CopyError, TransactionCutoff};
 use model::ErrorCode;
 use terminal::exit::{Failure, Outcome};
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,9 @@ const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Run {
     /// Reads the groups and the cut. There is no cut if the cluster has never had a transaction, or cannot pause commits.
-    pub(super) async fn read_groups_at_cut(&self) -> Outcome<(Vec<SavedGroup>, Option<Cut>)> {
+    pub(super) async fn read_groups_at_cut(
+        &self,
+    ) -> Outcome<(Vec<SavedGroup>, Option<TransactionCutoff>)> {
         let part = "the transactions at one moment, so the backup may have parts of some";
         match self.unless_unavailable(part, self.cut().await)?.flatten() {
             Some((groups, cut)) => Ok((groups, Some(cut))),
@@ -30,7 +32,7 @@ impl Run {
         }
     }
 
-    async fn cut(&self) -> Result<Option<(Vec<SavedGroup>, Cut)>, CopyError> {
+    async fn cut(&self) -> Result<Option<(Vec<SavedGroup>, TransactionCutoff)>, CopyError> {
         let client = &self.copier.client;
         let mut earlier = None;
         let mut slow_reads = 0;
@@ -58,7 +60,7 @@ impl Run {
                             "reading the groups takes too long to pause transactions for it; after a restore, groups may repeat input whose output the backup has",
                         );
                     }
-                    let cut = Cut(logs.into_iter().map(|it| (it.log, it)).collect());
+                    let cut = TransactionCutoff(logs.into_iter().map(|it| (it.log, it)).collect());
                     return Ok(Some((groups, cut)));
                 }
                 earlier = Some(groups).filter(|_| slow_reads > 1);

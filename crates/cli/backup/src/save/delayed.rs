@@ -10,7 +10,7 @@ use sorted::SortedSet;
 use super::{CopyError, Run};
 
 #[derive(Default)]
-pub(super) struct CopiedDelayed {
+pub(super) struct CopiedDelayedMessages {
     pub(super) files: Vec<DataFile>,
     ids: SortedSet<String>,
     /// True if a node that may hold more delayed messages did not answer.
@@ -18,8 +18,11 @@ pub(super) struct CopiedDelayed {
 }
 
 impl Run {
-    pub(super) async fn copy_delayed(&self, topic: &TopicName) -> Result<CopiedDelayed, CopyError> {
-        let mut copied = CopiedDelayed::default();
+    pub(super) async fn copy_delayed(
+        &self,
+        topic: &TopicName,
+    ) -> Result<CopiedDelayedMessages, CopyError> {
+        let mut copied = CopiedDelayedMessages::default();
         let mut after = None;
         let mut pending = Vec::<DelayedMessage>::new();
         let mut bytes = 0;
@@ -66,7 +69,7 @@ impl Run {
     pub(super) async fn keep_unlisted(
         &self,
         earlier: Option<&CopiedTopic>,
-        copied: &mut CopiedDelayed,
+        copied: &mut CopiedDelayedMessages,
     ) -> Result<(), CopyError> {
         let earlier = earlier.filter(|_| copied.is_incomplete);
         for file in earlier.map(|it| it.delayed.clone()).unwrap_or_default() {
@@ -81,7 +84,7 @@ impl Run {
     async fn write_delayed(
         &self,
         messages: Vec<DelayedMessage>,
-        copied: &mut CopiedDelayed,
+        copied: &mut CopiedDelayedMessages,
     ) -> Result<(), CopyError> {
         if !messages.is_empty() {
             let file = self

@@ -3,7 +3,7 @@
 use archive::contents::SavedLog;
 use archive::{CopiedLog, CopiedTopic, Request, Response, TopicState};
 use backup_records::calls::unexpected;
-use backup_records::log::{self, CopyError, Cut, LogPlan};
+use backup_records::log::{self, CopyError, LogPlan, TransactionCutoff};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{ErrorCode, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -19,7 +19,7 @@ impl Run {
     pub(super) async fn copy_topic(
         &self,
         name: &TopicName,
-        cut: Option<&Cut>,
+        cut: Option<&TransactionCutoff>,
     ) -> Result<CopiedTopic, CopyError> {
         // The delayed messages are copied before the end offsets are read. So a message that is delivered in the
         // meantime is either in this list, or among the records before the end offsets.

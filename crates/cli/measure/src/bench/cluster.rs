@@ -16,7 +16,7 @@ use traffic::progress::count_bar;
 
 use self::usage::Usage;
 use super::report::{MAX, P50};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes};
 
 const AT_ONCE: u32 = 16;
@@ -66,10 +66,10 @@ pub(super) struct ClusterArgs {
 pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
     for count in &args.nodes {
         for _ in 1..args.rounds {
-            let scratch = Scratch::new(&session.dir)?;
+            let scratch = ScratchDirectory::new(&session.dir)?;
             form(session, &scratch, *count).await?;
         }
-        let scratch = Scratch::new(&session.dir)?;
+        let scratch = ScratchDirectory::new(&session.dir)?;
         let mut cluster = form(session, &scratch, *count).await?;
         idle(session, args, &cluster).await?;
         topics(session, args, &cluster).await?;
@@ -80,7 +80,7 @@ pub(super) async fn run(session: &mut Session, args: &ClusterArgs) -> Outcome {
     Ok(())
 }
 
-async fn form(session: &mut Session, scratch: &Scratch, count: u16) -> Outcome<Cluster> {
+async fn form(session: &mut Session, scratch: &ScratchDirectory, count: u16) -> Outcome<Cluster> {
     let started = Instant::now();
     let mut cluster = nodes::cluster(scratch.path(), count)?;
     cluster.start()?;

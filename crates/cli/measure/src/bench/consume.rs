@@ -14,7 +14,7 @@ use traffic::bench::in_process::{Load, fetch, produce};
 use traffic::progress::byte_bar;
 
 use super::produce::create_load;
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nonzero_size};
 
 /// Batches per burst at the tail. A burst must still be in memory when it is read.
@@ -43,7 +43,7 @@ pub(super) struct ConsumeArgs {
 }
 
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
     let mut load = create_load(&broker, "consume", 1, args.bytes).await?;
     produce(&broker, load.clone(), "write").await?;

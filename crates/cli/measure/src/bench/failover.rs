@@ -11,7 +11,7 @@ use traffic::progress::count_bar;
 
 use super::replicas::{PartitionLeader, WAIT_TIMEOUT, wait_in_sync};
 use super::report::{MAX, P50, P99};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, nodes};
 
 const TOPIC: &str = "failover";
@@ -59,7 +59,7 @@ enum FailureMode {
 /// Measures the time from a leader's failure until a publish through another node is acknowledged. Even rounds prefer a
 /// leader that is also the controller.
 pub(super) async fn run(session: &mut Session, args: &FailoverArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.up().await?;
     nodes::create_topic(cluster.any()?, TOPIC, args.nodes.into()).await?;

@@ -14,7 +14,7 @@ use super::cluster::{create_topics, millis};
 use super::http::{PublishWorkload, publish};
 use super::replicas::wait_in_sync;
 use super::report::{MAX, P50, P99};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, nodes, nonzero_size};
 
 const CONNECTIONS: usize = 16;
@@ -53,7 +53,7 @@ pub(super) struct GrowArgs {
 
 /// Measures the time from starting the new nodes until all replicas are in sync, while publishing to the first node.
 pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let mut cluster = nodes::cluster(scratch.path(), args.nodes)?;
     cluster.node(0).options(["--bootstrap"]);
     cluster.node(0).up().await?;
@@ -68,7 +68,7 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
         publish(first, flood).await?;
     }
 
-    let mut writes = Writes::default();
+    let mut writes = WriteStats::default();
     let started = Instant::now();
     cluster.start()?;
     tokio::select! {
@@ -105,12 +105,12 @@ async fn wait_all_in_sync(cluster: &Cluster, topics: u32) -> Outcome {
 }
 
 #[derive(Debug, Default)]
-struct Writes {
+struct WriteStats {
     times: LatencyHistogram,
     refused: u64,
 }
 
-impl Writes {
+impl WriteStats {
     /// Publishes one message at a time, round-robin over the topics, forever.
     async fn publish_forever(&mut self, address: std::net::SocketAddr, topics: u32) -> Outcome {
         let mut connection = Connection::open(address).await?;

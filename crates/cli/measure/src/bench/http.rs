@@ -18,7 +18,7 @@ use traffic::progress::byte_bar;
 
 use super::local::RECORD_BYTES;
 use super::produce::create_load;
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes, nonzero_size};
 
 const LINES: usize = 1024;
@@ -63,7 +63,7 @@ pub(super) struct PublishWorkload<'a> {
 
 /// Runs against `--server` if given, or else against a new node.
 pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let in_process = in_process(session, args).await?;
     let flood = PublishWorkload {
         topic: "http",
@@ -88,7 +88,7 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
 
 /// Measures the same volume without HTTP, as a baseline.
 async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
     let load = create_load(&broker, "compare", args.partitions, args.bytes).await?;
     let rates = produce(&broker, load, "in process").await?;

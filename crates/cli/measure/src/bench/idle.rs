@@ -12,7 +12,7 @@ use traffic::histogram::LatencyHistogram;
 use traffic::progress::count_bar;
 
 use super::report::{MAX, P50, P99};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes};
 
 /// Limit on concurrent connection attempts, so that the node's accept queue does not overflow.
@@ -44,7 +44,7 @@ pub(super) struct IdleArgs {
 
 pub(super) async fn run(session: &mut Session, args: &IdleArgs) -> Outcome {
     check_files(args.count)?;
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let node = nodes::single(scratch.path()).await?;
     nodes::create_topic(&node, "idle", 1).await?;
     // Publish once first, so that lazily allocated memory is not attributed to the polls.

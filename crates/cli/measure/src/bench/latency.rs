@@ -22,12 +22,12 @@ use user_input::mode::ModeArg;
 
 use self::delivery::Reader;
 use self::disk::DiskProbe;
-use self::neighbour::Neighbour;
+use self::neighbour::BackgroundLoad;
 use self::publisher::{Publisher, lateness};
 use super::machine::SmallWrites;
 use super::replicas::wait_in_sync;
 use super::report::{MAX, P50, P99, P999, Report};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes};
 
 /// Extra, unmeasured messages that warm up caches, as a percentage of `--count`.
@@ -93,7 +93,7 @@ pub(super) struct LatencyArgs {
 }
 
 pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let cluster = start(scratch.path(), args).await?;
     let address = create_topic(&cluster, TOPIC, args.mode).await?;
     let mut publisher = Publisher::connect(address, TOPIC, args.every()).await?;
@@ -101,7 +101,7 @@ pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let mut neighbour = None;
     if args.beside.0 > 0 {
         let address = create_topic(&cluster, OTHER_TOPIC, args.mode).await?;
-        neighbour = Some(Neighbour::start(address, OTHER_TOPIC, args.beside.0).await?);
+        neighbour = Some(BackgroundLoad::start(address, OTHER_TOPIC, args.beside.0).await?);
     }
     publisher
         .publish(args.count.div_ceil(100 / WARM_UP_PERCENT))

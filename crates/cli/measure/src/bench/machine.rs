@@ -10,7 +10,7 @@ use terminal::exit::{FailureContext as _, Outcome};
 use tokio::task::yield_now;
 use traffic::histogram::LatencyHistogram;
 
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 
 const LARGE: usize = 1 << 20;
 const SMALL: usize = 4096;
@@ -30,7 +30,7 @@ pub(super) struct Limits {
 
 /// Measures the baseline in a temporary file under `dir`. Yields between samples, so it can be cancelled.
 pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
-    let scratch = Scratch::new(dir)?;
+    let scratch = ScratchDirectory::new(dir)?;
     let file = prewritten(scratch.path(), FILE_BYTES).while_doing("measure the disk")?;
     let large_writes = large(&file, time).await;
     let small_write_ms = small(&file, time).await;
@@ -48,14 +48,14 @@ pub(super) struct SmallWrites {
     file: File,
     block: Vec<u8>,
     at: usize,
-    _scratch: Scratch,
+    _scratch: ScratchDirectory,
 }
 
 impl SmallWrites {
     const BYTES: usize = 16 << 20;
 
     pub(super) fn new(dir: &Path) -> Outcome<Self> {
-        let scratch = Scratch::new(dir)?;
+        let scratch = ScratchDirectory::new(dir)?;
         let file = prewritten(scratch.path(), Self::BYTES).while_doing("measure the disk")?;
         Ok(Self {
             file,

@@ -5,7 +5,7 @@ use terminal::exit::Outcome;
 use terminal::units::Size;
 use traffic::bench::in_process::{Load, Rates, produce};
 
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, local, nonzero_size};
 
 /// Unmeasured writes that grow the journal ring to full size, so that the result is the steady-state rate.
@@ -62,7 +62,7 @@ pub(super) async fn run(session: &mut Session, args: &PartitionsArgs) -> Outcome
 }
 
 async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> Outcome<Rates> {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
     let topic = local::topic(&broker, "small", partitions).await?;
     let batch = local::batch(args.records)?;

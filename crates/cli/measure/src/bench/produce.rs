@@ -7,7 +7,7 @@ use terminal::units::Size;
 use traffic::bench::in_process::{Load, produce};
 
 use super::report::{P50, P99, P999};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, local, nonzero_size};
 
 #[derive(Debug, Clone, Args)]
@@ -42,7 +42,7 @@ pub(super) struct ProduceArgs {
 }
 
 pub(super) async fn run(session: &mut Session, args: &ProduceArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
     let partitions = args.partitions;
     let mut load = create_load(&broker, "produce", partitions, args.bytes).await?;

@@ -9,13 +9,13 @@ use terminal::output::note;
 
 /// A directory that is deleted with its contents on drop.
 #[derive(Debug)]
-pub(super) struct Scratch {
+pub(super) struct ScratchDirectory {
     path: PathBuf,
     /// Set for a nested directory. Failing to delete it is harmless, because the outer one is deleted later.
     is_inner: bool,
 }
 
-impl Scratch {
+impl ScratchDirectory {
     pub(super) fn outer(parent: &Path) -> Outcome<Self> {
         Self::make(parent, false)
     }
@@ -39,7 +39,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         match fs::remove_dir_all(&self.path) {
             // An interrupted benchmark may still be writing to an inner directory, so only the outer one warns.

@@ -10,7 +10,7 @@ use terminal::units::Size;
 use traffic::bench::connection::{Connection, request};
 
 use super::http::{PublishWorkload, publish};
-use super::scratch::Scratch;
+use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes, nonzero_size};
 
 /// Idle time before a node's memory is sampled.
@@ -50,7 +50,7 @@ pub(super) struct StartArgs {
 }
 
 pub(super) async fn run(session: &mut Session, args: &StartArgs) -> Outcome {
-    let scratch = Scratch::new(&session.dir)?;
+    let scratch = ScratchDirectory::new(&session.dir)?;
     let flood = |bytes: &Size| PublishWorkload {
         topic: TOPIC,
         bytes: bytes.0,

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use control::Member;
 use node::NodeAddresses;
-use node::preflight::Predecessor;
+use node::preflight::PreviousProcess;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use user_input::invitation::{Invitation, OWN_INVITATION, OWN_REFUSAL};
 
-use super::{Draft, check_member};
+use super::{PendingInvitation, check_member};
 use crate::ServeOptions;
 
 const TARGET: &str = "node::serve";
@@ -51,9 +51,9 @@ async fn accept(given: &ServeOptions, path: &Path, member: Member, own: &NodeAdd
     let data = given.data_directory();
     let invitation = Invitation::read(path).map_err(Failure::config)?;
     check_member(&invitation, member, &data)?;
-    let draft = Draft::new(&data, path, &invitation, given)?;
+    let draft = PendingInvitation::new(&data, path, &invitation, given)?;
     let has_port = |port| [own.http.port(), own.peer_bind.port()].contains(&port);
-    let running = Predecessor {
+    let running = PreviousProcess {
         has_port: &has_port,
     };
     draft.check(given, Some(running)).await?;

@@ -128,7 +128,7 @@ impl<'a> Receiver<'a> {
         self.cursor = answer.cursor;
     }
 
-    fn note(&mut self, messages: &event::Received) {
+    fn note(&mut self, messages: &event::ReceiveEvent) {
         if messages.run == self.run.traffic.shape.run {
             let series = Series {
                 writer: messages.sender,

@@ -21,7 +21,7 @@ use crate::{
 
 /// The state loaded from the store. It sends no messages before [`Self::start`].
 pub struct LoadedControl {
-    observer: Observer,
+    observer: CatalogObserver,
     timings: Timings,
     snapshot_after: Option<u64>,
     log: LogStore,
@@ -34,7 +34,7 @@ pub struct LoadedControl {
 
 /// A read-only handle to a node's identity and catalog. It does not keep [`Control`] alive.
 #[derive(Debug, Clone)]
-pub struct Observer {
+pub struct CatalogObserver {
     identity: Arc<Mutex<Identity>>,
     boot: BootId,
     catalog: watch::Receiver<Arc<Catalog>>,
@@ -59,7 +59,7 @@ impl Control {
         let log = LogStore::new(&saved, writer.clone())?;
 
         Ok(LoadedControl {
-            observer: Observer {
+            observer: CatalogObserver {
                 identity: Arc::new(Mutex::new(identity)),
                 boot: if options.is_edge {
                     catalog::edge_boot_id(boot)
@@ -82,7 +82,7 @@ impl Control {
 
 impl LoadedControl {
     /// Returns a handle that stays current after [`Self::start`].
-    pub fn observer(&self) -> Observer {
+    pub fn observer(&self) -> CatalogObserver {
         self.observer.clone()
     }
 
@@ -127,7 +127,7 @@ impl fmt::Debug for LoadedControl {
     }
 }
 
-impl Observer {
+impl CatalogObserver {
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member
     }

@@ -9,7 +9,7 @@ use sorted::SortedSet;
 use super::{Action, ControllerInput, ControllerState, LAG_MAX, LeaderProgress, NodeFacts};
 use crate::Timings;
 
-pub(super) struct Evaluation<'a> {
+pub(super) struct ClusterEvaluation<'a> {
     pub(super) memory: &'a ControllerState,
     pub(super) timings: &'a Timings,
     pub(super) facts: &'a ControllerInput,
@@ -23,7 +23,7 @@ enum NodeHealth {
     Unknown,
 }
 
-impl Evaluation<'_> {
+impl ClusterEvaluation<'_> {
     /// Returns whether this leader should stop sending so that followers can elect another. That is the case if it has
     /// had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. It resumes for a
     /// quarter of each cycle, in case the followers were only away.

@@ -11,7 +11,7 @@ use catalog::RaftId;
 use model::limits;
 use sorted::{Order as _, SortedSet};
 
-use super::evaluate::Evaluation;
+use super::evaluate::ClusterEvaluation;
 
 /// The condition of a voter: the first variant that applies. Earlier variants are demoted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +30,7 @@ enum VoterCondition {
     Fit,
 }
 
-impl Evaluation<'_> {
+impl ClusterEvaluation<'_> {
     /// Returns the next voter set, if a change is due and safe. Joint consensus needs a majority of both sets, and
     /// cannot be rolled back.
     pub(super) fn next_voters(&self) -> Option<SortedSet<RaftId>> {

@@ -16,7 +16,7 @@ use crate::activity::Activity;
 use crate::error::Rejection;
 use crate::handshake::Session;
 use crate::link_meter::Direction;
-use crate::outbox::{Order, Outbox, Writer};
+use crate::outbox::{FrameOrder, Outbox, Writer};
 use crate::protocol::{Frame, FrameError, Role};
 use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, ReceivedFrame};
 use crate::transport::Transport;
@@ -197,7 +197,7 @@ impl<'a> Connection<'a> {
                 self.not_taken(call, "only a hub may ask this");
             }
             // The echo shows the caller that all earlier responses have arrived.
-            Some(Service::Ping) => queue_response(&self.outbox, call, body, Order::Kept),
+            Some(Service::Ping) => queue_response(&self.outbox, call, body, FrameOrder::Kept),
             Some(service) => return self.begin(call, service, body, held),
         }
         Ok(())
@@ -215,7 +215,7 @@ impl<'a> Connection<'a> {
         let caller = self.caller.clone();
         let answer = async move {
             let body = services.handle(caller, service, body).await;
-            queue_response(&outbox, call, body, Order::Free);
+            queue_response(&outbox, call, body, FrameOrder::Free);
             drop(held);
         };
         match self.calls.begin(call, answer) {
@@ -284,7 +284,7 @@ fn read_limits(server: &Server, session: &Session) -> ReadLimits {
     }
 }
 
-fn queue_response(outbox: &Outbox, call: u64, body: Bytes, order: Order) {
+fn queue_response(outbox: &Outbox, call: u64, body: Bytes, order: FrameOrder) {
     let answer = Frame::Answer { call, body };
     let bytes = answer.wire_bytes();
     let reason = if bytes > limits::PEER_FRAME_BYTES_MAX {

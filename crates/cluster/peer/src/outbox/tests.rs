@@ -18,13 +18,13 @@ fn answer(bytes: usize) -> Frame {
 fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
     let (outbox, receiver) = Outbox::new();
     let mut taken = 0;
-    while outbox.offer(answer(10 * MIB), Order::Free) {
+    while outbox.offer(answer(10 * MIB), FrameOrder::Free) {
         taken += 1;
     }
     assert_eq!(taken, 13, "until more than 128 MiB are queued");
     assert!(outbox.is_congested());
     assert!(
-        outbox.offer(answer(SMALL_BYTES_MAX - 100), Order::Free),
+        outbox.offer(answer(SMALL_BYTES_MAX - 100), FrameOrder::Free),
         "a small one always"
     );
     drop(receiver);
@@ -53,11 +53,11 @@ fn connect() -> (Outbox, Writer, DuplexStream) {
 async fn only_a_small_response_passes_large_frames() {
     let (outbox, _writer, mut far) = connect();
     let frames = [
-        (MIB, Order::Free),
-        (2 * MIB, Order::Free),
-        (10, Order::Kept),
-        (3 * MIB, Order::Free),
-        (20, Order::Free),
+        (MIB, FrameOrder::Free),
+        (2 * MIB, FrameOrder::Free),
+        (10, FrameOrder::Kept),
+        (3 * MIB, FrameOrder::Free),
+        (20, FrameOrder::Free),
     ];
     let frame = |call: usize| Frame::Answer {
         call: call as u64,
@@ -110,7 +110,7 @@ async fn a_response_is_dropped_once_written_or_when_the_writer_stops() {
                 bytes: vec![0; bytes],
                 _token: Arc::clone(&token),
             });
-            assert!(outbox.offer(Frame::Answer { call: 1, body }, Order::Free));
+            assert!(outbox.offer(Frame::Answer { call: 1, body }, FrameOrder::Free));
         }
         assert!(poll_immediate(pin!(writer.ended())).await.is_none());
         if is_read {

@@ -21,7 +21,7 @@ use crate::activity::Activity;
 use crate::error::{CallError, DeliveryState, SentFlag};
 use crate::handshake::Session;
 use crate::link_meter::Direction;
-use crate::outbox::{Outbox, Ticket, Writer};
+use crate::outbox::{Outbox, RequestTicket, Writer};
 use crate::peers::PeerContext;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, Role};
 use crate::reader::{self, ReadError, ReceivedFrame};
@@ -188,7 +188,7 @@ impl Connection {
         &self,
         service: Service,
         body: Bytes,
-        ticket: &Arc<Ticket>,
+        ticket: &Arc<RequestTicket>,
     ) -> Result<PendingCall<'_>, CallError> {
         let call = self.next_call.fetch_add(1, Ordering::Relaxed);
         let waiting = self.pending.register(call, ticket, &self.outbox)?;
@@ -224,7 +224,7 @@ impl Connection {
     /// Waits for all queued requests and responses to arrive, by sending a ping behind them. Returns false if they stop
     /// moving.
     async fn drain(&self) -> bool {
-        let ticket = Arc::new(Ticket::new(None));
+        let ticket = Arc::new(RequestTicket::new(None));
         let Ok(mut ping) = self.send(Service::Ping, Bytes::new(), &ticket) else {
             return false;
         };
@@ -242,14 +242,14 @@ impl Connection {
         }
     }
 
-    async fn ticket(&self, bytes: usize) -> Result<Arc<Ticket>, CallError> {
+    async fn ticket(&self, bytes: usize) -> Result<Arc<RequestTicket>, CallError> {
         let closed = |_| CallError::Closed;
         let bytes = u32::try_from(bytes).map_err(|_| CallError::TooLarge(bytes))?;
         let place = Arc::clone(&self.call_slots).acquire_owned();
         let place = place.await.map_err(closed)?;
         let bytes = Arc::clone(&self.bytes).acquire_many_owned(bytes);
         let bytes = bytes.await.map_err(closed)?;
-        Ok(Arc::new(Ticket::new(Some([place, bytes]))))
+        Ok(Arc::new(RequestTicket::new(Some([place, bytes]))))
     }
 }
 

@@ -23,10 +23,10 @@ pub(super) struct Link {
     lane: Lane,
     connection: Mutex<Option<Arc<Connection>>>,
     /// Held while dialling, so that concurrent callers share one attempt.
-    attempts: tokio::sync::Mutex<Attempts>,
+    attempts: tokio::sync::Mutex<DialAttempts>,
 }
 
-struct Attempts {
+struct DialAttempts {
     backoff: Backoff,
     last: Option<Failure>,
 }
@@ -50,7 +50,7 @@ impl Link {
             address,
             lane,
             connection: Mutex::default(),
-            attempts: tokio::sync::Mutex::new(Attempts {
+            attempts: tokio::sync::Mutex::new(DialAttempts {
                 backoff,
                 last: None,
             }),

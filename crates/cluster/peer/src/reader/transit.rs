@@ -19,12 +19,12 @@ pub(crate) struct TransitMeter {
     activity: Arc<Activity>,
     outbox: Outbox,
     role: Role,
-    burst: Burst,
+    burst: ReadBurst,
 }
 
 /// The bytes that have arrived since the stream last paused between two frames.
 #[derive(Debug, Default)]
-struct Burst {
+struct ReadBurst {
     bytes: usize,
     /// The time spent waiting for these bytes, not counting the wait for the first read.
     waited: Duration,
@@ -40,7 +40,7 @@ impl TransitMeter {
             activity,
             outbox,
             role,
-            burst: Burst::default(),
+            burst: ReadBurst::default(),
         }
     }
 
@@ -66,7 +66,7 @@ impl TransitMeter {
             let link = &self.activity.link;
             link.on_prompt_transfer(Direction::Receive, self.burst.bytes + self.burst.saved);
         }
-        self.burst = Burst::default();
+        self.burst = ReadBurst::default();
     }
 
     fn report(&mut self) {

@@ -15,7 +15,7 @@ use tasks::join_all;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::lines::{Chunk, LineBuffer};
-use super::{Placement, accepted};
+use super::{PublishTarget, accepted};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::reply::{self, Reply};
@@ -30,7 +30,7 @@ const BLOCK_BYTES: usize = 128 * 1024;
 pub(super) async fn publish_lines(
     door: &Door,
     topic: TopicName,
-    default: Placement,
+    default: PublishTarget,
     acks: Acks,
     request_id: Option<Bytes>,
     reader: BodyReader<'_>,
@@ -45,7 +45,7 @@ pub(super) async fn publish_lines(
         pending,
         reader,
         in_flight: None,
-        written: Acknowledged::default(),
+        written: AckTotals::default(),
     };
 
     let read = bulk.read().await;
@@ -70,15 +70,15 @@ pub(super) async fn publish_lines(
 struct BulkPublisher<'a> {
     door: Door,
     topic: TopicName,
-    default: Placement,
+    default: PublishTarget,
     acks: Acks,
     /// Parsed lines that are not yet being published.
     pending: Chunk,
     /// Also holds the memory reservation for `pending` and for the unparsed bytes.
     reader: BodyReader<'a>,
     /// The task that publishes the previous chunk.
-    in_flight: Option<JoinHandle<Result<Acknowledged, HttpError>>>,
-    written: Acknowledged,
+    in_flight: Option<JoinHandle<Result<AckTotals, HttpError>>>,
+    written: AckTotals,
 }
 
 enum Event {
@@ -170,12 +170,12 @@ async fn send(
     topic: &TopicName,
     acks: Acks,
     chunk: Chunk,
-) -> Result<Acknowledged, HttpError> {
-    let mut done = Acknowledged {
+) -> Result<AckTotals, HttpError> {
+    let mut done = AckTotals {
         lines: chunk.next_line() - 1,
         records: chunk.records.values().map(|it| it.len() as u64).sum(),
         scheduled: chunk.delayed.len() as u64,
-        ..Acknowledged::default()
+        ..AckTotals::default()
     };
 
     let largest_line = chunk.largest_line();
@@ -257,7 +257,7 @@ fn refusal(error: impl Into<HttpError>, largest_line: u64) -> HttpError {
 
 /// The totals of one acknowledged chunk, or of all so far.
 #[derive(Default)]
-struct Acknowledged {
+struct AckTotals {
     /// The number of leading lines that are acknowledged.
     lines: u64,
     records: u64,
@@ -267,7 +267,7 @@ struct Acknowledged {
     ranges: SortedMap<PartitionIndex, PartitionReceipt>,
 }
 
-impl Acknowledged {
+impl AckTotals {
     fn add(&mut self, done: Result<Result<Self, HttpError>, JoinError>) -> Result<(), HttpError> {
         let done = done.unwrap_or_else(|error| {
             tracing::error!(%error, "a publish task failed");

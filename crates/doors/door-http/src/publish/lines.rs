@@ -9,7 +9,7 @@ use memchr::{memchr, memchr_iter, memrchr};
 use model::{PartitionIndex, Record, TopicName};
 use sorted::SortedMap;
 
-use super::Placement;
+use super::PublishTarget;
 use crate::convert::line_record;
 use crate::error::HttpError;
 use crate::input::{json_refusal, json_text, refuse_list};
@@ -115,7 +115,7 @@ impl Chunk {
         &mut self,
         block: &Bytes,
         topic: &TopicName,
-        default: Placement,
+        default: PublishTarget,
     ) -> Result<(), HttpError> {
         for line in lines(block) {
             self.add(line, block, topic, default)
@@ -157,7 +157,7 @@ impl Chunk {
         line: &[u8],
         block: &Bytes,
         topic: &TopicName,
-        default: Placement,
+        default: PublishTarget,
     ) -> Result<(), HttpError> {
         // Check every line: concatenated files may each start with a byte order mark.
         let line = json_text(line)?.trim_ascii();
@@ -214,7 +214,7 @@ pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,
     topic: &TopicName,
-) -> Result<(Placement, Record), HttpError> {
+) -> Result<(PublishTarget, Record), HttpError> {
     refuse_list(line)?;
     let parsed: PublishLine<'_> = match serde_json::from_slice(line) {
         Ok(parsed) => parsed,
@@ -225,7 +225,7 @@ pub(crate) fn parse_line(
         },
     };
     check_topic(&parsed, topic)?;
-    let placement = Placement::new(parsed.partition, parsed.delay_ms, parsed.deliver_at)?;
+    let placement = PublishTarget::new(parsed.partition, parsed.delay_ms, parsed.deliver_at)?;
     Ok((placement, line_record(parsed, block)?))
 }
 

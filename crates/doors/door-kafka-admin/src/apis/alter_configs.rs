@@ -9,16 +9,19 @@ use kafka_protocol::messages::alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::configs::alter::{Alteration, OmittedSettings, SET, alter_all};
+use crate::configs::alter::{OmittedSettings, ResourceChanges, SET, alter_all};
 use crate::items::intent;
 
 pub(super) async fn handle(cx: &Context, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let change = |it: AlterableConfig| (it.name, SET, it.value);
-    let alterations = request.resources.into_iter().map(|resource| Alteration {
-        kind: resource.resource_type,
-        name: resource.resource_name,
-        changes: resource.configs.into_iter().map(change).collect(),
-    });
+    let alterations = request
+        .resources
+        .into_iter()
+        .map(|resource| ResourceChanges {
+            kind: resource.resource_type,
+            name: resource.resource_name,
+            changes: resource.configs.into_iter().map(change).collect(),
+        });
     let alterations = alterations.collect();
     let intent = intent(request.validate_only);
     let outcomes = alter_all(cx, alterations, OmittedSettings::Reset, intent).await;

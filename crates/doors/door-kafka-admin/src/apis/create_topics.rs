@@ -22,7 +22,7 @@ use model::{Mode, NodeId, TopicName};
 
 use crate::assignment;
 use crate::configs::RESOURCE_BYTES;
-use crate::configs::topic::{Edit, Overrides, entries};
+use crate::configs::topic::{Overrides, SettingChange, entries};
 use crate::items::{ItemSequence, distinct, intent};
 
 const FIRST_VERSION_WITH_CONFIGS: i16 = 5;
@@ -135,7 +135,7 @@ fn configuration(cx: &Context, topic: &CreatableTopic) -> Result<TopicConfigurat
         let null = || format!("null value not supported for {}", config.name);
         overrides.apply(
             &config.name,
-            &Edit::Set(config.value.clone().ok_or_else(null)?),
+            &SettingChange::Set(config.value.clone().ok_or_else(null)?),
         )?;
     }
     let mut configuration =

@@ -6,7 +6,7 @@ use broker::{Resource, TopicRoute};
 use door_kafka::apis::metadata::{find, partition_row};
 use door_kafka::brokers::{Broker, brokers};
 use door_kafka::convert::{authorized_operations, kafka_name, uuid};
-use door_kafka::error::Close;
+use door_kafka::error::CloseReason;
 use door_kafka::session::Context;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -21,8 +21,8 @@ const PAGE_PARTITIONS_MAX: i32 = 2_000;
 pub(super) async fn handle(
     cx: &Context,
     request: DescribeTopicPartitionsRequest,
-) -> Result<Option<DescribeTopicPartitionsResponse>, Close> {
-    let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
+) -> Result<Option<DescribeTopicPartitionsResponse>, CloseReason> {
+    let mut brokers = brokers(cx).map_err(|denied| CloseReason::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
 
     let (from, first) = request

@@ -8,7 +8,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use crate::configs::alter::{Alteration, OmittedSettings, alter_all};
+use crate::configs::alter::{OmittedSettings, ResourceChanges, alter_all};
 use crate::items::intent;
 
 pub(super) async fn handle(
@@ -16,11 +16,14 @@ pub(super) async fn handle(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let change = |it: AlterableConfig| (it.name, it.config_operation, it.value);
-    let alterations = request.resources.into_iter().map(|resource| Alteration {
-        kind: resource.resource_type,
-        name: resource.resource_name,
-        changes: resource.configs.into_iter().map(change).collect(),
-    });
+    let alterations = request
+        .resources
+        .into_iter()
+        .map(|resource| ResourceChanges {
+            kind: resource.resource_type,
+            name: resource.resource_name,
+            changes: resource.configs.into_iter().map(change).collect(),
+        });
     let alterations = alterations.collect();
     let intent = intent(request.validate_only);
     let outcomes = alter_all(cx, alterations, OmittedSettings::Keep, intent).await;

@@ -8,7 +8,7 @@ use door_kafka::session::Context;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-use super::topic::{Edit, Overrides};
+use super::topic::{Overrides, SettingChange};
 use super::{ResourceKind, check_broker_name, group};
 use crate::items::{ItemSequence, distinct, existing_name};
 
@@ -19,7 +19,7 @@ const SUBTRACT: i8 = 3;
 
 /// The requested changes of one resource.
 #[derive(Debug)]
-pub(crate) struct Alteration {
+pub(crate) struct ResourceChanges {
     pub(crate) kind: i8,
     pub(crate) name: StrBytes,
     /// The name, operation and value of each change.
@@ -36,10 +36,10 @@ pub(crate) enum OmittedSettings {
 /// Returns the outcome for each distinct resource.
 pub(crate) async fn alter_all(
     cx: &Context,
-    alterations: Vec<Alteration>,
+    alterations: Vec<ResourceChanges>,
     unnamed: OmittedSettings,
     intent: ChangeMode,
-) -> Vec<(Alteration, Result<(), KafkaError>)> {
+) -> Vec<(ResourceChanges, Result<(), KafkaError>)> {
     let mut sequence = ItemSequence::default();
     let mut outcomes = Vec::new();
     for (alteration, unique) in distinct(alterations, |it| (it.kind, it.name.clone())) {
@@ -54,7 +54,7 @@ pub(crate) async fn alter_all(
 
 async fn alter(
     cx: &Context,
-    alteration: &Alteration,
+    alteration: &ResourceChanges,
     unnamed: OmittedSettings,
     intent: ChangeMode,
 ) -> Result<(), KafkaError> {
@@ -101,7 +101,7 @@ async fn alter(
         .await?)
 }
 
-fn edits(alteration: &Alteration) -> Result<Vec<(StrBytes, Edit)>, KafkaError> {
+fn edits(alteration: &ResourceChanges) -> Result<Vec<(StrBytes, SettingChange)>, KafkaError> {
     let mut edits = Vec::new();
     let mut seen = HashSet::new();
     for (name, operation, value) in &alteration.changes {
@@ -112,10 +112,10 @@ fn edits(alteration: &Alteration) -> Result<Vec<(StrBytes, Edit)>, KafkaError> {
         }
 
         let edit = match (*operation, value.clone()) {
-            (DELETE, _) => Edit::Delete,
-            (SET, Some(value)) => Edit::Set(value),
-            (APPEND, Some(value)) => Edit::Append(value),
-            (SUBTRACT, Some(value)) => Edit::Subtract(value),
+            (DELETE, _) => SettingChange::Delete,
+            (SET, Some(value)) => SettingChange::Set(value),
+            (APPEND, Some(value)) => SettingChange::Append(value),
+            (SUBTRACT, Some(value)) => SettingChange::Subtract(value),
             (SET | APPEND | SUBTRACT, None) => {
                 return Err(invalid_request(format!(
                     "null value not supported for {name}"

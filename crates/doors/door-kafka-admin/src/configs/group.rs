@@ -15,8 +15,8 @@ use kafka_protocol::protocol::StrBytes;
 use model::ErrorCode;
 use model::limits::{LEASE_MAX, LEASE_MIN, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 
-use super::Kind::{self, Boolean, Int, OneOf, Text};
-use super::topic::Edit;
+use super::ValueType::{self, Boolean, Int, OneOf, Text};
+use super::topic::SettingChange;
 use super::{Entry, Source, SourcedValue};
 
 const CONSUMER_INTERVAL: &str = "consumer.heartbeat.interval.ms";
@@ -40,7 +40,7 @@ const VALUE_BYTES_MAX: usize = 256;
 
 struct Setting {
     name: &'static str,
-    kind: Kind,
+    kind: ValueType,
     default: &'static str,
     documentation: &'static str,
 }
@@ -96,7 +96,7 @@ pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, Kaf
 pub(super) async fn alter(
     cx: &Context,
     group: &str,
-    edits: &[(StrBytes, Edit)],
+    edits: &[(StrBytes, SettingChange)],
     resets: bool,
     intent: ChangeMode,
 ) -> Result<(), KafkaError> {
@@ -113,9 +113,9 @@ pub(super) async fn alter(
         let setting = SETTINGS.iter().find(|it| it.name == name.as_str());
         let unknown = || invalid(format!("Hark has no group setting {name}"));
         let (setting, text) = match edit {
-            Edit::Set(text) => (setting.ok_or_else(unknown)?, Some(text.as_str())),
-            Edit::Delete => (setting.ok_or_else(unknown)?, None),
-            Edit::Append(_) | Edit::Subtract(_) => {
+            SettingChange::Set(text) => (setting.ok_or_else(unknown)?, Some(text.as_str())),
+            SettingChange::Delete => (setting.ok_or_else(unknown)?, None),
+            SettingChange::Append(_) | SettingChange::Subtract(_) => {
                 return Err(invalid(format!("{name} is not a list")));
             }
         };
@@ -332,13 +332,13 @@ fn invalid(why: String) -> KafkaError {
     KafkaError::new(ResponseError::InvalidConfig, why)
 }
 
-const fn milliseconds(min: Duration, max: Duration) -> Kind {
+const fn milliseconds(min: Duration, max: Duration) -> ValueType {
     Int(min.as_millis() as i32, max.as_millis() as i32)
 }
 
 const fn setting(
     name: &'static str,
-    kind: Kind,
+    kind: ValueType,
     default: &'static str,
     documentation: &'static str,
 ) -> Setting {

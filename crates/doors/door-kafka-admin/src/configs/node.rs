@@ -7,15 +7,15 @@ use model::limits::{FETCH_BYTES_MAX, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 
 use super::table::SETTINGS;
 use super::topic::default_of;
-use super::{Entry, Kind, Source, SourcedValue};
+use super::{Entry, Source, SourcedValue, ValueType};
 use crate::apis::describe_log_dirs::DIRECTORY;
 
 /// The release whose administration APIs the door matches. kafka-ui enables its functions by this value.
 const PROTOCOL_VERSION: &str = "3.9-IV0";
-const INT: Kind = Kind::Int(0, i32::MAX);
+const INT: ValueType = ValueType::Int(0, i32::MAX);
 
 /// The name, type and value of a setting.
-type Row = (&'static str, Kind, String);
+type Row = (&'static str, ValueType, String);
 
 /// Lists the settings of a node in a cluster of `nodes` nodes, sorted by name.
 pub(crate) fn entries(me: &Broker, options: &BrokerOptions, nodes: usize) -> Vec<Entry> {
@@ -56,16 +56,16 @@ fn configured(me: &Broker, options: &BrokerOptions, replicas: u16) -> Vec<Row> {
     let rebalance_delay = options.initial_rebalance_delay.as_millis();
 
     let mut rows = vec![
-        ("advertised.listeners", Kind::Text, listener.clone()),
-        ("listeners", Kind::Text, listener),
+        ("advertised.listeners", ValueType::Text, listener.clone()),
+        ("listeners", ValueType::Text, listener),
         (
             "log.cleaner.backoff.ms",
-            Kind::Long(0),
+            ValueType::Long(0),
             check_interval.clone(),
         ),
         (
             "log.retention.check.interval.ms",
-            Kind::Long(0),
+            ValueType::Long(0),
             check_interval,
         ),
         ("log.retention.hours", INT, hours.to_string()),
@@ -76,7 +76,7 @@ fn configured(me: &Broker, options: &BrokerOptions, replicas: u16) -> Vec<Row> {
         ),
         (
             "auto.create.topics.enable",
-            Kind::Boolean,
+            ValueType::Boolean,
             options.auto_create_topics.to_string(),
         ),
         ("broker.id", INT, id.0.to_string()),
@@ -102,7 +102,7 @@ fn configured(me: &Broker, options: &BrokerOptions, replicas: u16) -> Vec<Row> {
     rows.extend(
         me.rack
             .iter()
-            .map(|rack| ("broker.rack", Kind::Text, rack.to_string())),
+            .map(|rack| ("broker.rack", ValueType::Text, rack.to_string())),
     );
     rows
 }
@@ -111,10 +111,10 @@ fn fixed() -> Vec<Row> {
     vec![
         (
             "connections.max.idle.ms",
-            Kind::Long(0),
+            ValueType::Long(0),
             IDLE_TIMEOUT.as_millis().to_string(),
         ),
-        ("delete.topic.enable", Kind::Boolean, true.to_string()),
+        ("delete.topic.enable", ValueType::Boolean, true.to_string()),
         (
             "group.max.session.timeout.ms",
             INT,
@@ -127,38 +127,42 @@ fn fixed() -> Vec<Row> {
         ),
         (
             "inter.broker.protocol.version",
-            Kind::Text,
+            ValueType::Text,
             PROTOCOL_VERSION.to_owned(),
         ),
         (
             "auto.leader.rebalance.enable",
-            Kind::Boolean,
+            ValueType::Boolean,
             true.to_string(),
         ),
         (
             "controlled.shutdown.enable",
-            Kind::Boolean,
+            ValueType::Boolean,
             true.to_string(),
         ),
         ("fetch.max.bytes", INT, FETCH_BYTES_MAX.to_string()),
         (
             "group.coordinator.rebalance.protocols",
-            Kind::Text,
+            ValueType::Text,
             "classic".to_owned(),
         ),
-        ("log.dirs", Kind::Text, DIRECTORY.to_owned()),
+        ("log.dirs", ValueType::Text, DIRECTORY.to_owned()),
         ("log.roll.hours", INT, "168".to_owned()),
-        ("process.roles", Kind::Text, "broker,controller".to_owned()),
+        (
+            "process.roles",
+            ValueType::Text,
+            "broker,controller".to_owned(),
+        ),
         (
             "sasl.enabled.mechanisms",
-            Kind::Text,
+            ValueType::Text,
             "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER".to_owned(),
         ),
-        ("log.cleaner.enable", Kind::Boolean, true.to_string()),
+        ("log.cleaner.enable", ValueType::Boolean, true.to_string()),
     ]
 }
 
-const fn read_only(kind: Kind, value: SourcedValue) -> Entry {
+const fn read_only(kind: ValueType, value: SourcedValue) -> Entry {
     Entry {
         value,
         inherited: None,

@@ -6,7 +6,7 @@ use broker::{
     TIMESTAMP_TYPE, TOMBSTONE_RETENTION,
 };
 
-use super::Kind::{self, Boolean, Int, ListOf, Long, OneOf, Ratio, Replicas, Text};
+use super::ValueType::{self, Boolean, Int, ListOf, Long, OneOf, Ratio, Replicas, Text};
 
 pub(super) const MODE: &str = "hark.mode";
 pub(super) const POLICY: &str = "hark.retention.policy";
@@ -23,7 +23,7 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: ValueType,
     /// The built-in default. Empty where it depends on the node or the topic, `None` if the setting is listed only
     /// once it is set.
     pub(super) default: Option<&'static str>,
@@ -122,14 +122,14 @@ impl Setting {
     }
 }
 
-const fn stored(name: &'static str, kind: Kind, default: &'static str) -> Setting {
+const fn stored(name: &'static str, kind: ValueType, default: &'static str) -> Setting {
     Setting {
         default: Some(default),
         ..dropped(name, kind)
     }
 }
 
-const fn dropped(name: &'static str, kind: Kind) -> Setting {
+const fn dropped(name: &'static str, kind: ValueType) -> Setting {
     Setting {
         name,
         kind,

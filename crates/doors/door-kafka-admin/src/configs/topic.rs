@@ -36,7 +36,7 @@ pub(crate) struct Overrides(HashMap<&'static str, String>);
 
 /// A change of one setting.
 #[derive(Debug, Clone)]
-pub(crate) enum Edit {
+pub(crate) enum SettingChange {
     Set(StrBytes),
     Delete,
     Append(StrBytes),
@@ -126,10 +126,10 @@ impl Overrides {
         self.0.contains_key(MODE)
     }
 
-    pub(crate) fn apply(&mut self, name: &str, edit: &Edit) -> Result<(), String> {
+    pub(crate) fn apply(&mut self, name: &str, edit: &SettingChange) -> Result<(), String> {
         let setting = match (table::find(name), edit) {
             (Some(setting), _) => setting,
-            (None, Edit::Delete) => return Ok(()),
+            (None, SettingChange::Delete) => return Ok(()),
             (None, _) => return Err(format!("unknown topic setting: {name}")),
         };
 
@@ -140,18 +140,18 @@ impl Overrides {
             .or(setting.default)
             .unwrap_or_default();
         let text = match edit {
-            Edit::Delete => {
+            SettingChange::Delete => {
                 self.0.remove(name);
                 return Ok(());
             }
-            Edit::Set(text) => text.to_string(),
+            SettingChange::Set(text) => text.to_string(),
             _ if !setting.kind.is_list() => {
                 return Err(format!(
                     "{name} is not a list, so it can only be set or deleted"
                 ));
             }
-            Edit::Append(text) => format!("{current},{text}"),
-            Edit::Subtract(text) => {
+            SettingChange::Append(text) => format!("{current},{text}"),
+            SettingChange::Subtract(text) => {
                 let removed: HashSet<&str> = items(text).collect();
                 let kept: Vec<&str> = items(current).filter(|it| !removed.contains(it)).collect();
                 kept.join(",")
@@ -289,7 +289,7 @@ mod tests {
 
     use super::*;
 
-    fn edit() -> impl Strategy<Value = (&'static str, Edit)> {
+    fn edit() -> impl Strategy<Value = (&'static str, SettingChange)> {
         let all: Vec<_> = SETTINGS.iter().map(|setting| setting.name).collect();
         let name = prop_oneof![select(all), select(&CLEANUP[..]), select(&CLEANUP[..])];
         let usual = [
@@ -307,11 +307,11 @@ mod tests {
         ];
         let usual = || select(usual.to_vec()).prop_map(StrBytes::from_static_str);
         let edit = prop_oneof![
-            4 => usual().prop_map(Edit::Set),
-            1 => ".{0,8}".prop_map(|text| Edit::Set(text.into())),
-            1 => usual().prop_map(Edit::Append),
-            1 => usual().prop_map(Edit::Subtract),
-            1 => Just(Edit::Delete),
+            4 => usual().prop_map(SettingChange::Set),
+            1 => ".{0,8}".prop_map(|text| SettingChange::Set(text.into())),
+            1 => usual().prop_map(SettingChange::Append),
+            1 => usual().prop_map(SettingChange::Subtract),
+            1 => Just(SettingChange::Delete),
         ];
         (name, edit)
     }

@@ -2,7 +2,7 @@
 
 /// The type of a setting, with the values that it allows.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Kind {
+pub(crate) enum ValueType {
     Boolean,
     Text,
     OneOf(&'static [&'static str]),
@@ -16,7 +16,7 @@ pub(crate) enum Kind {
     Replicas,
 }
 
-impl Kind {
+impl ValueType {
     /// Returns Kafka's code of the type.
     pub(crate) const fn code(self) -> i8 {
         match self {

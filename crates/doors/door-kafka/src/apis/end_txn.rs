@@ -2,7 +2,7 @@
 //!
 //! Differences from Kafka:
 //! - Before version 5, the first request gets `CONCURRENT_TRANSACTIONS` if its connection has added nothing to the transaction;
-//!   see [`KnownSerials`](crate::transactional::KnownSerials).
+//!   see [`TransactionSerials`](crate::transactional::TransactionSerials).
 //! - A commit that was made with version 5 can be repeated with an earlier version, as Flink does after a restart.
 
 use broker::TransactionError;

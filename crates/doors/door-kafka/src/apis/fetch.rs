@@ -33,7 +33,7 @@ pub(crate) use self::response::FetchResponseWithBatches;
 use self::response::PartitionRecords;
 use crate::brokers;
 use crate::convert::{isolation, topic_id, topic_name};
-use crate::error::{Close, read_error};
+use crate::error::{CloseReason, read_error};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_STORAGE_ERRORS: i16 = 6;
@@ -50,7 +50,7 @@ type Planned = Result<(ChainPosition, Option<NodeId>), ResponseError>;
 pub(super) async fn handle(
     cx: &Context,
     request: FetchRequest,
-) -> Result<Option<FetchResponseWithBatches>, Close> {
+) -> Result<Option<FetchResponseWithBatches>, CloseReason> {
     if !FULL_REQUEST_EPOCHS.contains(&request.session_epoch) {
         let code = ResponseError::FetchSessionIdNotFound.code();
         let response = FetchResponse::default().with_error_code(code);

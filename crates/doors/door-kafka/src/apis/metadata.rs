@@ -20,7 +20,7 @@ use crate::brokers::{Broker, brokers, live, own_id};
 use crate::convert::{
     authorized_operations, broker_id, cluster_id, kafka_name, topic_id, topic_name, uuid,
 };
-use crate::error::{Close, KafkaError};
+use crate::error::{CloseReason, KafkaError};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_IDS: i16 = 12;
@@ -31,7 +31,7 @@ pub type Found = Result<TopicRoute, MetadataResponseTopic>;
 pub(super) async fn handle(
     cx: &Context,
     request: MetadataRequest,
-) -> Result<Option<MetadataResponse>, Close> {
+) -> Result<Option<MetadataResponse>, CloseReason> {
     let client = cx.client();
     let _memory;
     let found = match request.topics {
@@ -45,7 +45,7 @@ pub(super) async fn handle(
         }
     };
 
-    let mut brokers = brokers(cx).map_err(|denied| Close::Refused(denied.into()))?;
+    let mut brokers = brokers(cx).map_err(|denied| CloseReason::Refused(denied.into()))?;
     brokers.retain(|broker| !broker.is_fenced);
     let controller = own_id(cx, &brokers);
     let listed = brokers.iter().filter(|it| it.listed_as == it.id);

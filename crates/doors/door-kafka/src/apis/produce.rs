@@ -41,9 +41,9 @@ use wire::batch::TimestampType;
 
 pub(super) use self::any_version::{AnyProduceRequest, AnyProduceResponse};
 use self::batch::{Rejection, Rules};
-use crate::append_order::Turn;
+use crate::append_order::AppendTicket;
 use crate::convert::topic_name;
-use crate::error::{Close, KafkaError};
+use crate::error::{CloseReason, KafkaError};
 use crate::session::Context;
 
 const OLDEST_SERVED: i16 = 3;
@@ -59,7 +59,7 @@ const KEYLESS: &str = "Compacted topic cannot accept message without key";
 type Writer<'a> = Result<TopicWriter<'a>, KafkaError>;
 
 /// The state that the batches of one request share.
-struct Appends<'a> {
+struct ProduceContext<'a> {
     cx: &'a Context,
     acks: Result<Acks, KafkaError>,
     replication_timeout: Duration,
@@ -74,18 +74,18 @@ struct Entry<'a> {
     index: i32,
     records: Bytes,
     /// `None` if the records are too short to be a batch.
-    turn: Option<Turn<'a>>,
+    turn: Option<AppendTicket<'a>>,
 }
 
 pub(super) async fn handle(
     cx: &Context,
     AnyProduceRequest(request): AnyProduceRequest,
-) -> Result<Option<AnyProduceResponse>, Close> {
+) -> Result<Option<AnyProduceResponse>, CloseReason> {
     // The turns are taken before the first await, while requests are still in their order of arrival.
     let topics = request.topic_data.into_iter();
     let (names, entries): (Vec<_>, Vec<_>) = topics.map(|it| enqueue(cx, it)).unzip();
 
-    let appends = Appends {
+    let appends = ProduceContext {
         cx,
         acks: parse_acks(request.acks),
         replication_timeout: Duration::from_millis(request.timeout_ms.try_into().unwrap_or(0)),
@@ -101,7 +101,7 @@ pub(super) async fn handle(
     if request.acks == 0 {
         // Closing the connection is the only way to make such a client refresh its metadata.
         return match rows.find(|row| row.error_code != 0) {
-            Some(row) => Err(Close::Refused(unacknowledged(&row))),
+            Some(row) => Err(CloseReason::Refused(unacknowledged(&row))),
             None => Ok(None),
         };
     }
@@ -181,7 +181,7 @@ async fn writers<'a>(
     writers.collect()
 }
 
-impl Appends<'_> {
+impl ProduceContext<'_> {
     /// Returns one row for each entry, in order.
     async fn run_all(
         &self,
@@ -285,7 +285,7 @@ impl Appends<'_> {
         partition: PartitionIndex,
         batch: Batch,
         acks: Acks,
-        turn: &Turn<'_>,
+        turn: &AppendTicket<'_>,
     ) -> Result<Option<Receipt>, KafkaError> {
         // With `acks=0` the client gets no response and never retries, so the batch is not refused for ordering or a redirect.
         if acks != Acks::None {
@@ -337,7 +337,7 @@ impl Appends<'_> {
         &self,
         writer: &TopicWriter<'_>,
         partition: PartitionIndex,
-        turn: &Turn<'_>,
+        turn: &AppendTicket<'_>,
     ) -> Result<(), KafkaError> {
         let retry = |message| Err(fixed(ResponseError::NotLeaderOrFollower, message));
         if turn.would_overtake(Instant::now()) {

@@ -11,13 +11,13 @@ use kafka_protocol::protocol::SegmentedBuf;
 
 use super::Job;
 use crate::codec::Frame;
-use crate::error::Close;
+use crate::error::CloseReason;
 use crate::session::{Context, Failure, Session};
 
 pub(super) async fn handle(
     cx: &Context,
     request: SaslAuthenticateRequest,
-) -> Result<Option<SaslAuthenticateResponse>, Close> {
+) -> Result<Option<SaslAuthenticateResponse>, CloseReason> {
     let response = SaslAuthenticateResponse::default();
     let response = match cx.session.continue_sasl(&request.auth_bytes).await {
         Ok(reply) => response

@@ -11,11 +11,11 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::InFlight;
+use super::InFlightMessage;
 use crate::KafkaDoor;
 use crate::apis::{self, Job};
-use crate::codec::{Frame, Prefix};
-use crate::error::Close;
+use crate::codec::{Frame, HeaderPrefix};
+use crate::error::CloseReason;
 use crate::limits::{IDLE_TIMEOUT, REQUESTS_IN_FLIGHT_MAX, TOKEN_MESSAGE_BYTES_MAX};
 use crate::session::Session;
 
@@ -30,7 +30,7 @@ pub(super) struct Receiver<'a> {
     kafka: &'a KafkaDoor,
     session: &'a Arc<Session>,
     reader: BufReader<ReadHalf<Stream>>,
-    started: UnboundedSender<InFlight<Job>>,
+    started: UnboundedSender<InFlightMessage<Job>>,
     /// A request holds one permit, or all if it runs alone, until its response is sent.
     turns: Arc<Semaphore>,
     /// True if the last request runs alone.
@@ -42,7 +42,7 @@ impl<'a> Receiver<'a> {
         kafka: &'a KafkaDoor,
         session: &'a Arc<Session>,
         reader: ReadHalf<Stream>,
-        started: UnboundedSender<InFlight<Job>>,
+        started: UnboundedSender<InFlightMessage<Job>>,
     ) -> Self {
         Self {
             kafka,
@@ -55,7 +55,7 @@ impl<'a> Receiver<'a> {
     }
 
     /// Starts requests until the connection ends, and then waits for those in flight.
-    pub(super) async fn run(mut self) -> Result<(), Close> {
+    pub(super) async fn run(mut self) -> Result<(), CloseReason> {
         let ended = self.start_all().await;
         // Appends are completed even if the client has disconnected. A long poll or a join is not worth waiting for.
         let grace = if self.is_exclusive && !self.kafka.door.listener().is_closing() {
@@ -67,7 +67,7 @@ impl<'a> Receiver<'a> {
         ended
     }
 
-    async fn start_all(&mut self) -> Result<(), Close> {
+    async fn start_all(&mut self) -> Result<(), CloseReason> {
         while self.has_next_request().await? {
             // Take the permit before reading the frame. The frame then stays in the socket, and a pending login takes effect
             // first.
@@ -82,7 +82,7 @@ impl<'a> Receiver<'a> {
             let prefix = if self.session.expects_raw_sasl() {
                 None
             } else {
-                Some(Prefix::parse(&frame.bytes)?)
+                Some(HeaderPrefix::parse(&frame.bytes)?)
             };
 
             // A request that must not overlap with others takes all turns, so it waits for those in flight.
@@ -97,13 +97,13 @@ impl<'a> Receiver<'a> {
                 }
                 None => apis::start_raw_sasl(Arc::clone(self.session), frame),
             };
-            let _ = self.started.send(InFlight { value, turn });
+            let _ = self.started.send(InFlightMessage { value, turn });
         }
         Ok(())
     }
 
     /// Waits for the first byte of a request. Returns false if the client closes or idles, or the node shuts down.
-    async fn has_next_request(&mut self) -> Result<bool, Close> {
+    async fn has_next_request(&mut self) -> Result<bool, CloseReason> {
         let idle = async {
             drop(take(&self.turns, REQUESTS_IN_FLIGHT_MAX).await);
             let ended = timeout(IDLE_TIMEOUT, self.session.until_login_ends()).await;
@@ -115,14 +115,14 @@ impl<'a> Receiver<'a> {
         }
         tokio::select! {
             biased;
-            () = self.session.cut_off.until_disconnect() => Err(Close::CutOff),
+            () = self.session.cut_off.until_disconnect() => Err(CloseReason::CutOff),
             buffered = self.reader.fill_buf() => Ok(!buffered?.is_empty()),
             () = listener.closing() => Ok(false),
             ended = idle => ended,
         }
     }
 
-    async fn read_frame(&mut self, budget: &Budget) -> Result<Frame, Close> {
+    async fn read_frame(&mut self, budget: &Budget) -> Result<Frame, CloseReason> {
         let limits = budget.limits();
         let max = self.session.request_bytes_max();
         let bytes = timeout(limits.header_timeout, self.reader.read_i32())
@@ -131,7 +131,7 @@ impl<'a> Receiver<'a> {
         let length = usize::try_from(bytes)
             .ok()
             .filter(|length| *length <= max)
-            .ok_or(Close::RequestSize { bytes, max })?;
+            .ok_or(CloseReason::RequestSize { bytes, max })?;
 
         let mut frame = Vec::new();
         let mut upload = budget.upload();
@@ -190,7 +190,7 @@ fn read_bytes_max(budget: &Budget) -> usize {
     }
 }
 
-async fn take(turns: &Arc<Semaphore>, count: u32) -> Result<OwnedSemaphorePermit, Close> {
+async fn take(turns: &Arc<Semaphore>, count: u32) -> Result<OwnedSemaphorePermit, CloseReason> {
     let taken = Arc::clone(turns).acquire_many_owned(count).await;
     taken.map_err(|_| LimitError::Closing.into())
 }

@@ -11,9 +11,9 @@ use listener::Stream;
 use tokio::io::{AsyncWrite as _, AsyncWriteExt as _, WriteHalf};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::InFlight;
+use super::InFlightMessage;
 use crate::apis::Outcome;
-use crate::error::Close;
+use crate::error::CloseReason;
 use crate::session::Session;
 
 /// The number of segments in one write.
@@ -21,10 +21,10 @@ const SLICES_MAX: usize = 256;
 
 pub(super) async fn send_all(
     writer: &mut WriteHalf<Stream>,
-    mut outcomes: UnboundedReceiver<InFlight<Outcome>>,
+    mut outcomes: UnboundedReceiver<InFlightMessage<Outcome>>,
     session: &Session,
-) -> Result<(), Close> {
-    while let Some(InFlight { value, turn }) = outcomes.recv().await {
+) -> Result<(), CloseReason> {
+    while let Some(InFlightMessage { value, turn }) = outcomes.recv().await {
         if let Some(response) = value? {
             let budget = session.budget();
             let bytes = response.remaining();

@@ -18,7 +18,7 @@ use login::{LoginProof, ScramExchange, ScramMechanism, ScramStart};
 use tokio::time::sleep;
 
 use super::Session;
-use crate::error::{Close, KafkaError};
+use crate::error::{CloseReason, KafkaError};
 use crate::limits::{SASL_MESSAGE_BYTES_MAX, TOKEN_MESSAGE_BYTES_MAX};
 
 const LOGIN_APIS: [ApiKey; 3] = [
@@ -94,14 +94,14 @@ impl Session {
     }
 
     /// Decides whether a request may start.
-    pub(crate) async fn admit(&self, key: i16) -> Result<(), Close> {
+    pub(crate) async fn admit(&self, key: i16) -> Result<(), CloseReason> {
         let has_sasl = {
             let login = self.login.lock();
             match &login.step {
                 Step::Failed(failure) => return Err(failure.clone().into()),
                 _ if is_one_of(key, &LOGIN_APIS) => return Ok(()),
                 Step::Idle => login.has_sasl,
-                _ => return Err(Close::LoginIncomplete),
+                _ => return Err(CloseReason::LoginIncomplete),
             }
         };
         let door = self.door();
@@ -113,20 +113,20 @@ impl Session {
             self.identity.lock().door = door.map_err(Failure::from)?;
         } else if is_anonymous && door.client().has_all_rights().is_err() {
             door.count_missing_login();
-            return Err(Close::LoginRequired);
+            return Err(CloseReason::LoginRequired);
         } else if is_anonymous {
             let admitted = door.admit(&self.connection.activity).await;
             admitted.map_err(Failure::from)?;
         }
-        self.check_login().map_err(Close::LoginEnded)
+        self.check_login().map_err(CloseReason::LoginEnded)
     }
 
     /// Aborts a request, and withholds its response, if the login ends while it runs.
     pub(crate) fn while_logged_in<T: Send + 'static>(
         self: &Arc<Self>,
         key: i16,
-        request: BoxFuture<'static, Result<T, Close>>,
-    ) -> BoxFuture<'static, Result<T, Close>> {
+        request: BoxFuture<'static, Result<T, CloseReason>>,
+    ) -> BoxFuture<'static, Result<T, CloseReason>> {
         if is_one_of(key, &LOGIN_APIS) || is_one_of(key, &ACCESS_APIS) {
             return request;
         }
@@ -136,14 +136,14 @@ impl Session {
             let check = || session.check_login();
             // `tokio::select!` may yield before it polls the request, and a later request would then take its turn to append.
             match select(request, pin!(door.client().until_denied(check))).await {
-                Either::Left((outcome, _)) => check().map_err(Close::LoginEnded).and(outcome),
-                Either::Right((denied, _)) => Err(Close::LoginEnded(denied)),
+                Either::Left((outcome, _)) => check().map_err(CloseReason::LoginEnded).and(outcome),
+                Either::Right((denied, _)) => Err(CloseReason::LoginEnded(denied)),
             }
         })
     }
 
     /// Waits until an idle connection must close, because its login has failed or ended.
-    pub(crate) async fn until_login_ends(&self) -> Close {
+    pub(crate) async fn until_login_ends(&self) -> CloseReason {
         if let Step::Failed(failure) = &self.login.lock().step {
             return failure.clone().into();
         }
@@ -152,15 +152,15 @@ impl Session {
         if door.client().caller().principal.user().is_none() {
             return pending().await;
         }
-        Close::LoginEnded(door.client().until_denied(|| self.check_login()).await)
+        CloseReason::LoginEnded(door.client().until_denied(|| self.check_login()).await)
     }
 
     /// Completes if a new connection misses the deadline for a required login.
-    pub(crate) async fn until_login_is_late(&self) -> Close {
+    pub(crate) async fn until_login_is_late(&self) -> CloseReason {
         let timeout = self.door().limits().body_timeout;
         sleep(timeout).await;
         match self.check_login() {
-            Err(AccessDenied::Login(LoginError::Required)) => Close::LoginRequired,
+            Err(AccessDenied::Login(LoginError::Required)) => CloseReason::LoginRequired,
             _ => pending().await,
         }
     }
@@ -310,7 +310,7 @@ impl From<AccessError> for Failure {
     }
 }
 
-impl From<Failure> for Close {
+impl From<Failure> for CloseReason {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Rejected(error) => Self::LoginRejected(error),

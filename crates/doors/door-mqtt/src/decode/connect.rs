@@ -19,7 +19,7 @@ use super::complete;
 use super::message::{check_texts, message};
 use crate::encode::ClientLimits;
 use crate::fault::{
-    BAD_AUTHENTICATION_METHOD, Fault, INVALID_CLIENT_ID, MALFORMED, PROTOCOL_ERROR,
+    BAD_AUTHENTICATION_METHOD, INVALID_CLIENT_ID, MALFORMED, PROTOCOL_ERROR, ProtocolFault,
     UNSUPPORTED_VERSION,
 };
 use crate::frame::{Fields, Frame, Version};
@@ -60,7 +60,10 @@ pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
 }
 
 /// Removes and decodes the complete packet at the start of `input`.
-pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<ConnectPacket, Fault> {
+pub(crate) fn decode_connect(
+    frame: Frame,
+    input: &mut BytesMut,
+) -> Result<ConnectPacket, ProtocolFault> {
     let mut packet = input.split_to(frame.bytes);
     let Some(version) = version_of(&packet) else {
         let is_mqtt = frame.first_byte == CONNECT
@@ -69,17 +72,18 @@ pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Conne
                 .sized()
                 .is_some_and(|it| it == b"MQTT" || it == b"MQIsdp");
         return Err(if is_mqtt {
-            Fault::new(
+            ProtocolFault::new(
                 UNSUPPORTED_VERSION,
                 "this node speaks MQTT 3.1, 3.1.1 and 5",
             )
         } else {
-            Fault::new(MALFORMED, "the first packet is not an MQTT CONNECT")
+            ProtocolFault::new(MALFORMED, "the first packet is not an MQTT CONNECT")
         });
     };
 
-    let (is_bridge, is_clean) = prepare(frame.body(&mut packet), version)
-        .ok_or_else(|| Fault::new(MALFORMED, "the flags of CONNECT do not match its fields"))?;
+    let (is_bridge, is_clean) = prepare(frame.body(&mut packet), version).ok_or_else(|| {
+        ProtocolFault::new(MALFORMED, "the flags of CONNECT do not match its fields")
+    })?;
 
     let connect = match version {
         Version::V5 => match complete(v5::Codec::default().decode(&mut packet)?)? {
@@ -157,7 +161,7 @@ fn convert(
     version: Version,
     is_bridge: bool,
     is_clean: bool,
-) -> Result<ConnectPacket, Fault> {
+) -> Result<ConnectPacket, ProtocolFault> {
     let is_version_5 = version == Version::V5;
     check_texts(
         [Some(&connect.client_id), connect.username.as_ref()],
@@ -165,24 +169,24 @@ fn convert(
     )?;
 
     let text = "enhanced authentication is not supported; log in with a password, a token or a certificate";
-    Fault::unless(
+    ProtocolFault::unless(
         connect.auth_method.is_none(),
         BAD_AUTHENTICATION_METHOD,
         text,
     )?;
-    Fault::unless(
+    ProtocolFault::unless(
         connect.auth_data.is_none(),
         PROTOCOL_ERROR,
         "authentication data needs a method",
     )?;
 
     let may_lack_id = is_version_5 || is_clean && version == Version::V311;
-    Fault::unless(
+    ProtocolFault::unless(
         may_lack_id || !connect.client_id.is_empty(),
         INVALID_CLIENT_ID,
         "this session needs a client id",
     )?;
-    Fault::unless(
+    ProtocolFault::unless(
         door::listed_name(&connect.client_id) == &*connect.client_id,
         INVALID_CLIENT_ID,
         "a client id must not contain a token or a secret key, because lists and records show it",
@@ -237,7 +241,7 @@ fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginPro
     }
 }
 
-fn will(will: v5::LastWill) -> Result<Will, Fault> {
+fn will(will: v5::LastWill) -> Result<Will, ProtocolFault> {
     let publish = Publish {
         dup: false,
         retain: will.retain,

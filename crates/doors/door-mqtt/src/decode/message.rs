@@ -9,7 +9,9 @@ use mqtt::{Message, Properties, Qos, check_name};
 use rmqtt_codec::types::{Publish, QoS};
 use rmqtt_codec::v5::{PublishProperties, UserProperty};
 
-use crate::fault::{Fault, INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR, QUOTA_EXCEEDED};
+use crate::fault::{
+    INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR, ProtocolFault, QUOTA_EXCEEDED,
+};
 
 /// The size of all names that a connection's aliases stand for.
 const ALIAS_BYTES_MAX: usize = 80 << 10;
@@ -26,15 +28,15 @@ impl Aliases {
         self.0.iter().map(|it| it.1.len()).sum()
     }
 
-    pub(super) fn publish(&mut self, mut publish: Publish) -> Result<InboundPacket, Fault> {
-        Fault::unless(
+    pub(super) fn publish(&mut self, mut publish: Publish) -> Result<InboundPacket, ProtocolFault> {
+        ProtocolFault::unless(
             !publish.dup || publish.packet_id.is_some(),
             MALFORMED,
             "a message with QoS 0 cannot be a duplicate",
         )?;
         match publish.properties.as_ref().and_then(|it| it.topic_alias) {
             Some(alias) => publish.topic = self.resolve(alias, &publish.topic)?,
-            None => Fault::unless(
+            None => ProtocolFault::unless(
                 !publish.topic.is_empty(),
                 PROTOCOL_ERROR,
                 "a message needs a topic name or an alias",
@@ -46,9 +48,9 @@ impl Aliases {
         })
     }
 
-    fn resolve(&mut self, alias: NonZeroU16, name: &str) -> Result<ByteString, Fault> {
+    fn resolve(&mut self, alias: NonZeroU16, name: &str) -> Result<ByteString, ProtocolFault> {
         if alias.get() > ALIASES_MAX {
-            return Err(Fault::new(
+            return Err(ProtocolFault::new(
                 INVALID_ALIAS,
                 format_args!("topic aliases range from 1 to {ALIASES_MAX}"),
             ));
@@ -58,7 +60,7 @@ impl Aliases {
             self.0.retain(|it| it.0 != alias);
             // A copy, which does not keep the packet alive.
             self.0.push((alias, name.into()));
-            Fault::unless(
+            ProtocolFault::unless(
                 self.bytes() <= ALIAS_BYTES_MAX,
                 QUOTA_EXCEEDED,
                 "the names of the topic aliases are too long",
@@ -71,7 +73,7 @@ impl Aliases {
             .find(|it| it.0 == alias)
             .map(|it| it.1.clone());
         known.ok_or_else(|| {
-            Fault::new(
+            ProtocolFault::new(
                 PROTOCOL_ERROR,
                 format_args!("topic alias {alias} is not set"),
             )
@@ -79,8 +81,8 @@ impl Aliases {
     }
 }
 
-pub(super) fn message(publish: Publish) -> Result<Message, Fault> {
-    check_name(&publish.topic).map_err(|it| Fault::of_name(it, INVALID_NAME))?;
+pub(super) fn message(publish: Publish) -> Result<Message, ProtocolFault> {
+    check_name(&publish.topic).map_err(|it| ProtocolFault::of_name(it, INVALID_NAME))?;
     let expiry = publish
         .properties
         .as_ref()
@@ -111,33 +113,33 @@ pub(super) const fn qos(qos: QoS) -> Qos {
 pub(super) fn check_texts<const N: usize>(
     texts: [Option<&ByteString>; N],
     pairs: &[UserProperty],
-) -> Result<(), Fault> {
+) -> Result<(), ProtocolFault> {
     let mut all = texts
         .into_iter()
         .flatten()
         .chain(pairs.iter().flat_map(|(name, value)| [name, value]));
-    Fault::unless(
+    ProtocolFault::unless(
         !all.any(|it| it.contains('\0')),
         MALFORMED,
         "a string cannot contain the character U+0000",
     )
 }
 
-fn properties(given: PublishProperties) -> Result<Properties, Fault> {
+fn properties(given: PublishProperties) -> Result<Properties, ProtocolFault> {
     if given.user_properties.len() > USER_PROPERTIES_MAX {
-        return Err(Fault::new(
+        return Err(ProtocolFault::new(
             QUOTA_EXCEEDED,
             format_args!("a packet has at most {USER_PROPERTIES_MAX} user properties"),
         ));
     }
     check_texts([given.content_type.as_ref()], &given.user_properties)?;
-    Fault::unless(
+    ProtocolFault::unless(
         given.subscription_ids.is_empty(),
         PROTOCOL_ERROR,
         "only a server sends subscription identifiers",
     )?;
     if let Some(name) = &given.response_topic {
-        check_name(name).map_err(|it| Fault::of_name(it, PROTOCOL_ERROR))?;
+        check_name(name).map_err(|it| ProtocolFault::of_name(it, PROTOCOL_ERROR))?;
     }
     Ok(Properties {
         content_type: given.content_type,

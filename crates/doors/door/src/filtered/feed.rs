@@ -65,7 +65,7 @@ struct State {
 }
 
 /// A reader's entry in the waiters of a feed. Dropping it removes the entry.
-struct Waiting<'a> {
+struct WaiterGuard<'a> {
     feed: &'a Feed,
     key: WaiterKey,
     woken: oneshot::Receiver<Arc<Cursor>>,
@@ -144,7 +144,7 @@ impl<'a> KeySubscriber<'a> {
         &self,
         cursors: &mut [Cursor],
         scan: &KeyScan<'_>,
-    ) -> Option<(Vec<Vec<Delivered>>, Vec<Waiting<'_>>)> {
+    ) -> Option<(Vec<Vec<Delivered>>, Vec<WaiterGuard<'_>>)> {
         let mut found = Vec::new();
         let mut waiting = Vec::new();
         let mut ends = cursors.to_vec();
@@ -168,7 +168,7 @@ impl<'a> KeySubscriber<'a> {
             let records = recent.take(end, scan.filter, records_left, bytes_left)?;
             if records.is_empty() {
                 let (key, woken) = state.add_waiter(scan.filter);
-                waiting.push(Waiting { feed, key, woken });
+                waiting.push(WaiterGuard { feed, key, woken });
             }
 
             records_left = records_left.saturating_sub(records.len());
@@ -323,7 +323,7 @@ impl State {
     }
 }
 
-impl Waiting<'_> {
+impl WaiterGuard<'_> {
     /// Returns the position up to which no record has matched the filter. Returns `None` if `woken` has already delivered that
     /// position.
     fn passed(&mut self) -> Option<Arc<Cursor>> {
@@ -336,7 +336,7 @@ impl Waiting<'_> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.feed.state.lock();
         state.waiters.remove(&self.key);

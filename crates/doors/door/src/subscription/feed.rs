@@ -82,7 +82,7 @@ struct State {
 }
 
 /// Counts a subscriber as waiting until it is dropped.
-struct Waiting<'a>(&'a Feed, u64);
+struct WaiterGuard<'a>(&'a Feed, u64);
 
 impl Subscriber {
     pub(super) fn new(
@@ -151,7 +151,7 @@ impl Subscriber {
                 if state.waiting == state.subscribers {
                     state.chunks = Evictable::gone();
                 }
-                Waiting(feed, state.version)
+                WaiterGuard(feed, state.version)
             };
 
             tokio::select! {
@@ -377,7 +377,7 @@ impl State {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.waiting -= usize::from(state.version == self.1);

@@ -40,14 +40,14 @@ struct RequestBody {
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
     flow: FlowControl,
-    end: Option<End>,
+    end: Option<BodyEnd>,
     dropped: Option<Instant>,
     reader: Option<Waker>,
     receiver: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum BodyEnd {
     Complete,
     Broken,
 }
@@ -87,7 +87,7 @@ impl Upload {
     pub(super) fn check_linger(&self) {
         let mut queue = self.queue.lock();
         if queue.dropped.is_some_and(|since| since.elapsed() >= LINGER) {
-            queue.end = Some(End::Broken);
+            queue.end = Some(BodyEnd::Broken);
             wake(&mut queue.receiver);
         }
     }
@@ -104,8 +104,8 @@ impl Future for Upload {
         {
             match data {
                 Some(Ok(data)) => queue.push(&data),
-                Some(Err(_)) => queue.end = Some(End::Broken),
-                None => queue.end = Some(End::Complete),
+                Some(Err(_)) => queue.end = Some(BodyEnd::Broken),
+                None => queue.end = Some(BodyEnd::Complete),
             }
             wake(&mut queue.reader);
         }
@@ -123,7 +123,7 @@ impl Future for Upload {
 impl Drop for Upload {
     fn drop(&mut self) {
         let mut queue = self.queue.lock();
-        queue.end.get_or_insert(End::Broken);
+        queue.end.get_or_insert(BodyEnd::Broken);
         wake(&mut queue.reader);
     }
 }
@@ -169,8 +169,8 @@ impl HttpBody for RequestBody {
             return Poll::Ready(Some(Ok(Frame::data(piece.into()))));
         }
         match queue.end {
-            Some(End::Complete) => Poll::Ready(None),
-            Some(End::Broken) => Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into()))),
+            Some(BodyEnd::Complete) => Poll::Ready(None),
+            Some(BodyEnd::Broken) => Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into()))),
             None => {
                 queue.reader = Some(cx.waker().clone());
                 Poll::Pending
@@ -180,7 +180,7 @@ impl HttpBody for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         let queue = self.queue.lock();
-        queue.pieces.is_empty() && queue.end == Some(End::Complete)
+        queue.pieces.is_empty() && queue.end == Some(BodyEnd::Complete)
     }
 
     fn size_hint(&self) -> SizeHint {

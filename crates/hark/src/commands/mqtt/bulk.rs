@@ -17,7 +17,7 @@ use user_input::prompt::{is_interactive, prompt};
 const PAGE_MAX: Option<usize> = Some(1_000);
 
 #[derive(Debug, Args)]
-pub(crate) struct Conditions {
+pub(crate) struct SessionConditions {
     /// Only client ids that begin with this text.
     #[arg(long, env = "HARK_MQTT_SESSIONS_PREFIX", value_name = "TEXT")]
     prefix: Option<String>,
@@ -43,7 +43,7 @@ enum State {
     Offline,
 }
 
-impl Conditions {
+impl SessionConditions {
     pub(super) fn query(&self, after: Option<String>, max: Option<usize>) -> MqttSessionQuery {
         MqttSessionQuery {
             prefix: self.prefix.clone().filter(|it| !it.is_empty()),
@@ -58,7 +58,7 @@ impl Conditions {
 }
 
 pub(super) async fn delete_sessions(
-    conditions: &Conditions,
+    conditions: &SessionConditions,
     yes: bool,
     context: &mut Context,
 ) -> Outcome {
@@ -167,7 +167,10 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
 }
 
 /// Returns the number of matching sessions, and of those that are online.
-async fn count_sessions(conditions: &Conditions, context: &Context) -> Outcome<(u64, usize)> {
+async fn count_sessions(
+    conditions: &SessionConditions,
+    context: &Context,
+) -> Outcome<(u64, usize)> {
     let mut all = 0;
     let mut online = 0;
     let mut after = None;

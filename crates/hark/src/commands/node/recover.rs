@@ -19,7 +19,7 @@ use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
 use user_input::settings::Settings;
 
-use self::show::{RecoverAnswer, RecoveryAction};
+use self::show::{RecoveryAction, RecoveryReport};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
@@ -75,7 +75,7 @@ async fn act(
     };
     checked.map_err(refused)?;
 
-    let mut answer = RecoverAnswer::of(data, &survivor);
+    let mut answer = RecoveryReport::of(data, &survivor);
     if out.format == Format::Table {
         out.line(&answer.text(action))?;
         out.flush()?;

@@ -15,7 +15,7 @@ use super::{
     FORMAT_ISSUERS, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_QUOTAS, FORMAT_REPLICATION,
     FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
-use crate::load::Loads;
+use crate::load::ClusterLoad;
 use crate::properties::PropertyTable;
 use crate::touched::RecentChanges;
 use crate::{
@@ -48,7 +48,7 @@ impl Coded<CatalogFormat> for Catalog {
         let removed = read_map(from)?;
         let topics = ascending(from, |topic: &Arc<Topic>| &topic.name)?;
 
-        let mut loads = Loads::default();
+        let mut loads = ClusterLoad::default();
         topics.as_slice().iter().for_each(|topic| loads.add(topic));
 
         let mut catalog = Self {

@@ -10,21 +10,21 @@ use model::TopicId;
 use sorted::{SortedMap, SortedSet};
 
 use super::share::Shares;
-use super::{Class, Holdings};
+use super::{Holdings, SubscriptionClass};
 use crate::insert::InsertAll;
 
 /// The number of a topic's partitions for each member index. Members with none may be absent.
 pub(super) type Quotas = SortedMap<usize, u32>;
 
 pub(super) fn quotas(
-    classes: &[Class],
+    classes: &[SubscriptionClass],
     holdings: &Holdings,
     shares: &Shares,
 ) -> SortedMap<TopicId, Quotas> {
     let mut quotas: SortedMap<TopicId, Quotas> = SortedMap::new();
     for (index, class) in classes.iter().enumerate() {
         let demands = demands(index, class, holdings, shares);
-        let extras = Extras::choose(&class.members, &demands);
+        let extras = ExtraPartitions::choose(&class.members, &demands);
         for (demand, chosen) in demands.iter().zip(&extras.of_topic) {
             let of_topic = quotas.entry(demand.topic).or_default();
             if demand.base > 0 {
@@ -39,7 +39,7 @@ pub(super) fn quotas(
 }
 
 /// One topic's partition counts within a class.
-struct Demand {
+struct TopicDemand {
     topic: TopicId,
     base: u32,
     extras: usize,
@@ -47,7 +47,12 @@ struct Demand {
     preferred: SortedSet<usize>,
 }
 
-fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) -> Vec<Demand> {
+fn demands(
+    index: usize,
+    class: &SubscriptionClass,
+    holdings: &Holdings,
+    shares: &Shares,
+) -> Vec<TopicDemand> {
     let count = class.members.len() as u32;
     let no_holders = SortedMap::new();
     let demand = |topic: &TopicId| {
@@ -63,7 +68,7 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
             .filter(|member| holders.get(member).is_some_and(is_preferred))
             .copied();
         let extras = (share.partitions % count) as usize;
-        Some(Demand {
+        Some(TopicDemand {
             topic: *topic,
             base,
             extras,
@@ -73,7 +78,7 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
     class.topics.iter().filter_map(demand).collect()
 }
 
-struct Extras {
+struct ExtraPartitions {
     /// For each topic, the members that get an extra partition.
     of_topic: Vec<SortedSet<usize>>,
     /// Pairs of (number of extras, member), fewest first.
@@ -81,8 +86,8 @@ struct Extras {
     counts: SortedMap<usize, usize>,
 }
 
-impl Extras {
-    fn choose(members: &[usize], demands: &[Demand]) -> Self {
+impl ExtraPartitions {
+    fn choose(members: &[usize], demands: &[TopicDemand]) -> Self {
         let mut extras = Self {
             of_topic: Vec::with_capacity(demands.len()),
             ranking: members.iter().map(|member| (0, *member)).insert_all(),
@@ -99,7 +104,7 @@ impl Extras {
     }
 
     /// Gives extras to preferred members, starting with those that have the fewest.
-    fn give_preferred(&mut self, demand: &Demand) {
+    fn give_preferred(&mut self, demand: &TopicDemand) {
         let ranked = demand
             .preferred
             .iter()
@@ -115,7 +120,7 @@ impl Extras {
     }
 
     /// Gives the remaining extras to the members that have the fewest.
-    fn give_rest(&mut self, place: usize, demand: &Demand) {
+    fn give_rest(&mut self, place: usize, demand: &TopicDemand) {
         let Some(receivers) = self.of_topic.get_mut(place) else {
             return;
         };
@@ -132,7 +137,7 @@ impl Extras {
     /// Moves one extra from the member with the most to the member with the fewest, if they differ by at least two.
     /// Picks the topic that reassigns the fewest partitions. Each move lowers the sum of squares, so repeating it
     /// terminates.
-    fn even_out(&mut self, demands: &[Demand]) -> Option<()> {
+    fn even_out(&mut self, demands: &[TopicDemand]) -> Option<()> {
         let (fewest, taker) = *self.ranking.first()?;
         let (most, giver) = *self.ranking.last()?;
         if most < fewest + 2 {
@@ -141,7 +146,7 @@ impl Extras {
         let movable = self.of_topic.iter().zip(demands).enumerate();
         let movable =
             movable.filter(|(_, (chosen, _))| chosen.contains(&giver) && !chosen.contains(&taker));
-        let cost = |demand: &Demand| {
+        let cost = |demand: &TopicDemand| {
             i8::from(demand.preferred.contains(&giver))
                 - i8::from(demand.preferred.contains(&taker))
         };

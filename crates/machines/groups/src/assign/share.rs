@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use model::TopicId;
 use sorted::{Order as _, SortedMap, SortedSet};
 
-use super::{Class, Holdings};
+use super::{Holdings, SubscriptionClass};
 use crate::insert::InsertAll;
 
 pub(super) type Shares = SortedMap<TopicId, Vec<ClassQuota>>;
@@ -21,7 +21,7 @@ pub(super) struct ClassQuota {
 /// classes while that improves the balance.
 pub(super) fn share(
     topics: &SortedMap<TopicId, u32>,
-    classes: &[Class],
+    classes: &[SubscriptionClass],
     holdings: &Holdings,
 ) -> Shares {
     let mut loads: Vec<Load> = classes.iter().map(Load::of).collect();
@@ -53,7 +53,7 @@ struct Load {
 }
 
 impl Load {
-    const fn of(class: &Class) -> Self {
+    const fn of(class: &SubscriptionClass) -> Self {
         Self {
             partitions: 0,
             members: class.members.len(),
@@ -71,7 +71,7 @@ impl Load {
 
 fn held(
     topics: &SortedMap<TopicId, u32>,
-    classes: &[Class],
+    classes: &[SubscriptionClass],
     holdings: &Holdings,
     loads: &mut [Load],
 ) -> Shares {

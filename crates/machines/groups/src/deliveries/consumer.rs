@@ -8,17 +8,17 @@ use model::{Instant, Offset, PartitionId, TopicId};
 use sorted::SortedMap;
 use wire::cursor::Cursor;
 
-use super::pace::{Batch, Pace};
+use super::pace::{Batch, ConsumerPace};
 use crate::topics::partitions_of;
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Consumer {
-    pub(super) holds: SortedMap<PartitionId, Hold>,
+    pub(super) holds: SortedMap<PartitionId, UncommittedRange>,
     /// The batch in progress and its cursor. `None` if the consumer polls before it has finished its batches.
     pub(super) batch: Option<(Batch, Cursor)>,
     /// The adapted batch limit and session timeout. Set once a session in this group has timed out.
-    pub(super) pace: Option<Pace>,
+    pub(super) pace: Option<ConsumerPace>,
     pub(super) last_seen: Instant,
     pub(super) progressed: Instant,
     pub(super) requested_session: Duration,
@@ -35,7 +35,7 @@ pub(super) struct Consumer {
 
 /// Records of one partition that were delivered and not committed.
 #[derive(Debug)]
-pub(super) struct Hold {
+pub(super) struct UncommittedRange {
     pub(super) offsets: Range<Offset>,
     /// The time at which the partition's new owner first claimed it.
     pub(super) wanted: Option<Instant>,
@@ -43,7 +43,7 @@ pub(super) struct Hold {
 
 impl Consumer {
     /// Measures the time since the last request, if a batch was in progress. Returns the new pace.
-    pub(super) fn measure(&mut self, now: Instant) -> Option<Pace> {
+    pub(super) fn measure(&mut self, now: Instant) -> Option<ConsumerPace> {
         let took = now.since(core::mem::replace(&mut self.last_seen, now));
         let batch = self.batch.as_ref()?.0;
         let requested = self.requested_session;

@@ -24,7 +24,7 @@ pub(super) struct Batch {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Pace {
+pub(super) struct ConsumerPace {
     pub(super) records_max: usize,
     /// The shortest time that a paced batch took.
     fastest: Duration,
@@ -34,7 +34,7 @@ pub(super) struct Pace {
     extension: (Duration, Instant),
 }
 
-impl Default for Pace {
+impl Default for ConsumerPace {
     fn default() -> Self {
         Self {
             records_max: POLL_RECORDS_MAX,
@@ -45,7 +45,7 @@ impl Default for Pace {
     }
 }
 
-impl Pace {
+impl ConsumerPace {
     /// Returns the session timeout to use instead of `requested`, which may be longer.
     pub(super) fn session(&self, now: Instant, requested: Duration) -> Duration {
         let needed = self.extended(now).max(2 * self.expected);

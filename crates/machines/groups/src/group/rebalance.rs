@@ -12,7 +12,7 @@ use super::session::retention;
 use super::{Context, Group, State};
 use crate::assign::{Subscriber, assign};
 use crate::insert::InsertAll;
-use crate::member::{Member, Waiting};
+use crate::member::{AwaitedEvent, Member};
 use crate::outbox::Reply;
 use crate::record::AssignmentSource;
 use crate::topics::Topics;
@@ -59,9 +59,9 @@ impl Group {
 
         for id in self
             .members
-            .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)))
+            .ids_where(|member| matches!(member.waiting, AwaitedEvent::Sync(_)))
         {
-            self.wait(cx, &id, Waiting::No);
+            self.wait(cx, &id, AwaitedEvent::No);
             self.renew_session(&id, cx.now);
         }
 
@@ -259,7 +259,7 @@ impl Group {
         let joined = self.members.ids_where(Member::is_joining);
         let ticket = self.store(cx, replies);
         for id in &joined {
-            self.members.set_waiting(id, Waiting::Write(ticket));
+            self.members.set_waiting(id, AwaitedEvent::Write(ticket));
         }
     }
 

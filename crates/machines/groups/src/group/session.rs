@@ -6,7 +6,7 @@ use core::time::Duration;
 use model::Instant;
 
 use super::{Context, Group, State};
-use crate::member::{Member, Waiting};
+use crate::member::{AwaitedEvent, Member};
 use crate::{CallId, Error, GroupReply, LeaveRequest, LeavingMember, MemberFence, MemberId};
 
 impl Group {
@@ -118,7 +118,7 @@ impl Group {
         let alive = self
             .members
             .iter()
-            .filter(|member| member.waiting == Waiting::No);
+            .filter(|member| member.waiting == AwaitedEvent::No);
         let sessions = alive.map(Member::deadline);
         let state = match self.state {
             State::Empty { since } => Some(since.after(retention(cx))),

@@ -8,7 +8,7 @@ use model::{PartitionId, TopicId, TopicName};
 use super::timings::Timings;
 use super::{Context, Group, State};
 use crate::commits::{Commits, Slot};
-use crate::member::{Member, Waiting};
+use crate::member::{AwaitedEvent, Member};
 use crate::outbox::Reply;
 use crate::record::{AssignmentSource, Membership};
 use crate::restore::StoredGroup;
@@ -263,9 +263,9 @@ impl Group {
         }
         for id in self
             .members
-            .ids_where(|member| member.waiting == Waiting::Write(ticket))
+            .ids_where(|member| member.waiting == AwaitedEvent::Write(ticket))
         {
-            self.members.set_waiting(&id, Waiting::No);
+            self.members.set_waiting(&id, AwaitedEvent::No);
             self.renew_session(&id, cx.now);
         }
     }

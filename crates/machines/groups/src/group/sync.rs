@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::limits::GROUP_BYTES_MAX;
 
 use super::{Context, Group, State};
-use crate::member::Waiting;
+use crate::member::AwaitedEvent;
 use crate::record::AssignmentSource;
 use crate::{Assignment, CallId, Error, GroupReply, MemberId, SyncReply, SyncRequest};
 
@@ -38,7 +38,7 @@ impl Group {
             State::Completing { .. } if self.is_leading_client(&id) => {
                 self.accept_assignments(cx, token, &id, sync.assignments)?;
             }
-            State::Completing { .. } => self.wait(cx, &id, Waiting::Sync(token)),
+            State::Completing { .. } => self.wait(cx, &id, AwaitedEvent::Sync(token)),
             State::Stable => {
                 let reply = (token, self.synced(&id));
                 cx.out.reply_after(self.unwritten, reply);
@@ -69,7 +69,7 @@ impl Group {
         for (id, bytes) in assignments {
             self.members.set_assignment(&id, Assignment::Opaque(bytes));
         }
-        self.wait(cx, leader, Waiting::Sync(token));
+        self.wait(cx, leader, AwaitedEvent::Sync(token));
         self.state = State::Stable;
         self.assigner = AssignmentSource::Leader;
         self.reply_to_syncs(cx);
@@ -79,15 +79,15 @@ impl Group {
     fn reply_to_syncs(&mut self, cx: &mut Context<'_>) {
         let syncing = self
             .members
-            .ids_where(|member| matches!(member.waiting, Waiting::Sync(_)));
+            .ids_where(|member| matches!(member.waiting, AwaitedEvent::Sync(_)));
         let mut replies = Vec::new();
         for id in &syncing {
-            let token = self.members.set_waiting(id, Waiting::No);
+            let token = self.members.set_waiting(id, AwaitedEvent::No);
             replies.extend(token.map(|token| (token, self.synced(id))));
         }
         let ticket = self.store(cx, replies);
         for id in &syncing {
-            self.members.set_waiting(id, Waiting::Write(ticket));
+            self.members.set_waiting(id, AwaitedEvent::Write(ticket));
         }
     }
 
@@ -96,7 +96,7 @@ impl Group {
     pub(super) fn give_up_waiting_for_leader(&mut self, cx: &mut Context<'_>) {
         let missing = self
             .members
-            .ids_where(|member| member.waiting == Waiting::No && member.instance.is_none());
+            .ids_where(|member| member.waiting == AwaitedEvent::No && member.instance.is_none());
         missing.iter().for_each(|id| self.remove(cx, id));
         self.rebalance(cx);
     }

@@ -12,7 +12,7 @@ use sorted::SortedSet;
 use wire::mqtt::{ALL_LEVELS, Filter, ONE_LEVEL, SHARE_PREFIX};
 
 use super::Severity::{Fatal, Lost, Note};
-use super::{File, Line, Settings, Translation, UserEntry, check_name, lines};
+use super::{File, ImportedAccess, Line, Settings, UserEntry, check_name, lines};
 use crate::Effect::{Allow, Deny};
 use crate::Operation::{All, DropWrites, FilterReads, Read, Write};
 use crate::mqtt::{CLIENT, USER, filter_for, has_placeholder};
@@ -29,7 +29,7 @@ struct Entry<'a> {
     filter: Filter,
 }
 
-impl<'a> Translation<'a> {
+impl<'a> ImportedAccess<'a> {
     pub(super) fn add_acl(&mut self, text: &'a str, settings: Settings, has_passwords: bool) {
         let entries = self.read_acl(text, settings, has_passwords);
         let (mut patterns, topics): (Vec<_>, Vec<_>) = entries

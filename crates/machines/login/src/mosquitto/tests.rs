@@ -14,7 +14,7 @@ const STRICT: Settings = Settings {
 
 /// Returns the rules, and then the line and severity of each remark.
 fn translated(acl: &str, settings: Settings) -> String {
-    let translation = Translation::new(None, Some(acl), settings);
+    let translation = ImportedAccess::new(None, Some(acl), settings);
     let rules = translation.rules.iter().map(|it| {
         assert_eq!(crate::check_rule(it), Ok(()));
         let operation = operation_name(it.operation);
@@ -24,7 +24,7 @@ fn translated(acl: &str, settings: Settings) -> String {
     Vec::from_iter(rules.chain(remarks(&translation))).join("; ")
 }
 
-fn remarks(translation: &Translation<'_>) -> Vec<String> {
+fn remarks(translation: &ImportedAccess<'_>) -> Vec<String> {
     let remarks = translation.remarks.iter();
     remarks
         .map(|it| format!("{} {:?}", it.line.number, it.severity))
@@ -58,7 +58,7 @@ fn each_bad_password_line_is_named_without_its_secret() {
         &PBKDF2[..PBKDF2.len() - 4],
         PBKDF2.replace("$101$", "$1000001$"),
     );
-    let translation = Translation::new(Some(&text), None, STRICT);
+    let translation = ImportedAccess::new(Some(&text), None, STRICT);
     let users = Vec::from_iter(translation.users.iter().map(|(name, it)| (*name, it.hash)));
     assert_eq!(users, [("a b", Some(SHA_512)), ("ab:cd", Some(SHA_512))]);
     let expected = "4 Note, 6 Lost, 7 Lost, 8 Lost, 9 Lost, 10 Lost, 11 Lost, 12 Lost, 13 Lost";

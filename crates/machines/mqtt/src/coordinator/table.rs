@@ -11,7 +11,7 @@ use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
 use super::copies::total_size;
-use super::tenants::SessionHoldings;
+use super::tenants::SessionQuotaUsage;
 use crate::merge::SingleLink;
 use crate::tombstone::Tombstones;
 use crate::{
@@ -50,7 +50,7 @@ pub struct SessionTable {
     vacated: Vec<Filter>,
     bytes: usize,
     links: Option<Arc<dyn LinkOrder>>,
-    pub(super) holdings: SessionHoldings,
+    pub(super) holdings: SessionQuotaUsage,
 }
 
 impl SessionTable {

@@ -13,7 +13,7 @@ use crate::{ClientId, SessionHeader, StoredSession};
 const SMALL_SESSION_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct SessionHoldings {
+pub(super) struct SessionQuotaUsage {
     pub(super) tenants: Option<Arc<dyn TenantRegistry>>,
     /// Lacks the sessions of the default tenant.
     by_client: SortedMap<ClientId, QuotaHolding>,
@@ -21,7 +21,7 @@ pub(super) struct SessionHoldings {
     empty: SortedSet<(Option<Arc<str>>, ClientId)>,
 }
 
-impl SessionHoldings {
+impl SessionQuotaUsage {
     pub(super) fn tenant_of(&self, header: &SessionHeader) -> Tenant {
         let tenants = self.tenants.as_ref();
         tenants

@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 
 use quota::Quota;
 
-use super::{Retained, RetainedIndex, Totals};
+use super::{RetainedEntry, RetainedIndex, Totals};
 
 impl RetainedIndex {
-    pub(super) fn keep_runners_up(&mut self, name: &str, mut records: Vec<Retained>) {
+    pub(super) fn keep_runners_up(&mut self, name: &str, mut records: Vec<RetainedEntry>) {
         if records.is_empty() {
             return;
         }
@@ -21,7 +21,7 @@ impl RetainedIndex {
         self.runners_up.insert(name.into(), records);
     }
 
-    pub(super) fn take_runners_up(&mut self, name: &str) -> Vec<Retained> {
+    pub(super) fn take_runners_up(&mut self, name: &str) -> Vec<RetainedEntry> {
         let records = self.runners_up.remove(name).unwrap_or_default();
         for it in &records {
             self.totals.remove_runner_up(name, it);
@@ -29,7 +29,7 @@ impl RetainedIndex {
         records
     }
 
-    pub(super) fn remove_runners_up(&mut self, is_removed: impl Fn(&Retained) -> bool) {
+    pub(super) fn remove_runners_up(&mut self, is_removed: impl Fn(&RetainedEntry) -> bool) {
         self.runners_up.retain(|name, records| {
             for it in records.extract_if(.., |it| is_removed(it)) {
                 self.totals.remove_runner_up(name, &it);
@@ -55,14 +55,14 @@ impl RetainedIndex {
 }
 
 impl Totals {
-    fn add_runner_up(&mut self, name: &str, it: &Retained) {
+    fn add_runner_up(&mut self, name: &str, it: &RetainedEntry) {
         let cost = RetainedIndex::cost_of(name);
         it.tenant.hold(Quota::RetainedNames, 0, cost);
         self.bytes += cost;
         self.deleted_bytes += cost;
     }
 
-    fn remove_runner_up(&mut self, name: &str, it: &Retained) {
+    fn remove_runner_up(&mut self, name: &str, it: &RetainedEntry) {
         let cost = RetainedIndex::cost_of(name);
         it.tenant.release(Quota::RetainedNames, 0, cost);
         self.bytes -= cost;

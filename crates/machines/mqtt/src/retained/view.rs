@@ -9,7 +9,7 @@ use core::ops::Bound::{Excluded, Included, Unbounded};
 use bytestring::ByteString;
 use model::Timestamp;
 
-use super::{Retained, RetainedIndex};
+use super::{RetainedEntry, RetainedIndex};
 use crate::{Filter, Position};
 
 /// The names that one page examines, so that a filter with a leading wildcard does not hold the index for long.
@@ -129,7 +129,7 @@ impl RetainedView<'_> {
         filter: &Filter,
         after: Option<&str>,
         max: usize,
-        item: impl Fn(&str, &Retained) -> (T, usize),
+        item: impl Fn(&str, &RetainedEntry) -> (T, usize),
     ) -> RetainedPage<T> {
         let mut names = self.candidates(filter, after).zip(1..);
         let mut items = Vec::new();
@@ -154,7 +154,7 @@ impl RetainedView<'_> {
         &'a self,
         filter: &'a Filter,
         after: Option<&'a str>,
-    ) -> impl Iterator<Item = (&'a str, &'a Retained)> {
+    ) -> impl Iterator<Item = (&'a str, &'a RetainedEntry)> {
         let prefix = filter.prefix();
         self.names_from(prefix, prefix != filter.as_str(), after)
     }
@@ -165,7 +165,7 @@ impl RetainedView<'_> {
         prefix: &'a str,
         has_wildcard: bool,
         after: Option<&'a str>,
-    ) -> impl Iterator<Item = (&'a str, &'a Retained)> {
+    ) -> impl Iterator<Item = (&'a str, &'a RetainedEntry)> {
         let from = after.filter(|it| *it >= prefix);
         let range = (from.map_or(Included(prefix), Excluded), Unbounded);
         let [mut own, mut inherited] = [self.own, self.inherited].map(|index| {

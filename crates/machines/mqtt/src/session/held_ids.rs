@@ -23,13 +23,13 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum HeldIds {
     Known,
     Unknown,
-    Releasing(Box<Release>),
+    Releasing(Box<PendingIdRelease>),
     /// The wait has timed out without PUBCOMPs for these ids.
     InDoubt(SortedSet<PacketId>),
 }
 
 #[derive(Debug)]
-pub(super) struct Release {
+pub(super) struct PendingIdRelease {
     unconfirmed: SortedSet<PacketId>,
     pub(super) deadline: Instant,
     /// In the order of sending.
@@ -41,7 +41,7 @@ impl HeldIds {
         if ids.is_empty() {
             return Self::Known;
         }
-        Self::Releasing(Box::new(Release {
+        Self::Releasing(Box::new(PendingIdRelease {
             unconfirmed: ids,
             deadline: now.after(RELEASE_TIMEOUT),
             waiting: Vec::new(),

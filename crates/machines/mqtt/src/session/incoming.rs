@@ -21,7 +21,7 @@ use model::Instant;
 use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
-use super::saving::{Revision, Saver, Urgency};
+use super::saving::{Revision, SaveScheduler, SaveUrgency};
 use super::{InboundPacket, Options, OutboundPacket, Output, Publication, SubscriptionRequest};
 use crate::limits::RECEIVE_MAX;
 use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, RefusalReason};
@@ -54,22 +54,22 @@ enum Step {
     Idle,
     FindingEnds(Round),
     SavingIntents(Revision, Round),
-    Storing(Vec<Answer>),
+    Storing(Vec<PublishAck>),
     Subscribing(PacketId, Vec<SubscriptionRequest>),
 }
 
 /// The work that the session must do for the next request.
 #[derive(Debug)]
-pub(super) enum Next {
+pub(super) enum NextWork {
     Job(Output),
     Unsubscribe(PacketId, Vec<Filter>),
 }
 
 /// Publishes in their order. A repeat of a stored QoS 2 message has no publication.
-type Round = Vec<(Answer, Option<Publication>)>;
+type Round = Vec<(PublishAck, Option<Publication>)>;
 
 #[derive(Debug, Clone, Copy)]
-enum Answer {
+enum PublishAck {
     None,
     PubAck(PacketId),
     PubRec(PacketId),
@@ -127,7 +127,12 @@ impl Receiver {
         matches!(self.step, Step::Subscribing(..))
     }
 
-    pub(super) fn push(&mut self, request: InboundPacket, is_resend: bool, saver: &mut Saver) {
+    pub(super) fn push(
+        &mut self,
+        request: InboundPacket,
+        is_resend: bool,
+        saver: &mut SaveScheduler,
+    ) {
         match &request {
             // A PUBREL bypasses the queue. It need not wait for unrelated publishes, and would split their round.
             InboundPacket::PubRel(id) if !self.unanswered.contains_key(id) => {
@@ -166,7 +171,7 @@ impl Receiver {
     }
 
     /// Queues a publish with QoS 0, which delays no request that is already queued.
-    pub(super) fn linger(&mut self, message: Message, until: Instant, saver: &mut Saver) {
+    pub(super) fn linger(&mut self, message: Message, until: Instant, saver: &mut SaveScheduler) {
         let until = if self.queue.is_empty() {
             Some(until)
         } else {
@@ -177,7 +182,7 @@ impl Receiver {
     }
 
     /// Continues the current request, or begins the next.
-    pub(super) fn next(&mut self, saver: &mut Saver) -> Option<Next> {
+    pub(super) fn next(&mut self, saver: &mut SaveScheduler) -> Option<NextWork> {
         loop {
             match core::mem::take(&mut self.step) {
                 Step::SavingIntents(revision, round) if saver.is_saved(revision) => {
@@ -198,10 +203,10 @@ impl Receiver {
                 InboundPacket::Subscribe(id, requests) => {
                     let filters = requests.iter().map(|it| it.filter.clone()).collect();
                     self.step = Step::Subscribing(id, requests);
-                    return Some(Next::Job(Output::Locate(filters)));
+                    return Some(NextWork::Job(Output::Locate(filters)));
                 }
                 InboundPacket::Unsubscribe(id, filters) => {
-                    return Some(Next::Unsubscribe(id, filters));
+                    return Some(NextWork::Unsubscribe(id, filters));
                 }
                 InboundPacket::PubRel(id) => self.release(id, saver),
                 _ => {}
@@ -209,7 +214,7 @@ impl Receiver {
         }
     }
 
-    pub(super) fn on_ends(&mut self, ends: Vec<Arc<Cursor>>, saver: &mut Saver) {
+    pub(super) fn on_ends(&mut self, ends: Vec<Arc<Cursor>>, saver: &mut SaveScheduler) {
         let Step::FindingEnds(mut round) = core::mem::take(&mut self.step) else {
             return;
         };
@@ -226,10 +231,14 @@ impl Receiver {
                 },
             );
         }
-        self.step = Step::SavingIntents(saver.note(Urgency::Now), round);
+        self.step = Step::SavingIntents(saver.note(SaveUrgency::Now), round);
     }
 
-    pub(super) fn on_stored(&mut self, outcomes: Vec<Result<(), Refusal>>, saver: &mut Saver) {
+    pub(super) fn on_stored(
+        &mut self,
+        outcomes: Vec<Result<(), Refusal>>,
+        saver: &mut SaveScheduler,
+    ) {
         let Step::Storing(answers) = core::mem::take(&mut self.step) else {
             return;
         };
@@ -244,16 +253,18 @@ impl Receiver {
 
         for answer in answers {
             let outcome = match answer {
-                Answer::Repeat(_) => Ok(()),
+                PublishAck::Repeat(_) => Ok(()),
                 _ => outcomes.next().unwrap_or_else(lost),
             };
             match (answer, outcome) {
-                (Answer::None, Ok(())) => {}
-                (Answer::None, Err(refusal)) => saver.send(OutboundPacket::Disconnect(refusal)),
-                (Answer::PubAck(id), outcome) => saver.send(OutboundPacket::PubAck(id, outcome)),
-                (Answer::PubRec(id) | Answer::Repeat(id), outcome) => {
+                (PublishAck::None, Ok(())) => {}
+                (PublishAck::None, Err(refusal)) => saver.send(OutboundPacket::Disconnect(refusal)),
+                (PublishAck::PubAck(id), outcome) => {
+                    saver.send(OutboundPacket::PubAck(id, outcome));
+                }
+                (PublishAck::PubRec(id) | PublishAck::Repeat(id), outcome) => {
                     self.on_answered(id, outcome.is_ok());
-                    saver.note(Urgency::Soon);
+                    saver.note(SaveUrgency::Soon);
                     saver.send(OutboundPacket::PubRec(id, outcome));
                 }
             }
@@ -284,7 +295,12 @@ impl Receiver {
             && self.received.len() + unstored.count() >= count
     }
 
-    fn begin_round(&mut self, id: Option<PacketId>, message: Message, saver: &Saver) -> Next {
+    fn begin_round(
+        &mut self,
+        id: Option<PacketId>,
+        message: Message,
+        saver: &SaveScheduler,
+    ) -> NextWork {
         let mut round = Round::new();
         let mut ids = SortedSet::new();
         let mut next = Some(InboundPacket::Publish(id, message));
@@ -299,18 +315,18 @@ impl Receiver {
                 Vec::from_iter(lacking_intents(&mut round).map(|(_, it)| it.message.name.clone()));
             if !names.is_empty() {
                 self.step = Step::FindingEnds(round);
-                return Next::Job(Output::FindEnds(names));
+                return NextWork::Job(Output::FindEnds(names));
             }
         }
         self.store(round)
     }
 
-    fn plan(&self, id: Option<PacketId>, message: Message) -> (Answer, Option<Publication>) {
+    fn plan(&self, id: Option<PacketId>, message: Message) -> (PublishAck, Option<Publication>) {
         let (answer, intent) = match id {
-            None => (Answer::None, None),
-            Some(id) if message.qos < Qos::ExactlyOnce => (Answer::PubAck(id), None),
-            Some(id) if self.received.contains(&id) => return (Answer::Repeat(id), None),
-            Some(id) => (Answer::PubRec(id), self.intents.get(&id)),
+            None => (PublishAck::None, None),
+            Some(id) if message.qos < Qos::ExactlyOnce => (PublishAck::PubAck(id), None),
+            Some(id) if self.received.contains(&id) => return (PublishAck::Repeat(id), None),
+            Some(id) => (PublishAck::PubRec(id), self.intents.get(&id)),
         };
         let (id, search_from) = intent.map(|it| (it.message, Arc::clone(&it.from))).unzip();
         (
@@ -323,9 +339,9 @@ impl Receiver {
         )
     }
 
-    fn store(&mut self, round: Round) -> Next {
+    fn store(&mut self, round: Round) -> NextWork {
         self.step = Step::Storing(round.iter().map(|(answer, _)| *answer).collect());
-        Next::Job(Output::Store(
+        NextWork::Job(Output::Store(
             round.into_iter().filter_map(|(_, it)| it).collect(),
         ))
     }
@@ -340,7 +356,7 @@ impl Receiver {
         }
     }
 
-    fn release(&mut self, id: PacketId, saver: &mut Saver) {
+    fn release(&mut self, id: PacketId, saver: &mut SaveScheduler) {
         let is_known = self.received.remove(&id) | self.intents.remove(&id).is_some();
         saver.send_after_save(OutboundPacket::PubComp { id, is_known });
     }
@@ -357,7 +373,7 @@ impl Receiver {
 
 fn lacking_intents(round: &mut Round) -> impl Iterator<Item = (PacketId, &mut Publication)> {
     round.iter_mut().filter_map(|item| match item {
-        (Answer::PubRec(id), Some(publication)) if publication.id.is_none() => {
+        (PublishAck::PubRec(id), Some(publication)) if publication.id.is_none() => {
             Some((*id, publication))
         }
         _ => None,

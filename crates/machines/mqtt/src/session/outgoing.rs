@@ -18,7 +18,7 @@ use sorted::SortedSet;
 
 use super::held_ids::HeldIds;
 use super::packet_ids::{PacketIds, SessionHome};
-use super::saving::{Saver, Urgency};
+use super::saving::{SaveScheduler, SaveUrgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
 use crate::{
     Delivery, InFlightPublish, PacketId, PacketIdState, Position, PublishStage, Qos, Refusal,
@@ -57,7 +57,7 @@ impl Window {
         header: &SessionHeader,
         home: SessionHome,
         size: u16,
-        saver: &mut Saver,
+        saver: &mut SaveScheduler,
     ) -> Self {
         let slots = stored
             .into_iter()
@@ -112,7 +112,7 @@ impl Window {
         }
     }
 
-    pub(super) fn on_tick(&mut self, saver: &mut Saver) {
+    pub(super) fn on_tick(&mut self, saver: &mut SaveScheduler) {
         let waiting = self.held.on_tick(saver.now());
         self.transmit_all(waiting, saver);
     }
@@ -126,7 +126,7 @@ impl Window {
         &mut self,
         delivery: Delivery,
         lease: Option<LeaseId>,
-        saver: &mut Saver,
+        saver: &mut SaveScheduler,
     ) -> Option<LeaseId> {
         let qos = delivery.grant.qos;
         let id = (qos > Qos::AtMostOnce).then(|| self.next_common());
@@ -147,7 +147,7 @@ impl Window {
         };
         self.transmit(publish, saver);
         if id.is_some() && lease.is_none() {
-            saver.note(Urgency::Soon);
+            saver.note(SaveUrgency::Soon);
         }
         lease.filter(|_| id.is_none())
     }
@@ -163,7 +163,7 @@ impl Window {
     pub(super) fn resend(
         &mut self,
         entries: Vec<(PacketId, Option<Arc<SharedMessage>>)>,
-        saver: &mut Saver,
+        saver: &mut SaveScheduler,
     ) {
         for (id, entry) in entries {
             // The client may have acknowledged the message while it was read.
@@ -183,13 +183,18 @@ impl Window {
         }
     }
 
-    pub(super) fn on_ack(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
+    pub(super) fn on_ack(&mut self, id: PacketId, saver: &mut SaveScheduler) -> Option<LeaseId> {
         let is_expected = |it: &PublishStage| has_qos(it, Qos::AtLeastOnce);
         self.refuse_unless(is_expected, "PUBACK", id, saver);
         self.remove(id, saver, is_expected)
     }
 
-    pub(super) fn on_receipt(&mut self, id: PacketId, is_accepted: bool, saver: &mut Saver) {
+    pub(super) fn on_receipt(
+        &mut self,
+        id: PacketId,
+        is_accepted: bool,
+        saver: &mut SaveScheduler,
+    ) {
         let awaits_receipt =
             |it: &PublishStage| *it == PublishStage::Released || has_qos(it, Qos::ExactlyOnce);
         if self.refuse_unless(awaits_receipt, "PUBREC", id, saver) {
@@ -224,19 +229,19 @@ impl Window {
         }
     }
 
-    pub(super) fn on_completion(&mut self, id: PacketId, saver: &mut Saver) {
+    pub(super) fn on_completion(&mut self, id: PacketId, saver: &mut SaveScheduler) {
         let is_expected = |it: &PublishStage| *it == PublishStage::Released;
         if !self.has_extra_releases {
             self.refuse_unless(is_expected, "PUBCOMP", id, saver);
         }
         self.remove(id, saver, is_expected);
         if let Some(waiting) = self.held.on_completion(id) {
-            saver.note(Urgency::Soon);
+            saver.note(SaveUrgency::Soon);
             self.transmit_all(waiting, saver);
         }
     }
 
-    pub(super) fn discard(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
+    pub(super) fn discard(&mut self, id: PacketId, saver: &mut SaveScheduler) -> Option<LeaseId> {
         self.remove(id, saver, |_| true)
     }
 
@@ -254,7 +259,7 @@ impl Window {
         (stored.collect(), state)
     }
 
-    fn send_again(&mut self, id: PacketId, delivery: Delivery, saver: &mut Saver) {
+    fn send_again(&mut self, id: PacketId, delivery: Delivery, saver: &mut SaveScheduler) {
         let Some(slot) = self.slots.iter_mut().find(|it| it.id == id) else {
             return;
         };
@@ -269,7 +274,7 @@ impl Window {
     }
 
     /// Sends a publish, unless it must wait for a release. A new one with QoS 2 gets its final id here.
-    fn transmit(&mut self, mut publish: OutboundPublish, saver: &mut Saver) {
+    fn transmit(&mut self, mut publish: OutboundPublish, saver: &mut SaveScheduler) {
         let needs_id = publish.delivery.grant.qos == Qos::ExactlyOnce && !publish.is_duplicate;
         if needs_id && matches!(self.held, HeldIds::Unknown) {
             let free =
@@ -293,7 +298,7 @@ impl Window {
     }
 
     /// Sends the publishes that have waited, apart from resends that the client has acknowledged meanwhile.
-    fn transmit_all(&mut self, waiting: Vec<OutboundPublish>, saver: &mut Saver) {
+    fn transmit_all(&mut self, waiting: Vec<OutboundPublish>, saver: &mut SaveScheduler) {
         for publish in waiting {
             let is_open =
                 |it: &Slot| Some(it.id) == publish.id && it.stage != PublishStage::Released;
@@ -304,7 +309,7 @@ impl Window {
     }
 
     /// Releases the ids of stored QoS 2 messages, so that these are sent as new ones.
-    fn give_up_ids(&mut self, is_doubtful: impl Fn(PacketId) -> bool, saver: &mut Saver) {
+    fn give_up_ids(&mut self, is_doubtful: impl Fn(PacketId) -> bool, saver: &mut SaveScheduler) {
         let open = (self.slots.iter()).filter(|it| has_qos(&it.stage, Qos::ExactlyOnce));
         for old in Vec::from_iter(open.map(|it| it.id).filter(|id| is_doubtful(*id))) {
             self.prepare_for(Qos::ExactlyOnce);
@@ -323,7 +328,7 @@ impl Window {
         is_expected: fn(&PublishStage) -> bool,
         received: &str,
         id: PacketId,
-        saver: &mut Saver,
+        saver: &mut SaveScheduler,
     ) -> bool {
         let slot = self.slots.iter().find(|it| it.id == id && it.is_sent);
         let Some(slot) = slot.filter(|it| !it.is_provisional && !is_expected(&it.stage)) else {
@@ -344,7 +349,7 @@ impl Window {
     fn remove(
         &mut self,
         id: PacketId,
-        saver: &mut Saver,
+        saver: &mut SaveScheduler,
         is_expected: fn(&PublishStage) -> bool,
     ) -> Option<LeaseId> {
         let index = self
@@ -357,7 +362,7 @@ impl Window {
             self.slots = VecDeque::new();
         }
         if slot.lease.is_none() {
-            saver.note(Urgency::Soon);
+            saver.note(SaveUrgency::Soon);
         }
         slot.lease
     }

@@ -14,7 +14,7 @@ use crate::{Filter, PacketId, Qos, Refusal, SharedSubscription, SubscriptionChan
 const DEFERRED_EDITS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Urgency {
+pub(super) enum SaveUrgency {
     /// Something waits for the save.
     Now,
     /// A crash before the save repeats messages of QoS 1.
@@ -28,7 +28,7 @@ pub(super) enum Urgency {
 pub(super) struct Revision(u64);
 
 #[derive(Debug)]
-pub(super) struct Saver {
+pub(super) struct SaveScheduler {
     is_persistent: bool,
     now: Instant,
     /// The time of the next save, if anything has changed since the last one began.
@@ -45,7 +45,7 @@ pub(super) struct Saver {
     unconfirmed: Vec<(Revision, Vec<Filter>)>,
 }
 
-impl Urgency {
+impl SaveUrgency {
     const fn delay(self) -> Duration {
         match self {
             Self::Now => Duration::ZERO,
@@ -55,7 +55,7 @@ impl Urgency {
     }
 }
 
-impl Saver {
+impl SaveScheduler {
     pub(super) fn new(now: Instant, is_persistent: bool) -> Self {
         Self {
             is_persistent,
@@ -84,7 +84,7 @@ impl Saver {
     }
 
     /// Notes a change, and returns the save that will cover it. A session that ends with its connection needs none.
-    pub(super) fn note(&mut self, urgency: Urgency) -> Revision {
+    pub(super) fn note(&mut self, urgency: SaveUrgency) -> Revision {
         if self.is_persistent {
             self.schedule(urgency)
         } else {
@@ -101,9 +101,9 @@ impl Saver {
         };
         self.edits.push(edit);
         if self.is_persistent || is_shared || self.edits.len() > DEFERRED_EDITS_MAX {
-            return self.schedule(Urgency::Now);
+            return self.schedule(SaveUrgency::Now);
         }
-        self.schedule(Urgency::Soon);
+        self.schedule(SaveUrgency::Soon);
         Revision::default()
     }
 
@@ -113,7 +113,7 @@ impl Saver {
 
     /// Sends a packet once the present state is saved.
     pub(super) fn send_after_save(&mut self, packet: OutboundPacket) {
-        let revision = self.note(Urgency::Now);
+        let revision = self.note(SaveUrgency::Now);
         self.send_after(revision, packet);
     }
 
@@ -220,7 +220,7 @@ impl Saver {
         is_unsaved
     }
 
-    fn schedule(&mut self, urgency: Urgency) -> Revision {
+    fn schedule(&mut self, urgency: SaveUrgency) -> Revision {
         let at = self.now.after(urgency.delay());
         self.due = Some(self.due.map_or(at, |it| it.min(at)));
         Revision(self.begun.0 + 1)

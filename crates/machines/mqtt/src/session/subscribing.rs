@@ -8,8 +8,8 @@ use bytestring::ByteString;
 use model::Instant;
 use wire::Cursor;
 
-use super::incoming::Next;
-use super::saving::{Revision, Urgency};
+use super::incoming::NextWork;
+use super::saving::{Revision, SaveUrgency};
 use super::{OutboundPacket, Output, RetainHandling, Session, SubscriptionRequest};
 use crate::limits::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use crate::subscription::without_fallback;
@@ -23,8 +23,8 @@ impl Session {
     pub(super) fn next_request(&mut self) -> Option<Output> {
         loop {
             match self.receiver.next(&mut self.saver)? {
-                Next::Job(output) => return Some(output),
-                Next::Unsubscribe(id, filters) => self.unsubscribe(id, filters),
+                NextWork::Job(output) => return Some(output),
+                NextWork::Unsubscribe(id, filters) => self.unsubscribe(id, filters),
             }
         }
     }
@@ -52,7 +52,7 @@ impl Session {
             self.remove_subscription(&filter);
         }
         self.drop_stale_replays();
-        self.saver.note(Urgency::Soon);
+        self.saver.note(SaveUrgency::Soon);
         self.saver.on_saved();
     }
 
@@ -78,7 +78,7 @@ impl Session {
             Some(_) => current.after = after,
             None => drop(self.replays.pop_front()),
         }
-        self.saver.note(Urgency::Soon);
+        self.saver.note(SaveUrgency::Soon);
 
         let Some(subscription) = self.subscriptions.get(&replay.filter) else {
             return;

@@ -11,7 +11,7 @@ use crate::{distance, hash};
 impl Layout {
     /// Adds the missing replicas of every partition that has a leader. Returns `None` if the nodes lack room.
     pub(super) fn fill(&mut self, keys: &[u64]) -> Option<()> {
-        let mut filling = Filler::new(self, keys);
+        let mut filling = ReplicaAssigner::new(self, keys);
         for partition in 0..filling.layout.partitions() {
             while filling.lacks(partition) {
                 filling.add(partition)?;
@@ -78,7 +78,7 @@ impl Layout {
     }
 }
 
-struct Filler<'a> {
+struct ReplicaAssigner<'a> {
     layout: &'a mut Layout,
     /// The hash of each partition.
     keys: &'a [u64],
@@ -90,7 +90,7 @@ struct Filler<'a> {
     is_out_of_room: bool,
 }
 
-impl<'a> Filler<'a> {
+impl<'a> ReplicaAssigner<'a> {
     fn new(layout: &'a mut Layout, keys: &'a [u64]) -> Self {
         let with_leader = (0..layout.partitions()).map(|at| layout.replicas(at).len());
         let with_leader = with_leader.filter(|copies| *copies > 0);

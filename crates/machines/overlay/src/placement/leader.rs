@@ -6,7 +6,7 @@ use core::cmp::Reverse;
 use model::NodeId;
 
 use super::Candidate;
-use super::share::Shares;
+use super::share::EvenDivision;
 use crate::hash;
 
 /// Picks the preferred leader of one partition at a time, and tracks the resulting load.
@@ -14,9 +14,9 @@ use crate::hash;
 pub(super) struct LeaderPicker {
     nodes: Vec<LeaderLoad>,
     /// The shares of all leaderships in the cluster.
-    leads: Shares,
+    leads: EvenDivision,
     /// The shares of the leaderships assigned by this picker.
-    given: Shares,
+    given: EvenDivision,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -31,8 +31,8 @@ impl LeaderPicker {
     pub(super) fn new(candidates: &[Candidate<'_>], count: usize) -> Self {
         let nodes: Vec<_> = candidates.iter().map(LeaderLoad::from).collect();
         Self {
-            leads: Shares::new(nodes.iter().map(|node| node.leads), count),
-            given: Shares::new(nodes.iter().map(|_| 0), count),
+            leads: EvenDivision::new(nodes.iter().map(|node| node.leads), count),
+            given: EvenDivision::new(nodes.iter().map(|_| 0), count),
             nodes,
         }
     }

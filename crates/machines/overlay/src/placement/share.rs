@@ -2,13 +2,13 @@
 
 /// An even division: every node gets the quotient, and the remainder goes to some nodes, one each.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Shares {
+pub(super) struct EvenDivision {
     each: usize,
     /// The number of nodes that may still get `each + 1`.
     larger: usize,
 }
 
-impl Shares {
+impl EvenDivision {
     /// Computes the shares for nodes with these loads, after `more` items are added.
     pub(super) fn new(loads: impl Iterator<Item = usize> + Clone, more: usize) -> Self {
         let total = loads.clone().fold(more, usize::saturating_add);

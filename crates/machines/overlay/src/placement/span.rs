@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 /// The share of a node, rounded down and up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Span {
+pub(super) struct ShareRange {
     pub(super) least: usize,
     pub(super) most: usize,
 }
@@ -17,7 +17,7 @@ pub(super) struct Span {
 ///
 /// No share grows when a node joins, and none shrinks when a node leaves. So balancing never has to move a replica
 /// between two remaining nodes.
-pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<Span> {
+pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<ShareRange> {
     let racks = sizes.iter().filter(|size| **size > 0).count();
     let limits = sizes.iter().map(|nodes| Limits {
         nodes: *nodes,
@@ -28,7 +28,7 @@ pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<Sp
     let copies = partitions.saturating_mul(copies);
     let level = level(&limits, partitions, copies);
     let above = level + usize::from(taken(&limits, level) < copies);
-    let spans = limits.iter().map(|rack| Span {
+    let spans = limits.iter().map(|rack| ShareRange {
         least: rack.at(level) / rack.nodes.max(1),
         most: rack.at(above).div_ceil(rack.nodes.max(1)),
     });
@@ -75,7 +75,7 @@ fn taken(racks: &[Limits], level: usize) -> usize {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::{Span, spans};
+    use super::{ShareRange, spans};
 
     #[test]
     fn shares_are_equal_as_far_as_racks_allow() {
@@ -102,7 +102,7 @@ mod tests {
         ];
         for (sizes, partitions, copies, expected) in cases {
             let shares = spans(sizes, *partitions, *copies);
-            let expected = expected.iter().map(|(least, most)| Span {
+            let expected = expected.iter().map(|(least, most)| ShareRange {
                 least: *least,
                 most: *most,
             });
@@ -136,7 +136,7 @@ mod tests {
     fn check_growth(sizes: &[usize], copies: usize) {
         const PARTITIONS: usize = 5_040;
         let before = spans(sizes, PARTITIONS, copies);
-        let total = |spans: &[Span], of: fn(&Span) -> usize| {
+        let total = |spans: &[ShareRange], of: fn(&ShareRange) -> usize| {
             let shares = spans
                 .iter()
                 .zip(sizes)

@@ -7,7 +7,7 @@ use core::cmp::Ordering;
 use model::{Instant, Offset, PartitionId, TopicId};
 
 use super::links::{ForwardTask, InFlightPush};
-use super::scope::Scope;
+use super::scope::ForwardScope;
 use super::{Disseminator, Output, PushReply, PushedRange, RecordSource};
 use crate::Peer;
 use crate::members::level_between;
@@ -35,7 +35,7 @@ pub(super) struct SubcubeProgress {
     is_covered_exact: bool,
 }
 
-enum Choice {
+enum PushTarget {
     To {
         peer: Peer,
         suspect_level: u32,
@@ -116,13 +116,13 @@ impl Disseminator {
         }
 
         let scope = match arrival {
-            RecordSource::Pushed(number) => Scope::from_number(number),
-            RecordSource::Found => Scope::up_to(0),
-            RecordSource::Written => Scope::up_to(levels),
+            RecordSource::Pushed(number) => ForwardScope::from_number(number),
+            RecordSource::Found => ForwardScope::up_to(0),
+            RecordSource::Written => ForwardScope::up_to(levels),
             RecordSource::Pulled => {
                 let source = log.wanted.as_ref().map(|wanted| wanted.source);
                 let place = source.and_then(|source| topic.members.place(source, self.me));
-                Scope::up_to(place.map_or(0, |place| place.scope))
+                ForwardScope::up_to(place.map_or(0, |place| place.scope))
             }
         };
         log.is_pulled = matches!(arrival, RecordSource::Pulled);
@@ -278,18 +278,18 @@ impl Disseminator {
 
         let must_probe = level.must_probe;
         let choice = match self.choose(now, task, must_probe) {
-            Choice::To { peer, .. }
+            PushTarget::To { peer, .. }
                 if self.is_served_elsewhere(now, task.log, peer)
                     || self.may_be_overtaking(task.log, peer) =>
             {
-                Choice::LeftToPulls
+                PushTarget::LeftToPulls
             }
             choice => choice,
         };
 
         match (choice, self.level(task)) {
             (
-                Choice::To {
+                PushTarget::To {
                     peer,
                     suspect_level,
                 },
@@ -300,20 +300,20 @@ impl Disseminator {
                 self.links.entry(peer).or_default().queue.push(task);
                 self.send_next(now, peer);
             }
-            (Choice::NoMembers | Choice::LeftToPulls, Some(level)) => level.give_up(),
+            (PushTarget::NoMembers | PushTarget::LeftToPulls, Some(level)) => level.give_up(),
             _ => {
                 self.unassigned.insert(task);
             }
         }
     }
 
-    fn choose(&mut self, now: Instant, task: ForwardTask, must_probe: bool) -> Choice {
+    fn choose(&mut self, now: Instant, task: ForwardTask, must_probe: bool) -> PushTarget {
         let Some(topic) = self.topics.get(&task.log.topic) else {
-            return Choice::NoMembers;
+            return PushTarget::NoMembers;
         };
         let members = Arc::clone(&topic.members);
         let Some(first) = members.subcube(self.me, task.level).next() else {
-            return Choice::NoMembers;
+            return PushTarget::NoMembers;
         };
 
         let mut probed = 0;
@@ -332,7 +332,7 @@ impl Disseminator {
 
             if !must_probe || link.is_alive(now, self.timings.ack_timeout) {
                 let suspect_level = level_between(first, peer);
-                return Choice::To {
+                return PushTarget::To {
                     peer,
                     suspect_level,
                 };
@@ -360,7 +360,7 @@ impl Disseminator {
             }
         }
 
-        Choice::Later
+        PushTarget::Later
     }
 
     fn send_next(&mut self, now: Instant, to: Peer) {
@@ -385,7 +385,7 @@ impl Disseminator {
             }
 
             sent.push((task, level.covered));
-            let scope = Scope {
+            let scope = ForwardScope {
                 level: task.level - 1,
                 suspect_level: level.suspect_level,
             };

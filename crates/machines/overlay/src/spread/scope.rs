@@ -8,14 +8,14 @@ const SUSPECT_LEVEL_MAX: u32 = 7;
 
 /// The subcubes to which the receiver of a push must forward it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Scope {
+pub(super) struct ForwardScope {
     /// The receiver forwards to its subcubes up to this level.
     pub(super) level: u32,
     /// The level at which the sender had a timeout, so that the receiver should probe before it forwards. 0 for none.
     pub(super) suspect_level: u32,
 }
 
-impl Scope {
+impl ForwardScope {
     pub(super) const fn up_to(level: u32) -> Self {
         Self {
             level,
@@ -48,7 +48,7 @@ mod tests {
     fn a_scope_round_trips_through_its_byte() {
         for level in 0..=LEVEL_MAX {
             for suspect_level in 0..=level {
-                let scope = Scope {
+                let scope = ForwardScope {
                     level,
                     suspect_level,
                 };
@@ -57,8 +57,8 @@ mod tests {
                 let known = if suspect_level > 7 { 0 } else { suspect_level };
                 let suspect_level = known;
                 assert_eq!(
-                    Scope::from_number(number),
-                    Scope {
+                    ForwardScope::from_number(number),
+                    ForwardScope {
                         level,
                         suspect_level
                     }

@@ -1,9 +1,9 @@
 //! Nodes, neighbours and the order of distance.
 
 use model::NodeId;
-use overlay::{Cube, distance, nearness};
+use overlay::{Hypercube, distance, nearness};
 
-fn cube(ids: &[u16]) -> Cube {
+fn cube(ids: &[u16]) -> Hypercube {
     ids.iter().map(|id| NodeId(*id)).collect()
 }
 

@@ -4,7 +4,7 @@
 use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 
-use super::lanes::{Lanes, Locks};
+use super::lanes::{LeaseCounts, ReadyByPartition};
 use super::{ParkedRange, Run};
 use crate::dense::DenseSet;
 use crate::{KeyHash, MessageNumber, MessageState, StateCounts};
@@ -18,9 +18,9 @@ pub(super) struct Index {
     /// The number of messages in `ready`.
     pub(super) deliverable: usize,
     /// The messages of `ready`, grouped by partition. `None` before the first selective take.
-    pub(super) lanes: Option<Lanes>,
+    pub(super) lanes: Option<ReadyByPartition>,
     /// `None` unless the leases of a partition are limited.
-    pub(super) locks: Option<Locks>,
+    pub(super) locks: Option<LeaseCounts>,
     pub(super) has_new_ready: bool,
     pub(super) unreadable: SortedMap<PartitionId, Offset>,
     pub(super) ready_bytes: usize,

@@ -9,16 +9,16 @@ use crate::{MessageNumber, PartitionSelection};
 
 /// The ready messages in each partition that has any.
 #[derive(Debug, Default)]
-pub(super) struct Lanes(SortedMap<PartitionId, DenseSet<MessageNumber>>);
+pub(super) struct ReadyByPartition(SortedMap<PartitionId, DenseSet<MessageNumber>>);
 
 /// The number of leases in each partition that has any, and its limit.
 #[derive(Debug)]
-pub(super) struct Locks {
+pub(super) struct LeaseCounts {
     max: usize,
     held: SortedMap<PartitionIndex, usize>,
 }
 
-impl Lanes {
+impl ReadyByPartition {
     pub(super) fn insert(&mut self, number: MessageNumber, run: &Run) {
         self.0.entry(run.lane()).or_default().insert(number);
     }
@@ -33,7 +33,7 @@ impl Lanes {
     }
 }
 
-impl Locks {
+impl LeaseCounts {
     pub(super) const fn cleared(&self) -> Self {
         Self {
             max: self.max,
@@ -69,7 +69,7 @@ impl OpenMessages {
     /// Starts to index the ready messages by partition. Queues without selective takes never pay for that.
     pub(crate) fn index_lanes(&mut self) {
         if self.index.lanes.is_none() {
-            let mut lanes = Lanes::default();
+            let mut lanes = ReadyByPartition::default();
             for number in self.index.ready.iter() {
                 self.runs.get(number).inspect(|it| lanes.insert(number, it));
             }
@@ -83,7 +83,7 @@ impl OpenMessages {
         self.index.locks = max.map(|max| {
             let held = SortedMap::new();
             let max = max as usize;
-            let mut locks = Locks { max, held };
+            let mut locks = LeaseCounts { max, held };
             let leased = self
                 .index
                 .leased
@@ -100,7 +100,7 @@ impl OpenMessages {
     }
 
     pub(crate) fn free_locks(&self, index: PartitionIndex) -> usize {
-        let free = |it: &Locks| it.max.saturating_sub(*it.held.get(&index).unwrap_or(&0));
+        let free = |it: &LeaseCounts| it.max.saturating_sub(*it.held.get(&index).unwrap_or(&0));
         self.index.locks.as_ref().map_or(usize::MAX, free)
     }
 

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
-pub struct AddressBook(Mutex<SortedMap<NodeId, Hint>>);
+pub struct AddressBook(Mutex<SortedMap<NodeId, AddressHint>>);
 
 #[derive(Debug)]
-struct Hint {
+struct AddressHint {
     address: PeerAddress,
     /// The node's incarnation in the catalog when the hint arrived. A later registration supersedes the hint.
     as_of: Incarnation,
@@ -26,13 +26,13 @@ struct Hint {
 impl AddressBook {
     pub fn add_hint(&self, id: NodeId, address: PeerAddress, catalog: &Catalog) {
         let as_of = registered(id, catalog);
-        self.0.lock().insert(id, Hint { address, as_of });
+        self.0.lock().insert(id, AddressHint { address, as_of });
     }
 
     /// Returns the addresses of a node, in the order in which to try them.
     pub fn addresses(&self, id: NodeId, catalog: &Catalog) -> Vec<String> {
         let mut hints = self.0.lock();
-        let is_old = |hint: &Hint| hint.as_of < registered(id, catalog);
+        let is_old = |hint: &AddressHint| hint.as_of < registered(id, catalog);
         if hints.get(&id).is_some_and(is_old) {
             hints.remove(&id);
         }

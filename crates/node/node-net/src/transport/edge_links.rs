@@ -18,7 +18,7 @@ const PING_ROUND_TRIPS: u32 = 8;
 
 /// The state of the connection between this node and an edge node or, on an edge node, a hub.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Presence {
+pub(crate) struct LinkState {
     pub is_connected: bool,
     /// The time at which `is_connected` last changed.
     pub since: Instant,
@@ -42,12 +42,12 @@ impl Links {
     }
 
     /// Returns `None` until the first connection has been opened or has failed.
-    pub(crate) fn presence(&self, other: NodeId) -> Option<Presence> {
+    pub(crate) fn presence(&self, other: NodeId) -> Option<LinkState> {
         let callback = self.0.peers.callback(other)?;
         let clock = self.0.clock;
         let ago = callback.since.elapsed();
         let since_start = clock.now().since(Instant::ZERO).saturating_sub(ago);
-        Some(Presence {
+        Some(LinkState {
             is_connected: callback.is_open,
             since: Instant::ZERO.after(since_start),
             since_wall: clock.wall().before(ago),

@@ -19,7 +19,7 @@ use crate::error::{Result, StartError};
 
 /// A process that reports this node's storage id.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Duplicate {
+pub(super) enum DuplicateProcess {
     /// This process, reached at another of its addresses.
     Myself,
     /// Another process that is not known to be registered. Either it or this process may be the copy.
@@ -28,7 +28,7 @@ pub(super) enum Duplicate {
     Registered(NodeId),
 }
 
-impl Duplicate {
+impl DuplicateProcess {
     /// Classifies the process that sent `claim`. `boot` is this process's boot, and `known` is this node's entry in the
     /// local catalog.
     pub(super) fn of(claim: &PeerIdentity, boot: BootId, known: Option<&Node>) -> Self {
@@ -149,11 +149,11 @@ mod tests {
         let known: Option<&Node> = catalog.node(NodeId(3)).map(AsRef::as_ref);
         let at = known.unwrap().incarnation.0;
         let cases = [
-            (2, at, Duplicate::Myself),
-            (1, at, Duplicate::Registered(NodeId(3))),
-            (1, at - 1, Duplicate::Registered(NodeId(3))),
-            (4, at, Duplicate::Waiting),
-            (4, at + 1, Duplicate::Registered(NodeId(3))),
+            (2, at, DuplicateProcess::Myself),
+            (1, at, DuplicateProcess::Registered(NodeId(3))),
+            (1, at - 1, DuplicateProcess::Registered(NodeId(3))),
+            (4, at, DuplicateProcess::Waiting),
+            (4, at + 1, DuplicateProcess::Registered(NodeId(3))),
         ];
         for (claimed, incarnation, expected) in cases {
             let claim = PeerIdentity {
@@ -164,9 +164,17 @@ mod tests {
                 known_boots: Vec::new(),
                 incarnation: Incarnation(incarnation),
             };
-            assert_eq!(Duplicate::of(&claim, boot(2), known), expected, "{claim:?}");
-            let unknown = Duplicate::of(&claim, boot(2), None);
-            assert_eq!(unknown == Duplicate::Myself, claimed == 2, "{claim:?}");
+            assert_eq!(
+                DuplicateProcess::of(&claim, boot(2), known),
+                expected,
+                "{claim:?}"
+            );
+            let unknown = DuplicateProcess::of(&claim, boot(2), None);
+            assert_eq!(
+                unknown == DuplicateProcess::Myself,
+                claimed == 2,
+                "{claim:?}"
+            );
         }
     }
 

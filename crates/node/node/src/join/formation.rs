@@ -86,7 +86,7 @@ pub(crate) struct FormationRules {
 }
 
 #[derive(Debug)]
-pub(crate) struct Formation {
+pub(crate) struct ClusterFormation {
     me: Candidate,
     address: PeerAddress,
     rules: FormationRules,
@@ -129,7 +129,7 @@ enum PeerState {
     Member(ClusterId),
 }
 
-impl Formation {
+impl ClusterFormation {
     pub(crate) fn new(
         me: Candidate,
         address: PeerAddress,

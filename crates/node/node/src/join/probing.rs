@@ -10,7 +10,7 @@ use peer::{RejectionCode, Target};
 use sorted::SortedSet;
 use tokio::time::Instant;
 
-use super::checks::{Duplicate, check_accepted, ignored_refusals, missed_recovery};
+use super::checks::{DuplicateProcess, check_accepted, ignored_refusals, missed_recovery};
 use super::client::{ProbeError, probe};
 use super::messages::{ProbeResponse, Stage};
 use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, Join, PROBE_INTERVAL};
@@ -186,9 +186,9 @@ impl Join {
                 .duplicate_at(address, registered.map(Arc::as_ref))
                 .await
             {
-                Duplicate::Myself => {}
-                Duplicate::Waiting => round.duplicate = Some(address.clone()),
-                Duplicate::Registered(id) => {
+                DuplicateProcess::Myself => {}
+                DuplicateProcess::Waiting => round.duplicate = Some(address.clone()),
+                DuplicateProcess::Registered(id) => {
                     let there = address.to_string();
                     return Err(Refusal::AlreadyRunning(id, there).into());
                 }
@@ -203,12 +203,12 @@ impl Join {
     }
 
     /// Identifies the process at `address`, which reported this node's storage id.
-    async fn duplicate_at(&self, address: &PeerAddress, known: Option<&Node>) -> Duplicate {
+    async fn duplicate_at(&self, address: &PeerAddress, known: Option<&Node>) -> DuplicateProcess {
         let there = Target::anybody(address.to_string());
         match self.links.peers().who(&there, CLAIM_TIMEOUT).await {
-            Ok(claim) => Duplicate::of(&claim, self.control.boot(), known),
+            Ok(claim) => DuplicateProcess::of(&claim, self.control.boot(), known),
             // The process responded a moment ago. Until it is identified, assume that it is a duplicate.
-            Err(_) => Duplicate::Waiting,
+            Err(_) => DuplicateProcess::Waiting,
         }
     }
 

@@ -14,7 +14,7 @@ use redact::escape::escaped;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::formation::{Formation, FormationRules, Input, Output, SourceEntry};
+use super::formation::{ClusterFormation, FormationRules, Input, Output, SourceEntry};
 use super::messages::{ProbeRequest, ProbeResponse};
 use super::sources::PeerSources;
 use crate::PeerAddress;
@@ -51,7 +51,7 @@ pub(crate) enum SearchOutcome {
 /// The state machine, shared between the [`Search`] and the service that responds to probes.
 #[derive(Debug)]
 pub(crate) struct SharedFormation {
-    formation: Mutex<Formation>,
+    formation: Mutex<ClusterFormation>,
     request: ProbeRequest,
     probed: Notify,
     clock: Arc<dyn Clock>,
@@ -59,7 +59,8 @@ pub(crate) struct SharedFormation {
 
 impl SharedFormation {
     pub(crate) fn new(request: ProbeRequest, rules: FormationRules, clock: Arc<dyn Clock>) -> Self {
-        let formation = Formation::new(request.who, request.address.clone(), rules, clock.now());
+        let formation =
+            ClusterFormation::new(request.who, request.address.clone(), rules, clock.now());
         Self {
             formation: Mutex::new(formation),
             request,

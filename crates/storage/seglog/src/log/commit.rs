@@ -9,7 +9,7 @@ use super::journal::{Journal, JournalSpace, WrittenGroup};
 use super::partition::Partition;
 use super::poison::Failure;
 use super::queue::{Change, Item, RejectScope};
-use super::waits::Blocker;
+use super::waits::WaitReason;
 use super::{Log, StepOutcome};
 
 struct GroupLimits {
@@ -82,26 +82,26 @@ impl Log {
         journal: &mut Journal,
         first: usize,
         use_reserved: bool,
-    ) -> Result<GroupLimits, Blocker> {
+    ) -> Result<GroupLimits, WaitReason> {
         let needed = group_bytes(1, first);
         // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because nothing
         // is flushed on a full disk and some of these changes free space.
         let most = self.options.unflushed_bytes_max;
         let Some(free) = self.backlog.lock().room(most, first) else {
-            return Err(Blocker::Flushing);
+            return Err(WaitReason::Flushing);
         };
         let frames = self.options.group_commit_bytes.min(free);
         match journal.make_room(needed, self.covered(), use_reserved) {
             JournalSpace::Bytes(room) => Ok(GroupLimits { room, frames }),
-            JournalSpace::None => Err(Blocker::Journal),
+            JournalSpace::None => Err(WaitReason::Journal),
         }
     }
 
     /// Wakes the steps that can unblock the commit.
-    fn blocked_by(&self, blocker: Blocker) -> StepOutcome {
+    fn blocked_by(&self, blocker: WaitReason) -> StepOutcome {
         self.waits.blocked_by(blocker);
         self.wakes.flush.notify();
-        if blocker == Blocker::Journal {
+        if blocker == WaitReason::Journal {
             self.wakes.checkpoint.notify();
             self.wakes.journal.notify();
         }

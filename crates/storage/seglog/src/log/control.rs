@@ -58,9 +58,9 @@ impl Ticket {
 
 /// The sending side of a ticket. Dropping it fails the ticket, so the waiter wakes even if an earlier `done` callback
 /// panicked.
-struct Promise(Ticket);
+struct TicketSender(Ticket);
 
-impl Drop for Promise {
+impl Drop for TicketSender {
     fn drop(&mut self) {
         let lost =
             AppendError::Stopped("the change was dropped before it was committed".to_owned());
@@ -183,7 +183,7 @@ impl Log {
         let changes = changes()?;
 
         let ticket = Ticket::default();
-        let promise = Promise(ticket.clone());
+        let promise = TicketSender(ticket.clone());
         let mut done: Option<AppendDone> = Some(Box::new(move |result| promise.0.complete(result)));
 
         // Iterate in reverse, so that the last change to be queued takes the callback.

@@ -18,11 +18,11 @@ pub(super) struct SegmentFileCache {
     disk: Arc<dyn Disk>,
     open_max: usize,
     open: Mutex<VecDeque<Weak<Segment>>>,
-    leftovers: Mutex<VecDeque<Leftover>>,
+    leftovers: Mutex<VecDeque<ReadAheadBytes>>,
 }
 
 /// Bytes that a streaming read fetched beyond its last batch. The next sequential read starts with them.
-struct Leftover {
+struct ReadAheadBytes {
     segment: Weak<Segment>,
     position: u64,
     bytes: Bytes,
@@ -71,7 +71,7 @@ impl SegmentFileCache {
         if leftovers.len() >= LEFTOVERS_MAX {
             leftovers.pop_front();
         }
-        leftovers.push_back(Leftover {
+        leftovers.push_back(ReadAheadBytes {
             segment: Arc::downgrade(segment),
             position,
             bytes,

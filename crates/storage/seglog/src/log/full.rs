@@ -15,7 +15,7 @@ use super::group::GROUP_ALIGN;
 use super::journal::Journal;
 use super::poison::Failure;
 use super::queue::{Item, RejectScope};
-use super::waits::Blocker;
+use super::waits::WaitReason;
 
 const RESERVE_FILE: &str = "reserve";
 const UNFINISHED: &str = "reserve.new";
@@ -33,7 +33,7 @@ impl Log {
         journal: &Journal,
         refused: RejectScope,
     ) -> StepOutcome {
-        self.waits.blocked_by(Blocker::Space);
+        self.waits.blocked_by(WaitReason::Space);
         let was_full = self.is_full();
         self.refuse(journal, AppendError::Full, refused);
         if self.is_full() && !was_full {

@@ -12,9 +12,9 @@ use super::journal::Journal;
 use super::queue::RejectScope;
 
 #[derive(Debug, Default)]
-pub(super) struct Poison(OnceLock<String>);
+pub(super) struct PoisonState(OnceLock<String>);
 
-impl Poison {
+impl PoisonState {
     pub(super) fn reason(&self) -> Option<String> {
         self.0.get().cloned()
     }

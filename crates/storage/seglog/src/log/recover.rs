@@ -33,13 +33,13 @@ use super::group::{EntryChange, GroupEntry, GroupHead, JournalPosition};
 use super::journal::{self, JOURNAL_DIR, Journal};
 use super::options::LogOptions;
 use super::partition::{PARTITIONS_DIR, Partition};
-use super::poison::{Failure, Poison};
+use super::poison::{Failure, PoisonState};
 use super::queue::{Change, Queue};
-use super::retain::Garbage;
+use super::retain::PendingDeletions;
 use super::segment::Segment;
 use super::stored::StoredBatch;
 use super::waits::WaitCounts;
-use super::wake::Wakes;
+use super::wake::WakeSignals;
 use super::{Log, StepOutcome};
 
 use self::tail::JournalTail;
@@ -167,15 +167,15 @@ fn assemble(
         backlog: Mutex::new(Backlog::default()),
         flushing: Mutex::new(flushing),
         checkpointing: Mutex::new(checkpointing),
-        garbage: Mutex::new(Garbage::default()),
+        garbage: Mutex::new(PendingDeletions::default()),
         covered: AtomicU64::new(table.next_sequence),
         begins_at: AtomicU64::new(first_sequence),
         wants_extents: AtomicBool::new(tail.has_extents()),
-        poison: Poison::default(),
+        poison: PoisonState::default(),
         reserve_released: AtomicBool::new(false),
         closed: AtomicBool::new(false),
         waits: WaitCounts::default(),
-        wakes: Wakes::default(),
+        wakes: WakeSignals::default(),
     })
 }
 

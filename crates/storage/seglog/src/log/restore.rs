@@ -21,7 +21,7 @@ use super::segment::Segment;
 use super::stored::StoredBatch;
 
 /// A damaged range of a segment: the bytes between two valid headers, or one corrupt batch.
-struct Hole {
+struct DamagedRange {
     offsets: Range<Offset>,
     bytes: Range<u64>,
 }
@@ -111,11 +111,11 @@ impl Log {
     }
 
     /// Finds the damaged range around `at`, scanning from the read hint or the start of the segment.
-    fn hole_at(&self, segment: &Arc<Segment>, at: Offset) -> io::Result<Hole> {
+    fn hole_at(&self, segment: &Arc<Segment>, at: Offset) -> io::Result<DamagedRange> {
         let extent = segment.extent();
         let mut scan = match segment.scan(&self.files, Scan::HEADERS) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Hole {
+                return Ok(DamagedRange {
                     offsets: segment.base..extent.end,
                     bytes: FIRST_BATCH..extent.bytes,
                 });
@@ -131,7 +131,7 @@ impl Log {
             let (found_at, base) =
                 found.map_or((extent.bytes, extent.end), |(at, header)| (at, header.base));
             if at < base {
-                return Ok(Hole {
+                return Ok(DamagedRange {
                     offsets: next..base,
                     bytes: position..found_at,
                 });
@@ -143,7 +143,7 @@ impl Log {
             };
             let after = found_at + header.stored_bytes();
             if at < header.next() {
-                return Ok(Hole {
+                return Ok(DamagedRange {
                     offsets: header.base..header.next(),
                     bytes: found_at..after,
                 });
@@ -155,7 +155,7 @@ impl Log {
     }
 }
 
-impl Hole {
+impl DamagedRange {
     /// Returns true if the batches fill the hole exactly, or a prefix of it.
     fn fits(&self, batches: &[StoredBatch]) -> bool {
         let mut next = self.offsets.start;

@@ -19,7 +19,7 @@ const ENDED_FREE_SHARE: u64 = 1024;
 const ENDED_SEGMENT_SHARE: u64 = 16;
 
 #[derive(Default)]
-pub(super) struct Garbage {
+pub(super) struct PendingDeletions {
     segments: Vec<Arc<Segment>>,
     /// Dropped partitions whose files still exist, each with the sequence number of its drop.
     partitions: SortedMap<PartitionId, u64>,
@@ -33,7 +33,7 @@ pub(super) struct RemovableFiles {
     up_to: u64,
 }
 
-impl Garbage {
+impl PendingDeletions {
     pub(super) const fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.partitions.is_empty()
     }
@@ -44,7 +44,7 @@ impl Garbage {
     }
 
     /// Returns the files to remove after a checkpoint that covers the groups up to `flushed`. A dropped partition stays
-    /// listed until [`Garbage::removed`], because it must not be recreated while recovery could replay its drop or its
+    /// listed until [`PendingDeletions::removed`], because it must not be recreated while recovery could replay its drop or its
     /// files exist.
     pub(super) fn take(&mut self, flushed: u64) -> RemovableFiles {
         let dropped = self.partitions.iter();
@@ -216,7 +216,7 @@ mod tests {
             topic: TopicId::from_bytes([1; 16]),
             index: PartitionIndex(index),
         };
-        let mut garbage = Garbage::default();
+        let mut garbage = PendingDeletions::default();
         garbage.partitions.insert(id(0), 5);
         garbage.partitions.insert(id(1), 6);
         let removable = garbage.take(5);

@@ -18,7 +18,7 @@ use crate::{
 
 use super::backlog::SMALL_BACKLOG_BYTES;
 use super::trickle::{CheckpointTimer, MarkTimer};
-use super::waits::Blocker;
+use super::waits::WaitReason;
 use super::{Log, LogOptions, Stats, StepOutcome};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
@@ -304,7 +304,7 @@ fn run_flush(log: &Log, stopping: &StopFlags) {
         let waited = since.elapsed();
         let enough = unflushed.is_some_and(|bytes| bytes >= log.options.flush_from_bytes());
         let is_small =
-            unflushed < Some(SMALL_BACKLOG_BYTES) && !log.waits.is_blocked_by(Blocker::Journal);
+            unflushed < Some(SMALL_BACKLOG_BYTES) && !log.waits.is_blocked_by(WaitReason::Journal);
         let delay = if is_small {
             SMALL_FLUSH_DELAY
         } else {
@@ -334,7 +334,7 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
         let progress = log.make_journal_step();
         let took = started.elapsed();
         let pause = match progress {
-            StepOutcome::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
+            StepOutcome::Worked if log.waits.is_blocked_by(WaitReason::Journal) => continue,
             StepOutcome::Worked if log.is_making_first_file() => continue,
             StepOutcome::Worked => took * PREALLOCATION_PAUSE_FACTOR,
             _ => UNTIL_WOKEN,

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::AppendWaits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blocker {
+pub(super) enum WaitReason {
     /// The flush backlog is too large.
     Flushing,
     /// No journal file is free before the next checkpoint.
@@ -21,16 +21,16 @@ pub(super) struct WaitCounts(Mutex<WaitState>);
 #[derive(Debug, Default)]
 struct WaitState {
     waits: AppendWaits,
-    blocker: Option<Blocker>,
+    blocker: Option<WaitReason>,
     since: Option<Instant>,
 }
 
 impl WaitCounts {
-    pub(super) fn blocked_by(&self, blocker: Blocker) {
+    pub(super) fn blocked_by(&self, blocker: WaitReason) {
         self.0.lock().blocker = Some(blocker);
     }
 
-    pub(super) fn is_blocked_by(&self, blocker: Blocker) -> bool {
+    pub(super) fn is_blocked_by(&self, blocker: WaitReason) -> bool {
         self.0.lock().blocker == Some(blocker)
     }
 
@@ -56,9 +56,9 @@ impl WaitCounts {
         };
         let waited = began - since;
         match blocker {
-            Some(Blocker::Flushing) => counted.waits.flushing.note(waited),
-            Some(Blocker::Journal) => counted.waits.journal.note(waited),
-            Some(Blocker::Space) | None => counted.waits.space.note(waited),
+            Some(WaitReason::Flushing) => counted.waits.flushing.note(waited),
+            Some(WaitReason::Journal) => counted.waits.journal.note(waited),
+            Some(WaitReason::Space) | None => counted.waits.space.note(waited),
         }
     }
 
@@ -81,14 +81,14 @@ mod tests {
         let begin = Instant::now();
         let at = |millis| begin + Duration::from_millis(millis);
         // A group is rejected on a full disk, and space returns much later.
-        counts.blocked_by(Blocker::Space);
+        counts.blocked_by(WaitReason::Space);
         counts.found_blocked(at(0));
         counts.found_idle();
         counts.committed(at(9_000), at(9_001));
         // A group that is blocked twice.
-        counts.blocked_by(Blocker::Journal);
+        counts.blocked_by(WaitReason::Journal);
         counts.found_blocked(at(10_000));
-        counts.blocked_by(Blocker::Journal);
+        counts.blocked_by(WaitReason::Journal);
         counts.found_blocked(at(10_040));
         counts.committed(at(10_050), at(10_052));
         let waits = counts.all();

@@ -5,22 +5,22 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 #[derive(Debug, Default)]
-pub(super) struct Wakes {
-    pub(super) commit: Wake,
-    pub(super) in_place: Wake,
-    pub(super) flush: Wake,
-    pub(super) checkpoint: Wake,
-    pub(super) journal: Wake,
+pub(super) struct WakeSignals {
+    pub(super) commit: WakeSignal,
+    pub(super) in_place: WakeSignal,
+    pub(super) flush: WakeSignal,
+    pub(super) checkpoint: WakeSignal,
+    pub(super) journal: WakeSignal,
 }
 
 /// An event counter. A thread reads it before checking for work, so that no notification is lost before it waits.
 #[derive(Debug, Default)]
-pub(super) struct Wake {
+pub(super) struct WakeSignal {
     reasons: Mutex<u64>,
     changed: Condvar,
 }
 
-impl Wake {
+impl WakeSignal {
     pub(super) fn notify(&self) {
         *self.reasons.lock() += 1;
         self.changed.notify_one();

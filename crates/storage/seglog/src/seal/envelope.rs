@@ -43,11 +43,11 @@ const ASSOCIATED_BYTES: usize = PARTITION_BYTES + CRC_AT + (NONCE_AT - CRC_END);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Envelope {
     bytes: Bytes,
-    head: Head,
+    head: EnvelopeHeader,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct EnvelopeHeader {
     pub(crate) base_offset: Offset,
     pub(crate) last_offset: Offset,
     pub(crate) leader_epoch: LeaderEpoch,
@@ -56,7 +56,7 @@ pub(crate) struct Head {
     pub(crate) size: usize,
 }
 
-impl Head {
+impl EnvelopeHeader {
     /// Reads the head at the start of `bytes` without verifying the checksum.
     pub(crate) fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         let base_offset = offset(be_i64(bytes, 0)?)?;
@@ -99,7 +99,7 @@ impl Head {
 impl Envelope {
     /// Parses the first envelope in `bytes` and verifies its checksum. Does not copy.
     pub(crate) fn first(bytes: &Bytes) -> Result<Self, FrameError> {
-        let head = Head::peek(bytes)?;
+        let head = EnvelopeHeader::peek(bytes)?;
         if bytes.len() < head.size {
             return Err(FrameError::Short);
         }
@@ -111,7 +111,7 @@ impl Envelope {
         }
     }
 
-    pub(crate) const fn head(&self) -> &Head {
+    pub(crate) const fn head(&self) -> &EnvelopeHeader {
         &self.head
     }
 
@@ -177,9 +177,9 @@ pub(super) fn open(partition: PartitionId, envelope: &Envelope, key: &Xaes) -> O
     Some(text)
 }
 
-fn head_of(batch: &Batch, key_id: KeyId) -> Head {
+fn head_of(batch: &Batch, key_id: KeyId) -> EnvelopeHeader {
     let header = batch.header();
-    Head {
+    EnvelopeHeader {
         base_offset: header.base_offset,
         last_offset: header.last_offset,
         leader_epoch: header.leader_epoch,

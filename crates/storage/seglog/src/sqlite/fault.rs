@@ -11,7 +11,7 @@ pub(super) enum Fault {
     /// The disk is full. Reject appends, keep serving reads, and retry later.
     Full,
     /// A write failed and was rolled back. SQLite does not say whether a quota caused it; see
-    /// [`Reserve::judge`](super::Reserve::judge).
+    /// [`DiskReserve::judge`](super::DiskReserve::judge).
     Refused(String),
     /// The database is corrupt. Report it to readers, and stop writing.
     Damaged(String),

@@ -10,11 +10,11 @@ const PIECE_BYTES_MAX: i64 = 4 << 20;
 
 /// The keys of partitions that may have obsolete rows. Startup rebuilds this set.
 #[derive(Debug, Default)]
-pub(super) struct Purge {
+pub(super) struct PurgeQueue {
     keys: SortedSet<i64>,
 }
 
-impl Purge {
+impl PurgeQueue {
     /// Schedules every partition key that has batches, including those of dropped partitions.
     pub(super) fn of_everything(connection: &Connection) -> Result<Self, Fault> {
         let mut keys = SortedSet::new();

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 use wire::Batch;
 
-use super::sharing::Sharing;
+use super::sharing::LockingMode;
 use super::state::PartitionView;
 use super::{Fault, schema};
 use crate::store::follows;
@@ -20,7 +20,7 @@ const IDLE_MAX: usize = 8;
 
 pub(super) struct Readers {
     path: PathBuf,
-    sharing: Sharing,
+    sharing: LockingMode,
     /// `None` once the store is closed.
     idle: Mutex<Option<Vec<Connection>>>,
 }
@@ -32,7 +32,7 @@ enum ScanError {
 }
 
 impl Readers {
-    pub(super) const fn new(path: PathBuf, sharing: Sharing) -> Self {
+    pub(super) const fn new(path: PathBuf, sharing: LockingMode) -> Self {
         Self {
             path,
             sharing,

@@ -13,11 +13,11 @@ const PROBE_BYTES: u64 = 8 << 20;
 const REST_BYTES_MIN: u64 = 64 * 1024;
 
 #[derive(Debug)]
-pub(super) struct Reserve {
+pub(super) struct DiskReserve {
     bytes: u64,
 }
 
-impl Reserve {
+impl DiskReserve {
     pub(super) const fn new(bytes: u64) -> Self {
         Self { bytes }
     }

@@ -16,7 +16,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, params};
 use sorted::SortedMap;
 
-use super::sharing::Sharing;
+use super::sharing::LockingMode;
 use super::state::Partition;
 use super::{Fault, SqliteOptions, ends};
 use crate::{Frame, PartitionSettings, StoreError, seal};
@@ -62,7 +62,7 @@ const TABLES: &str = "
 pub(super) fn open_writer(
     path: &Path,
     options: &SqliteOptions,
-    sharing: Sharing,
+    sharing: LockingMode,
 ) -> Result<Connection, StoreError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
         | OpenFlags::SQLITE_OPEN_CREATE
@@ -102,7 +102,7 @@ pub(super) fn open_writer(
     Ok(connection)
 }
 
-pub(super) fn open_reader(path: &Path, sharing: Sharing) -> Result<Connection, Fault> {
+pub(super) fn open_reader(path: &Path, sharing: LockingMode) -> Result<Connection, Fault> {
     let flags = sharing.reading() | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags_and_vfs(path, flags, sharing.vfs())?;
     connection.pragma_update(None, "query_only", true)?;

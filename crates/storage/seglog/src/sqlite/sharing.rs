@@ -13,13 +13,13 @@ use crate::Disk;
 const BLOCK_BYTES_MIN: u64 = 4096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sharing {
+pub(super) enum LockingMode {
     AnyProcess,
     /// Only this process. All its connections must use the same VFS.
     ThisProcess,
 }
 
-impl Sharing {
+impl LockingMode {
     pub(super) fn on(disk: &dyn Disk) -> Self {
         let allocated = disk
             .block_bytes()

@@ -73,7 +73,7 @@ pub(super) struct PartitionView {
     pub(super) settings: PartitionSettings,
 }
 
-pub(super) enum Work {
+pub(super) enum WriterTask {
     Group(Vec<Append>),
     Change(Change, Reply),
     /// Deletes one chunk of obsolete rows.
@@ -210,21 +210,21 @@ impl SharedState {
         }
     }
 
-    /// Waits for the next task. With `purging`, returns [`Work::Purge`] instead of waiting.
-    pub(super) fn next_work(&self, purging: bool) -> Work {
+    /// Waits for the next task. With `purging`, returns [`WriterTask::Purge`] instead of waiting.
+    pub(super) fn next_work(&self, purging: bool) -> WriterTask {
         let mut state = self.lock();
         loop {
             match state.queue.pop_front() {
-                Some(Job::Append(first)) => return Work::Group(state.take_group(first)),
-                Some(Job::Change(change, reply)) => return Work::Change(change, reply),
-                None if state.closing => return Work::Stop,
+                Some(Job::Append(first)) => return WriterTask::Group(state.take_group(first)),
+                Some(Job::Change(change, reply)) => return WriterTask::Change(change, reply),
+                None if state.closing => return WriterTask::Stop,
                 None => {}
             }
             match state.health {
-                Health::Ok if purging => return Work::Purge,
+                Health::Ok if purging => return WriterTask::Purge,
                 Health::Full => {
                     if self.work.wait_for(&mut state, PROBE_INTERVAL).timed_out() {
-                        return Work::Probe;
+                        return WriterTask::Probe;
                     }
                 }
                 Health::Ok | Health::Failed(_) => self.work.wait(&mut state),

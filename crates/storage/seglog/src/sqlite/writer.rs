@@ -9,10 +9,10 @@ use sorted::SortedMap;
 
 use super::change::{self, Change};
 use super::growth::{self, Preallocator};
-use super::purge::Purge;
-use super::reserve::Reserve;
+use super::purge::PurgeQueue;
+use super::reserve::DiskReserve;
 use super::schema::insert_batch;
-use super::state::{Append, Reply, SharedState, Work};
+use super::state::{Append, Reply, SharedState, WriterTask};
 use super::{Fault, SqliteOptions, ends};
 use crate::{Disk, StoreError};
 
@@ -33,8 +33,8 @@ pub(super) struct Writer {
     growth: Preallocator,
     shared: Arc<SharedState>,
     disk: Arc<dyn Disk>,
-    reserve: Reserve,
-    purge: Purge,
+    reserve: DiskReserve,
+    purge: PurgeQueue,
     unchecked_bytes: usize,
     /// True if the last write was a purge. Appends and purging alternate while both have work.
     purged_last: bool,
@@ -49,8 +49,8 @@ impl Writer {
         options: &SqliteOptions,
     ) -> Result<Self, StoreError> {
         let opening = |fault: Fault| fault.store_error("open the log");
-        let purge = Purge::of_everything(&connection).map_err(opening)?;
-        let reserve = Reserve::new(options.reserve_bytes);
+        let purge = PurgeQueue::of_everything(&connection).map_err(opening)?;
+        let reserve = DiskReserve::new(options.reserve_bytes);
         let taken = reserve
             .renew(&*disk)
             .and_then(|()| growth::allow_wal(&*disk));
@@ -88,11 +88,11 @@ impl Writer {
     fn work(mut self) {
         loop {
             match self.shared.next_work(!self.purge.is_empty()) {
-                Work::Group(group) => self.commit(group),
-                Work::Change(change, reply) => self.change(&change, &reply),
-                Work::Purge => self.purge(),
-                Work::Probe => self.probe(),
-                Work::Stop => break,
+                WriterTask::Group(group) => self.commit(group),
+                WriterTask::Change(change, reply) => self.change(&change, &reply),
+                WriterTask::Purge => self.purge(),
+                WriterTask::Probe => self.probe(),
+                WriterTask::Stop => break,
             }
             self.take_turns();
             self.checkpoint_when_due();
@@ -125,7 +125,7 @@ impl Writer {
     /// Fails the group and the queued appends. Any fault other than a full disk stops the store.
     fn refuse(&self, group: Vec<Append>, fault: Fault) {
         self.shared
-            .refuse(group, Reserve::judge(&*self.disk, fault));
+            .refuse(group, DiskReserve::judge(&*self.disk, fault));
     }
 
     fn change(&mut self, change: &Change, reply: &Reply) {
@@ -190,7 +190,7 @@ impl Writer {
             Err(fault) if !fault.may_be_full() => Err(fault),
             _ => work(),
         };
-        let done = done.map_err(|fault| Reserve::judge(&*self.disk, fault));
+        let done = done.map_err(|fault| DiskReserve::judge(&*self.disk, fault));
         self.reserve.take_rest(&*self.disk)?;
         done
     }
@@ -259,7 +259,7 @@ impl Writer {
 /// Checkpoints the WAL left by the previous process. On a full disk the WAL stays, and reads are served from it.
 pub(super) fn empty_wal(connection: &Connection, disk: &dyn Disk) -> Result<(), StoreError> {
     let copied = checkpoint(connection, "TRUNCATE");
-    match copied.map_err(|fault| Reserve::judge(disk, fault)) {
+    match copied.map_err(|fault| DiskReserve::judge(disk, fault)) {
         Ok(_) | Err(Fault::Full) => Ok(()),
         Err(fault) => Err(fault.store_error("open the log")),
     }

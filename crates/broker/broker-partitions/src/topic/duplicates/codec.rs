@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use wire::codec::Format;
 
-use super::{CopyLocation, DuplicateTable, DuplicateTracker, Pair, Run};
+use super::{CopyLocation, DuplicatePair, DuplicateTable, DuplicateTracker, Run};
 
 const VERSION_BY_LOG: u8 = 1;
 const VERSION: u8 = 2;
@@ -41,7 +41,7 @@ impl DuplicateTracker {
     pub fn encode(&self, ends: impl Iterator<Item = CopyLocation>) -> Vec<u8> {
         let ends: Vec<CopyLocation> = ends.collect();
         let known = self.known.lock();
-        let is_by_log = known.pairs.iter().all(Pair::is_by_log);
+        let is_by_log = known.pairs.iter().all(DuplicatePair::is_by_log);
 
         let mut to = Writer::default();
         to.u8(if is_by_log { VERSION_BY_LOG } else { VERSION });
@@ -68,7 +68,7 @@ impl DuplicateTracker {
         for (producer, run) in from.get::<Vec<_>>().ok()? {
             known.runs.entry(producer).or_default().push(run);
         }
-        for pair in from.last::<Vec<Pair>>().ok()? {
+        for pair in from.last::<Vec<DuplicatePair>>().ok()? {
             known.pairs.insert(pair);
         }
 
@@ -81,7 +81,7 @@ impl DuplicateTracker {
 }
 
 wire::coded! { SnapshotFormat: struct Run { log, from, to } }
-wire::coded! { SnapshotFormat: struct Pair { primary, secondary } }
+wire::coded! { SnapshotFormat: struct DuplicatePair { primary, secondary } }
 
 #[cfg(test)]
 mod tests {

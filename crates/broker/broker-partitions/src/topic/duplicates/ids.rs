@@ -14,7 +14,7 @@ use sorted::SortedMap;
 use wire::Batch;
 
 use super::CopyLocation;
-use super::pairs::Pair;
+use super::pairs::DuplicatePair;
 use crate::log_reader::{BatchVisibility, LogReader, batch_at};
 use crate::replica::Replica;
 use crate::replica::ids::marker::{Fingerprint, accepted_at};
@@ -68,7 +68,7 @@ impl MessageCopy {
     /// Pairs two copies. Returns `None` if `other` is a different message, or a new use of the id after its window.
     ///
     /// The earlier copy is the primary, because readers have usually received it by the time that the other is stored.
-    fn pair_with(&self, other: &Self) -> Option<Pair> {
+    fn pair_with(&self, other: &Self) -> Option<DuplicatePair> {
         let mut copies = [self, other];
         if (other.accepted, other.spot) < (self.accepted, self.spot) {
             copies.reverse();
@@ -77,7 +77,7 @@ impl MessageCopy {
         let [first, second] = copies;
         let is_repeat =
             first.message == second.message && second.accepted <= first.accepted.after(ID_WINDOW);
-        is_repeat.then_some(Pair {
+        is_repeat.then_some(DuplicatePair {
             primary: first.spot,
             secondary: second.spot,
         })

@@ -14,14 +14,14 @@ const FIRST_SPOT: CopyLocation = (PartitionIndex(0), Offset::ZERO);
 /// Every node must choose the same primary, based on a total order of all copies. Otherwise two nodes could each skip a
 /// different copy, and a reader could miss both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Pair {
+pub(super) struct DuplicatePair {
     pub(super) primary: CopyLocation,
     pub(super) secondary: CopyLocation,
 }
 
 /// Another copy of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OtherCopy {
+pub struct DuplicateLocation {
     pub log: PartitionIndex,
     pub offset: Offset,
     pub is_primary: bool,
@@ -32,10 +32,10 @@ pub(super) struct PairTable {
     /// Each pair in both directions. The value is true if the second spot is the primary.
     by_spot: SortedMap<(CopyLocation, CopyLocation), bool>,
     /// Oldest first.
-    by_age: VecDeque<Pair>,
+    by_age: VecDeque<DuplicatePair>,
 }
 
-impl Pair {
+impl DuplicatePair {
     /// Pairs the copies of a producer's batch. They are equal, so the lower log has the primary.
     pub(super) fn by_log(a: CopyLocation, b: CopyLocation) -> Self {
         Self {
@@ -54,13 +54,13 @@ impl PairTable {
         self.by_age.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Pair> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &DuplicatePair> {
         self.by_age.iter()
     }
 
     /// Adds a pair, unless its copies are paired already.
-    pub(super) fn insert(&mut self, pair: Pair) {
-        let Pair { primary, secondary } = pair;
+    pub(super) fn insert(&mut self, pair: DuplicatePair) {
+        let DuplicatePair { primary, secondary } = pair;
         if primary.0 == secondary.0 || self.by_spot.contains_key(&(primary, secondary)) {
             return;
         }
@@ -71,17 +71,20 @@ impl PairTable {
     }
 
     pub(super) fn remove_oldest(&mut self) {
-        if let Some(Pair { primary, secondary }) = self.by_age.pop_front() {
+        if let Some(DuplicatePair { primary, secondary }) = self.by_age.pop_front() {
             self.by_spot.remove(&(primary, secondary));
             self.by_spot.remove(&(secondary, primary));
         }
     }
 
-    pub(super) fn other_copies(&self, spot: CopyLocation) -> impl Iterator<Item = OtherCopy> {
+    pub(super) fn other_copies(
+        &self,
+        spot: CopyLocation,
+    ) -> impl Iterator<Item = DuplicateLocation> {
         self.by_spot
             .range((spot, FIRST_SPOT)..)
             .take_while(move |((own, _), _)| *own == spot)
-            .map(|(&(_, (log, offset)), &is_primary)| OtherCopy {
+            .map(|(&(_, (log, offset)), &is_primary)| DuplicateLocation {
                 log,
                 offset,
                 is_primary,
@@ -114,7 +117,7 @@ mod tests {
         let mut table = PairTable::default();
         let copies = [spot(0, 70), spot(1, 10), spot(2, 40)];
         for (a, b) in [(1, 0), (2, 1), (0, 2), (0, 1)] {
-            table.insert(Pair::by_log(copies[a], copies[b]));
+            table.insert(DuplicatePair::by_log(copies[a], copies[b]));
         }
 
         assert_eq!(table.len(), 3);
@@ -127,8 +130,8 @@ mod tests {
     #[test]
     fn the_oldest_pair_is_removed_in_both_directions() {
         let mut table = PairTable::default();
-        table.insert(Pair::by_log(spot(0, 9), spot(1, 9)));
-        table.insert(Pair::by_log(spot(0, 1), spot(1, 1)));
+        table.insert(DuplicatePair::by_log(spot(0, 9), spot(1, 9)));
+        table.insert(DuplicatePair::by_log(spot(0, 1), spot(1, 1)));
         table.remove_oldest();
 
         for log in [0, 1] {

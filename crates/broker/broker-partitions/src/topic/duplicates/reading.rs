@@ -4,7 +4,7 @@ use broker_api::Isolation;
 use model::Offset;
 use wire::Cursor;
 
-use super::{CopyLocation, OtherCopy};
+use super::{CopyLocation, DuplicateLocation};
 use crate::topic::Topic;
 
 impl Topic {
@@ -18,11 +18,11 @@ impl Topic {
     /// The first copy in the order of all copies has no primary. So no reader skips it, no matter which nodes have served the
     /// reader.
     pub fn has_primary_copy(&self, spot: CopyLocation, ends: Option<&[Offset]>) -> bool {
-        let is_readable = |copy: &OtherCopy| {
+        let is_readable = |copy: &DuplicateLocation| {
             let log = self.replica(copy.log);
             log.is_some_and(|log| copy.offset < log.visible_end(Isolation::Committed))
         };
-        let is_included = |copy: &OtherCopy| {
+        let is_included = |copy: &DuplicateLocation| {
             ends.is_none_or(|ends| ends.get(copy.log.0 as usize) > Some(&copy.offset))
         };
         self.retained_copies(spot)
@@ -51,7 +51,7 @@ impl Topic {
     }
 
     /// Leaves out deleted copies. A reader passes those without receiving them.
-    fn retained_copies(&self, spot: CopyLocation) -> impl Iterator<Item = OtherCopy> {
+    fn retained_copies(&self, spot: CopyLocation) -> impl Iterator<Item = DuplicateLocation> {
         let copies = self.duplicates().map(|it| it.other_copies(spot));
         copies.into_iter().flatten().filter(|copy| {
             let log = self.replica(copy.log);

@@ -14,7 +14,7 @@ use super::offset_map::OffsetMap;
 
 const READ_BYTES: usize = 1 << 20;
 
-pub(super) struct Survivors<'a> {
+pub(super) struct CompactedBatches<'a> {
     pub(super) store: &'a dyn Store,
     id: PartitionId,
     start: Offset,
@@ -62,7 +62,7 @@ impl RecordFilter<'_> {
     }
 }
 
-impl<'a> Survivors<'a> {
+impl<'a> CompactedBatches<'a> {
     pub(super) const fn new(
         store: &'a dyn Store,
         id: PartitionId,
@@ -199,7 +199,7 @@ impl<'a> Survivors<'a> {
     }
 }
 
-impl Iterator for Survivors<'_> {
+impl Iterator for CompactedBatches<'_> {
     type Item = Result<Batch, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {

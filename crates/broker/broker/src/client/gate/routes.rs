@@ -82,7 +82,7 @@ impl Client {
         may_create: bool,
     ) -> BoxFuture<'a, Vec<Result<TopicRoute, TopicError>>> {
         Box::pin(async move {
-            let mut lookup = CreatingLookup {
+            let mut lookup = AutoCreateLookup {
                 client: self,
                 creations_left: may_create.then_some(CREATIONS_PER_LOOKUP_MAX),
                 existing: TopicLookup::default(),
@@ -98,13 +98,13 @@ impl Client {
     }
 }
 
-struct CreatingLookup<'a> {
+struct AutoCreateLookup<'a> {
     client: &'a Client,
     creations_left: Option<usize>,
     existing: TopicLookup,
 }
 
-impl CreatingLookup<'_> {
+impl AutoCreateLookup<'_> {
     async fn find(&mut self, name: &TopicName) -> Result<Arc<topic::Topic>, TopicError> {
         let client = self.client;
         let topics = &client.authorize(Describe, Topic(name))?.topics;

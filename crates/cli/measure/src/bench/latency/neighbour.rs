@@ -19,14 +19,14 @@ const BATCHES_PER_SECOND: u64 = 50;
 const MESSAGES_PER_BATCH_MAX: u64 = 16 * 1024;
 
 #[derive(Debug)]
-pub(super) struct Neighbour {
+pub(super) struct BackgroundLoad {
     task: JoinHandle<Outcome>,
     published: Arc<AtomicU64>,
     /// The start of the measurement, and the value of `published` at that time.
     since: (Instant, u64),
 }
 
-impl Neighbour {
+impl BackgroundLoad {
     /// Starts publishing NDJSON batches of 1 KB messages at `rate` bytes per second.
     pub(super) async fn start(address: SocketAddr, topic: &str, rate: u64) -> Outcome<Self> {
         let connection = Connection::open(address).await?;

@@ -29,11 +29,11 @@ struct Worker<'a> {
     /// The node of the last failed request, and the time of the failure.
     failed_node: Option<(usize, Instant)>,
     /// Answers to send, each with the time at which it is due.
-    agenda: Vec<(Instant, Answer, Lease)>,
+    agenda: Vec<(Instant, WorkerAction, Lease)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Answer {
+enum WorkerAction {
     Ack,
     Nack,
     /// A nack that uses no attempt.
@@ -51,13 +51,13 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
             agenda: Vec::new(),
         };
         while !queue.is_over.get() {
-            use Answer::{Extend, GiveBack, Nack, Reject};
+            use WorkerAction::{Extend, GiveBack, Nack, Reject};
             for answer in [Extend, Nack, GiveBack, Reject] {
                 worker.answer(answer).await?;
             }
             // Half of the time, acks get a request of their own. Otherwise they are sent with the next take.
             if random().is_multiple_of(2) {
-                worker.answer(Answer::Ack).await?;
+                worker.answer(WorkerAction::Ack).await?;
             }
             worker.take().await?;
         }
@@ -67,7 +67,7 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
 
 impl Worker<'_> {
     async fn take(&mut self) -> Outcome {
-        let acks = self.begin(Answer::Ack);
+        let acks = self.begin(WorkerAction::Ack);
         // Acks are confirmed only when the take returns, so a take with acks waits briefly.
         let wait = if acks.is_empty() { POLL_WAIT } else { PAUSE };
         let request = Request::post(&["take"]).json(&TakeRequest {
@@ -82,10 +82,10 @@ impl Worker<'_> {
 
         let (taken, trip) = match self.send::<TakeAnswer<'static>>(request).await {
             Ok(response) => response,
-            Err(error) => return self.retry(Answer::Ack, acks, error).await,
+            Err(error) => return self.retry(WorkerAction::Ack, acks, error).await,
         };
 
-        self.on_results(Answer::Ack, &acks, &taken.results, trip);
+        self.on_results(WorkerAction::Ack, &acks, &taken.results, trip);
         for gap in &taken.gaps {
             self.queue.run.state.borrow_mut().remark_gap(gap);
         }
@@ -146,24 +146,24 @@ impl Worker<'_> {
         let run = self.queue.run;
         let is_writing = run.traffic.written_at.get().is_none();
         let (delay, answer) = match (lease.job.number % 200, random() % 1_000) {
-            (3, _) => (Duration::ZERO, Answer::Reject),
-            (7, _) | (_, 0..30) => (Duration::ZERO, Answer::Nack),
-            (_, 30..40) => (Duration::ZERO, Answer::GiveBack),
+            (3, _) => (Duration::ZERO, WorkerAction::Reject),
+            (7, _) | (_, 0..30) => (Duration::ZERO, WorkerAction::Nack),
+            (_, 30..40) => (Duration::ZERO, WorkerAction::GiveBack),
             (_, 40..43) if is_writing => {
                 self.agenda
-                    .push((now + LEASE / 2, Answer::Extend, lease.clone()));
-                (LEASE + LEASE / 8, Answer::Ack)
+                    .push((now + LEASE / 2, WorkerAction::Extend, lease.clone()));
+                (LEASE + LEASE / 8, WorkerAction::Ack)
             }
             // An ack that races with the expiry of its lease.
-            (_, 43..46) if is_writing => (LEASE - LEASE / 50, Answer::Ack),
+            (_, 43..46) if is_writing => (LEASE - LEASE / 50, WorkerAction::Ack),
             (_, 46..50) if is_writing => return self.queue.count(|counts| counts.abandoned += 1),
-            _ => (Duration::ZERO, Answer::Ack),
+            _ => (Duration::ZERO, WorkerAction::Ack),
         };
         self.agenda.push((now + delay, answer, lease));
     }
 
     /// Sends the answers of one kind that are due.
-    async fn answer(&mut self, answer: Answer) -> Outcome {
+    async fn answer(&mut self, answer: WorkerAction) -> Outcome {
         let leases = self.begin(answer);
         if leases.is_empty() {
             return Ok(());
@@ -192,19 +192,19 @@ impl Worker<'_> {
     }
 
     /// Removes the due answers of one kind from the agenda, and notifies the checker that they are being sent.
-    fn begin(&mut self, answer: Answer) -> Vec<Lease> {
+    fn begin(&mut self, answer: WorkerAction) -> Vec<Lease> {
         let now = Instant::now();
         let due = self
             .agenda
             .extract_if(.., |it| it.0 <= now && it.1 == answer);
         let leases: Vec<Lease> = due.map(|it| it.2).collect();
         let mut checker = self.queue.checker.borrow_mut();
-        for lease in leases.iter().filter(|_| answer != Answer::Extend) {
+        for lease in leases.iter().filter(|_| answer != WorkerAction::Extend) {
             // Cancel any planned extension of this lease. Its confirmation would make the checker regard the lease as
             // live again.
             self.agenda.retain(|it| it.2.text != lease.text);
             checker.release(lease);
-            if answer == Answer::Reject {
+            if answer == WorkerAction::Reject {
                 checker.on_reject_sent(lease.job);
             }
         }
@@ -213,7 +213,7 @@ impl Worker<'_> {
 
     fn on_results(
         &self,
-        answer: Answer,
+        answer: WorkerAction,
         leases: &[Lease],
         results: &[LeaseResultAnswer],
         trip: RoundTrip,
@@ -222,15 +222,15 @@ impl Worker<'_> {
         for (lease, result) in leases.iter().zip(results) {
             self.queue.count(|counts| match answer {
                 _ if !result.ok => counts.refused += 1,
-                Answer::Ack => counts.acked += 1,
-                Answer::Nack | Answer::GiveBack => counts.nacked += 1,
-                Answer::Extend => counts.extended += 1,
-                Answer::Reject => counts.rejected += 1,
+                WorkerAction::Ack => counts.acked += 1,
+                WorkerAction::Nack | WorkerAction::GiveBack => counts.nacked += 1,
+                WorkerAction::Extend => counts.extended += 1,
+                WorkerAction::Reject => counts.rejected += 1,
             });
-            if result.ok && answer == Answer::Ack {
+            if result.ok && answer == WorkerAction::Ack {
                 checker.on_ack_confirmed(lease.job, trip.received);
             } else if result.ok
-                && answer == Answer::Extend
+                && answer == WorkerAction::Extend
                 && let Some(problem) = checker.hold(lease, trip)
             {
                 self.queue.report(problem, lease.job);
@@ -239,12 +239,17 @@ impl Worker<'_> {
     }
 
     /// Puts answers with an unknown outcome back on the agenda. Fails if the error is permanent.
-    async fn retry(&mut self, answer: Answer, leases: Vec<Lease>, error: CallError) -> Outcome {
+    async fn retry(
+        &mut self,
+        answer: WorkerAction,
+        leases: Vec<Lease>,
+        error: CallError,
+    ) -> Outcome {
         if !error.is_retryable() {
             return Err(error.into());
         }
         for lease in leases {
-            if answer == Answer::Ack && !matches!(error, CallError::Unreachable(_)) {
+            if answer == WorkerAction::Ack && !matches!(error, CallError::Unreachable(_)) {
                 self.queue.checker.borrow_mut().on_ack_unanswered(lease.job);
             }
             self.agenda.push((Instant::now(), answer, lease));
@@ -278,7 +283,7 @@ impl Worker<'_> {
     }
 }
 
-impl Answer {
+impl WorkerAction {
     fn request(self, group: &str, leases: &[&str]) -> Request {
         let route = match self {
             Self::Ack => "ack",

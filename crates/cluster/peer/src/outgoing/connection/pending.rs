@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::error::{CallError, DeliveryState};
-use crate::outbox::{Outbox, Ticket};
+use crate::outbox::{Outbox, RequestTicket};
 use crate::protocol::Frame;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl PendingCalls {
     pub(super) fn register<'a>(
         &'a self,
         call: u64,
-        ticket: &Arc<Ticket>,
+        ticket: &Arc<RequestTicket>,
         outbox: &'a Outbox,
     ) -> Result<PendingCall<'a>, CallError> {
         let mut state = self.0.lock();
@@ -113,7 +113,7 @@ impl PendingCalls {
 pub(super) struct PendingCall<'a> {
     pending: &'a PendingCalls,
     outbox: &'a Outbox,
-    ticket: Arc<Ticket>,
+    ticket: Arc<RequestTicket>,
     call: u64,
     receiver: oneshot::Receiver<Answer>,
 }

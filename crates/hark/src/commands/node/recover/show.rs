@@ -21,17 +21,17 @@ pub(super) enum RecoveryAction {
 
 /// A surviving node's view of its cluster.
 #[derive(Debug, Serialize)]
-pub(super) struct RecoverAnswer {
+pub(super) struct RecoveryReport {
     id: u16,
     data: String,
     cluster: String,
     /// `None` if the node's Raft log is empty.
-    last_entry: Option<EntryAnswer>,
+    last_entry: Option<EntryReport>,
     /// The highest Raft log index known to be committed.
     agreed: Option<u64>,
     revision: u64,
     topics: usize,
-    nodes: Vec<NodeAnswer>,
+    nodes: Vec<NodeReport>,
     /// The new cluster id, or `None` in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) becomes: Option<String>,
@@ -39,14 +39,14 @@ pub(super) struct RecoverAnswer {
 
 /// The id of the last Raft log entry. Compare the fields in order: the greater id has the more recent log.
 #[derive(Debug, Serialize)]
-struct EntryAnswer {
+struct EntryReport {
     term: u64,
     leader: u16,
     position: u64,
 }
 
 #[derive(Debug, Serialize)]
-struct NodeAnswer {
+struct NodeReport {
     id: u16,
     votes: bool,
     partitions: usize,
@@ -54,12 +54,12 @@ struct NodeAnswer {
     http: String,
 }
 
-impl RecoverAnswer {
+impl RecoveryReport {
     pub(super) fn of(data: &Path, survivor: &StoppedNode) -> Self {
         let member = survivor.member();
         let catalog = survivor.catalog();
         let votes = |id: RaftId| survivor.voters().contains(&id);
-        let nodes = catalog.nodes().map(|node| NodeAnswer {
+        let nodes = catalog.nodes().map(|node| NodeReport {
             id: node.id.0,
             votes: votes(node.raft_id()),
             partitions: catalog.load(node.id).leads,
@@ -71,7 +71,7 @@ impl RecoverAnswer {
             id: member.raft_id.node().0,
             data: data.display().to_string(),
             cluster: member.cluster.to_string(),
-            last_entry: survivor.last_entry().map(|last| EntryAnswer {
+            last_entry: survivor.last_entry().map(|last| EntryReport {
                 term: last.term,
                 leader: last.leader.node().0,
                 position: last.position,
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_commands_for_lost_nodes_can_be_typed_as_they_stand() {
-        let answer = RecoverAnswer {
+        let answer = RecoveryReport {
             id: 1,
             data: "d".to_owned(),
             cluster: "old".to_owned(),

@@ -41,8 +41,8 @@ const BOOTSTRAP: FormationRules = FormationRules {
     ..RULES
 };
 
-fn node_2(rules: FormationRules) -> Formation {
-    Formation::new(candidate(2), node_address(2), rules, Instant::ZERO)
+fn node_2(rules: FormationRules) -> ClusterFormation {
+    ClusterFormation::new(candidate(2), node_address(2), rules, Instant::ZERO)
 }
 
 fn cluster(n: u8) -> ClusterId {
@@ -361,7 +361,7 @@ fn the_old_address_of_a_moved_peer_is_dropped() {
         Input::Responded(address("elsewhere:7946"), response),
         listed(&[3]),
     ];
-    let mut formation = Formation::new(candidate(5), node_address(5), RULES, Instant::ZERO);
+    let mut formation = ClusterFormation::new(candidate(5), node_address(5), RULES, Instant::ZERO);
     for input in inputs {
         formation.handle(Instant::ZERO, input);
     }

@@ -48,7 +48,7 @@ pub(super) struct Contents {
 
 /// One machine's handle to the batches written on all disks, against which its new batches are checked.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Witness {
+pub(super) struct BatchChecker {
     machine: Machine,
     epochs: Epochs,
     pub(super) origins: Origins,
@@ -83,7 +83,12 @@ pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
 
 impl Contents {
     /// Records and checks a batch that became durable.
-    pub(super) fn add(&mut self, partition: PartitionId, batch: StoredBatch, witness: &Witness) {
+    pub(super) fn add(
+        &mut self,
+        partition: PartitionId,
+        batch: StoredBatch,
+        witness: &BatchChecker,
+    ) {
         let copy = self.replicas.entry(partition).or_default();
         let noted = witness.note(partition, batch, copy);
         let added = noted.and_then(|()| copy.add(batch));
@@ -135,7 +140,7 @@ impl ReplicaContents {
     }
 }
 
-impl Witness {
+impl BatchChecker {
     pub(super) fn on(&self, machine: Machine) -> Self {
         Self {
             machine,

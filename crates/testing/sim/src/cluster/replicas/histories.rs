@@ -20,7 +20,7 @@ use broker::Broker;
 use model::{Instant, Mode, TopicName};
 use simcluster::Machine;
 
-use self::nodes::Absences;
+use self::nodes::AbsentNodes;
 use self::oracle::Oracle;
 use self::readers::Readers;
 pub use self::step::History;
@@ -46,7 +46,7 @@ struct Run<'a> {
     oracle: Oracle,
     mode: Mode,
     readers: Readers,
-    absences: Absences,
+    absences: AbsentNodes,
 }
 
 impl History {
@@ -80,7 +80,7 @@ pub(super) async fn live(world: &World, history: &History) -> Result<(), Violati
         oracle: Oracle::default(),
         mode: history.mode,
         readers: Readers::default(),
-        absences: Absences::default(),
+        absences: AbsentNodes::default(),
     };
     run.until_ready().await?;
     run.create(0).await?;

@@ -8,7 +8,7 @@ use broker::{MqttConnect, MqttConnection};
 use mqtt::coordinator::Disconnection;
 use mqtt::session::{InboundPacket, Options, OutboundPacket, RetainHandling, SubscriptionRequest};
 use mqtt::{ClientId, Filter, PacketId, Qos, SessionExpiry, SubscriptionOptions, Will};
-use simcluster::{Life, Machine};
+use simcluster::{Machine, ProcessHandle};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
@@ -32,7 +32,7 @@ pub(super) struct Login {
 }
 
 struct Door {
-    life: Life,
+    life: ProcessHandle,
     connection: MqttConnection,
     from_client: UnboundedReceiver<InboundPacket>,
     to_client: UnboundedSender<OutboundPacket>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::{Acks, Broker, ID_HEADER, ProducerGrant, Publish, PublishError, Receipt};
 use bytes::Bytes;
 use model::{Header, Offset, PartitionId, PartitionIndex, Record, Sequence, TopicId, TopicName};
-use simcluster::{Life, Machine};
+use simcluster::{Machine, ProcessHandle};
 use tokio::time::sleep;
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
@@ -37,7 +37,7 @@ impl Topic {
 
 impl World {
     /// Picks a random machine. Returns `None` if its broker is not serving.
-    pub(super) fn any_broker(&self) -> Option<(Machine, Life, Broker)> {
+    pub(super) fn any_broker(&self) -> Option<(Machine, ProcessHandle, Broker)> {
         let machine = self.below(self.machine_count() as u64) as Machine;
         let (life, broker) = self.broker_on(machine)?;
         Some((machine, life, broker))

@@ -147,7 +147,7 @@ impl World {
             member,
             options(scenario),
             Arc::new(SimClock(self.clone(), clock_error)),
-            Arc::new(Seeded(Mutex::new(Rng::new(boot.seed)))),
+            Arc::new(SeededEntropy(Mutex::new(Rng::new(boot.seed)))),
         );
         let broker = opened.await.map_err(|error| {
             Violation::new(
@@ -304,9 +304,9 @@ impl Clock for SimClock {
 }
 
 #[derive(Debug)]
-struct Seeded(Mutex<Rng>);
+struct SeededEntropy(Mutex<Rng>);
 
-impl Entropy for Seeded {
+impl Entropy for SeededEntropy {
     fn fill(&self, bytes: &mut [u8]) {
         self.0.lock().fill(bytes);
     }

@@ -16,13 +16,13 @@ use sorted::SortedMap;
 use tokio::sync::Notify;
 use wire::Batch;
 
-use super::contents::{Contents, StoredBatch, Witness};
+use super::contents::{BatchChecker, Contents, StoredBatch};
 
 /// One process's store. It stops when the process is killed, even if a task still holds a reference.
 pub(super) struct SimStore {
     log: Mutex<Option<Arc<Log>>>,
     contents: Arc<Mutex<Contents>>,
-    witness: Witness,
+    witness: BatchChecker,
     /// Notified when an append is queued.
     pub(super) work: Notify,
 }
@@ -44,7 +44,7 @@ impl SimStore {
     pub(super) fn open(
         disk: &SimDisk,
         contents: Arc<Mutex<Contents>>,
-        witness: Witness,
+        witness: BatchChecker,
     ) -> Result<Self, StoreError> {
         let log = Log::open(Arc::new(disk.another_process()), options(), None)?;
         let store = Self {

@@ -10,10 +10,10 @@ use broker::environment::{LinkSpeed, ProposeError};
 use catalog::{Catalog, Command, CommandOutcome};
 use model::{ClusterId, Instant, Mode, Rng, Timestamp};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use simcluster::{ClusterState, Host, Life, Machine, SimCluster};
+use simcluster::{ClusterState, Host, Machine, ProcessHandle, SimCluster};
 use tokio::time::sleep;
 
-use super::contents::Witness;
+use super::contents::BatchChecker;
 use super::history::History;
 use super::machine::SimMachine;
 use super::{Report, Scenario, histories, in_sync};
@@ -41,7 +41,7 @@ pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) cluster: ClusterState,
     pub(super) machines: Vec<SimMachine>,
-    pub(super) witness: Witness,
+    pub(super) witness: BatchChecker,
     pub(super) scenario: Scenario,
     /// The mode of the topics under test.
     pub(super) mode: Mode,
@@ -80,7 +80,7 @@ impl World {
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),
-            witness: Witness::default(),
+            witness: BatchChecker::default(),
             scenario,
             mode: scenario.mode(seed),
             history: History::default(),
@@ -114,7 +114,7 @@ impl World {
     }
 
     /// Returns a machine's process and broker, if it serves.
-    pub(super) fn broker_on(&self, machine: Machine) -> Option<(Life, Broker)> {
+    pub(super) fn broker_on(&self, machine: Machine) -> Option<(ProcessHandle, Broker)> {
         self.lock().cluster.broker_on(machine)
     }
 

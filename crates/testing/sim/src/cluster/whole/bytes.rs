@@ -19,13 +19,13 @@ pub(super) enum Payload {
 }
 
 /// Decoded without `control`'s types, so that the checkers do not share their bugs.
-struct Observed;
+struct ObservedFormat;
 
-impl Format for Observed {
+impl Format for ObservedFormat {
     const NAME: &str = "the format of the consensus";
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Observed>;
+type Reader<'a> = wire::codec::Reader<'a, ObservedFormat>;
 type Position = (Origin, u64);
 
 fn read_vote(r: &mut Reader<'_>) -> Option<Vote> {

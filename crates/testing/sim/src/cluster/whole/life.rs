@@ -15,7 +15,7 @@ use super::super::membership::{Process, address_of};
 use super::environment::ProcessEnvironment;
 use super::faults::Fault;
 use super::process::{End, WholeProcess};
-use super::wire::{Wire, way};
+use super::wire::{SimNetwork, way};
 use super::world::{State, World};
 
 /// Time that a joining process waits for one member before trying the next.
@@ -146,7 +146,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             encryption: catalog::Encryption::Off,
             topic_memory: 0,
         };
-        let network = Arc::new(Wire {
+        let network = Arc::new(SimNetwork {
             world: world.clone(),
             process,
         });

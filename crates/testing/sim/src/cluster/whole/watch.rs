@@ -16,7 +16,7 @@ use crate::Violation;
 
 /// The committed log and leadership history, as observed so far.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct ConsensusObserver {
     now: Instant,
     pub(super) ledger: Ledger,
     pub(super) agreed: Vec<CommittedEntry>,
@@ -80,7 +80,7 @@ struct ProcessObservation {
     fingerprint: Option<(u64, u64)>,
 }
 
-impl Watch {
+impl ConsensusObserver {
     /// Restarts the timers that bound how long a process's disk may lag its status, because the process was paused.
     pub(super) fn note_resumed(&mut self, process: Process) {
         if let Some(seen) = self.seen.get_mut(&process) {

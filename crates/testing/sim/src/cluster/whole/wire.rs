@@ -24,12 +24,12 @@ use crate::check::ensure;
 const WAITING_MAX: usize = 32;
 
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct SimNetwork {
     pub(super) world: World,
     pub(super) process: Process,
 }
 
-impl Network for Wire {
+impl Network for SimNetwork {
     fn call(
         &self,
         to: RaftId,

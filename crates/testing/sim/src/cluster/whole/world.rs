@@ -22,7 +22,7 @@ use super::super::membership::{GossipNetwork, Process};
 use super::WholeReport;
 use super::history::History;
 use super::process::{End, WholeMachine, WholeProcess};
-use super::watch::Watch;
+use super::watch::ConsensusObserver;
 use crate::Violation;
 use crate::trace::Trace;
 
@@ -48,7 +48,7 @@ pub(super) struct State {
     pub(super) machines: Vec<WholeMachine>,
     pub(super) processes: SortedMap<Process, WholeProcess>,
     pub(super) generator: CommandGenerator,
-    pub(super) watch: Watch,
+    pub(super) watch: ConsensusObserver,
     pub(super) history: History,
     /// Members whose removal the operator has requested, whether or not it is committed yet.
     pub(super) given_up: SortedSet<RaftId>,
@@ -78,7 +78,7 @@ impl World {
                 .collect(),
             processes: SortedMap::new(),
             generator: CommandGenerator::new(rng.next()),
-            watch: Watch::default(),
+            watch: ConsensusObserver::default(),
             history: History::default(),
             given_up: SortedSet::new(),
             timings: Timings::product(),

@@ -14,7 +14,7 @@ struct World {
 }
 
 struct Member {
-    formation: Formation,
+    formation: ClusterFormation,
     lists: Input,
     starts: Instant,
     cluster: Option<ClusterId>,
@@ -38,7 +38,7 @@ impl World {
         for (n, list) in (0..).zip(lists) {
             let starts = world.delay(2000);
             world.nodes.push(Member {
-                formation: Formation::new(candidate(n), node_address(n), RULES, starts),
+                formation: ClusterFormation::new(candidate(n), node_address(n), RULES, starts),
                 lists: listed(list),
                 starts,
                 cluster: None,

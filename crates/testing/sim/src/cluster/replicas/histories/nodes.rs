@@ -12,7 +12,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The nodes that are not part of the cluster's majority now.
 #[derive(Debug, Default)]
-pub(super) struct Absences {
+pub(super) struct AbsentNodes {
     stopped: Option<Machine>,
     isolated: Option<Machine>,
     edge: Edge,
@@ -28,7 +28,7 @@ enum Edge {
     Away,
 }
 
-impl Absences {
+impl AbsentNodes {
     /// Returns the nodes that run, but cannot reach the others.
     pub(super) fn cut_off(&self) -> Vec<Machine> {
         let edge = (self.edge == Edge::Away).then_some(EDGE);

@@ -23,13 +23,13 @@ pub(super) struct Oracle {
 pub(super) struct Message {
     pub(super) key: &'static str,
     pub(super) node: Machine,
-    pub(super) fate: Fate,
+    pub(super) fate: MessageOutcome,
     /// True if its node was cut off. Such a message may be republished, which gives it another offset and a later place.
     pub(super) is_late: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum MessageOutcome {
     Stored,
     /// Its publish has failed, or a deletion may have missed it.
     Unknown,
@@ -61,9 +61,9 @@ impl Oracle {
     pub(super) fn empty(&mut self) {
         for message in &mut self.messages {
             message.fate = match message.fate {
-                Fate::Stored if message.is_late => Fate::Unknown,
-                Fate::Stored | Fate::Deleted => Fate::Deleted,
-                Fate::Unknown => Fate::Unknown,
+                MessageOutcome::Stored if message.is_late => MessageOutcome::Unknown,
+                MessageOutcome::Stored | MessageOutcome::Deleted => MessageOutcome::Deleted,
+                MessageOutcome::Unknown => MessageOutcome::Unknown,
             };
         }
     }
@@ -75,7 +75,7 @@ impl Oracle {
 
     pub(super) fn delete_topic(&mut self) {
         for message in &mut self.messages {
-            message.fate = Fate::Deleted;
+            message.fate = MessageOutcome::Deleted;
         }
         self.places.clear();
     }
@@ -83,7 +83,7 @@ impl Oracle {
     /// Returns the number of messages, if it is known.
     pub(super) fn count(&self) -> Option<u64> {
         let count = |fate| self.messages.iter().filter(|it| it.fate == fate).count();
-        (count(Fate::Unknown) == 0).then(|| count(Fate::Stored) as u64)
+        (count(MessageOutcome::Unknown) == 0).then(|| count(MessageOutcome::Stored) as u64)
     }
 
     /// Returns the values that a lookup of a key may find.
@@ -91,10 +91,10 @@ impl Oracle {
         let mut values = Vec::new();
         let numbered = self.messages.iter().enumerate();
         for (number, message) in numbered.rev().filter(|(_, it)| it.key == key) {
-            if message.fate != Fate::Deleted {
+            if message.fate != MessageOutcome::Deleted {
                 values.push(Some(number));
             }
-            if message.fate == Fate::Stored {
+            if message.fate == MessageOutcome::Stored {
                 return values;
             }
         }
@@ -104,8 +104,9 @@ impl Oracle {
 
     /// Returns the messages that a reader has yet to get. It cannot get late ones from nodes that are `absent`.
     pub(super) fn missing(&self, received: &Received, absent: &[Machine]) -> Vec<Number> {
-        let is_due =
-            |it: &Message| it.fate == Fate::Stored && !(it.is_late && absent.contains(&it.node));
+        let is_due = |it: &Message| {
+            it.fate == MessageOutcome::Stored && !(it.is_late && absent.contains(&it.node))
+        };
         let numbered = self.messages.iter().enumerate();
         let due = numbered
             .filter(|(_, it)| is_due(it))
@@ -116,14 +117,14 @@ impl Oracle {
     /// Returns true if a reader has received a message that the topic still has.
     pub(super) fn has_begun(&self, received: &Received) -> bool {
         let mut numbers = received.numbers.iter();
-        numbers.any(|it| self.messages[*it].fate == Fate::Stored)
+        numbers.any(|it| self.messages[*it].fate == MessageOutcome::Stored)
     }
 
     /// Returns the deleted messages that a reader has received.
     pub(super) fn deleted(&self, received: &Received) -> Vec<Number> {
         let numbers = received.numbers.iter().copied();
         numbers
-            .filter(|it| self.messages[*it].fate == Fate::Deleted)
+            .filter(|it| self.messages[*it].fate == MessageOutcome::Deleted)
             .collect()
     }
 
@@ -135,7 +136,7 @@ impl Oracle {
     ) -> Result<(), Violation> {
         let number = self.receive(received, record.record.value.as_deref())?;
         let message = self.messages[number];
-        if message.is_late || message.fate != Fate::Stored {
+        if message.is_late || message.fate != MessageOutcome::Stored {
             return Ok(());
         }
 
@@ -160,7 +161,7 @@ impl Oracle {
             let may_repeat =
                 number < received.repeats_before || message.is_late && received.is_lasting;
             ensure(may_repeat, H3, || format!("message {number} comes twice"))?;
-        } else if !message.is_late && message.fate == Fate::Stored {
+        } else if !message.is_late && message.fate == MessageOutcome::Stored {
             let order = self.order_ends.partition_point(|it| *it <= number);
             let previous = received
                 .latest

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::super::check::H1;
 use super::super::mqtt_door::{Login, Socket};
-use super::oracle::{Fate, Message, Number};
+use super::oracle::{Message, MessageOutcome, Number};
 use super::{Deadline, Run};
 use crate::Violation;
 
@@ -52,7 +52,9 @@ impl Run<'_> {
             self.oracle.add(Message {
                 key,
                 node: hub,
-                fate: sent.as_ref().map_or(Fate::Unknown, |()| Fate::Stored),
+                fate: sent
+                    .as_ref()
+                    .map_or(MessageOutcome::Unknown, |()| MessageOutcome::Stored),
                 is_late: false,
             });
 
@@ -73,9 +75,9 @@ impl Run<'_> {
 
         let has_deleted_topic = self.absences.with_deleted_topic.contains(&machine);
         let fate = match sent {
-            Ok(Ok(())) if has_deleted_topic => Fate::Deleted,
-            Ok(Ok(())) => Fate::Stored,
-            _ => Fate::Unknown,
+            Ok(Ok(())) if has_deleted_topic => MessageOutcome::Deleted,
+            Ok(Ok(())) => MessageOutcome::Stored,
+            _ => MessageOutcome::Unknown,
         };
         self.oracle.add(Message {
             key: LATE_KEY,

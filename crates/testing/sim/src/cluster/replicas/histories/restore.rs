@@ -14,7 +14,7 @@ use simcluster::Machine;
 use super::super::check::{H1, HARNESS};
 use super::super::machine::bytes;
 use super::super::world::World;
-use super::nodes::Absences;
+use super::nodes::AbsentNodes;
 use super::{DEADLINE, HUBS, Run};
 use crate::check::{OrViolate as _, Violation, ensure};
 
@@ -78,7 +78,7 @@ impl Run<'_> {
             let cluster = ClusterId::from_bytes(bytes(state.rng.next(), 3));
             state.cluster.found(cluster);
         }
-        self.absences = Absences::default();
+        self.absences = AbsentNodes::default();
 
         (0..HUBS).for_each(|hub| self.world.start(hub));
         self.until_ready().await

@@ -13,7 +13,7 @@ use super::super::super::membership::Process;
 use super::super::bytes::{Origin, Payload};
 use super::super::disk::Record;
 use super::super::world::State;
-use super::{CommittedEntry, Watch};
+use super::{CommittedEntry, ConsensusObserver};
 use crate::Violation;
 use crate::check::{OrViolate, ensure};
 
@@ -72,7 +72,7 @@ impl State {
     }
 }
 
-impl Watch {
+impl ConsensusObserver {
     /// Records the next committed entry. Returns the boot id if the entry is a registration.
     fn agree(
         &mut self,

@@ -12,7 +12,7 @@ use super::super::super::check::B1;
 use super::super::super::membership::Process;
 use super::super::bytes::{Origin, Vote};
 use super::super::world::State;
-use super::{FollowerProgress, Transfer, Watch};
+use super::{ConsensusObserver, FollowerProgress, Transfer};
 use crate::Violation;
 use crate::check::ensure;
 
@@ -138,7 +138,7 @@ impl State {
     }
 }
 
-impl Watch {
+impl ConsensusObserver {
     /// Records that a follower acknowledged entries up to `upto`, for a request sent at `asked`.
     pub(in super::super) fn note_taken(
         &mut self,
