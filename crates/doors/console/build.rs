@@ -1,8 +1,8 @@
-//! Joins the console's modules into one script, and its style sheets into one. A browser needs about a second to fetch
-//! them one by one, and far longer on a slow link.
+//! Bundles the console's modules into one script, and its style sheets into one style sheet. A browser needs about a
+//! second to fetch them one by one, and far longer on a slow link.
 //!
-//! This is no JavaScript parser. It relies on Prettier's layout and on the restrictions in `eslint.config.js`: only named
-//! imports, and only exported declarations.
+//! This script does not parse JavaScript. It relies on Prettier's layout and on the restrictions in `eslint.config.js`:
+//! only named imports, and only exported declarations.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,8 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const DECLARATIONS: [&str; 4] = ["const ", "class ", "function ", "async function "];
 
-/// Each module becomes a constant `$N` that holds its exports, after those that it imports.
+/// The bundled script. Each module becomes a constant `$N` that holds its exports, and is placed after the modules that
+/// it imports.
 #[derive(Default)]
 struct Script {
     text: String,
@@ -109,7 +110,8 @@ fn read(path: &Path) -> Result<String> {
     Ok(kept)
 }
 
-/// Removes the line breaks after opening brackets and separators. A line that may end in a comment keeps its own.
+/// Removes the line breaks after opening brackets and separators. A line that may end in a comment keeps its line
+/// break.
 fn compacted(text: &str) -> String {
     let mut compact = String::new();
     for line in text.lines() {

@@ -1,9 +1,9 @@
 //! The command-line definition.
 //!
-//! Every option has a `HARK_…` environment variable; an empty variable counts as unset. The confirmations `--yes`,
-//! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. `--check` has none, because
-//! that variable would prevent every node from starting, and every restore from running. The shorthands `--host`, `--port`
-//! and `--node_id` have none either.
+//! Every option has a `HARK_…` environment variable; an empty variable counts as unset. There are three exceptions. The
+//! confirmations `--yes`, `--lose-partitions`, `--last` and `--admin` have no variable, because they must be given each
+//! time. `--check` has none, because such a variable would prevent every node from starting, and every restore from
+//! running. The shorthands `--host`, `--port` and `--node_id` have none either.
 
 mod empty;
 mod help;

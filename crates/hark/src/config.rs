@@ -157,7 +157,8 @@ fn serve_keys(file: &toml::Table) -> Vec<String> {
 fn joined(servers: &[UrlText]) -> Option<UrlText> {
     let texts: Vec<&str> = servers.iter().map(UrlText::exposed).collect();
     let text = texts.join(",");
-    // A space may be part of a password, so a list with a login needs commas.
+    // Split the list at white space only if it contains no login, because a space may be part of a password. A list
+    // with a login needs commas.
     let text = if text.contains(char::is_whitespace) && !text.contains('@') {
         Vec::from_iter(list::words(&text)).join(",")
     } else {

@@ -1,4 +1,4 @@
-//! The recent figures of the cluster, a topic or a group, and the clients that are connected.
+//! Response types for the recent metrics of the cluster, a topic or a group, and for the list of connected clients.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Imports of users with hashed passwords, and of rules.
+//! Requests and responses for importing access rules, and users whose passwords are already hashed.
 
 use serde::{Deserialize, Serialize};
 

@@ -71,8 +71,8 @@ pub use topic_list::*;
 pub use transactions::*;
 pub use unavailable::*;
 
-/// The request header with which a batch for a changed topic fails with `topic_changed`, instead of going to the topic's new
-/// partitions. It is no query parameter, because earlier releases refuse those that they do not know.
+/// The request header that disables redirection to a changed topic's new partitions: the batch fails with
+/// `topic_changed` instead. It is a header because earlier releases reject unknown query parameters.
 pub const NO_REDIRECT_HEADER: &str = "hark-no-redirect";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The placement of a topic's records on nodes and in predecessors.
+//! Types that describe where a topic's records are stored: on which nodes, and in which of its predecessors.
 
 use serde::{Deserialize, Serialize};
 

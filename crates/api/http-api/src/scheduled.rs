@@ -96,7 +96,8 @@ impl FromStr for DeliverAt {
     fn from_str(text: &str) -> Result<Self, String> {
         match parse_start(text, Timestamp::default()) {
             Some(StartAt::Offset(millis)) => Ok(Self(millis.get())),
-            // The parser also reads ages such as `10m`, which would lie in the past.
+            // Require a date or an `@` timestamp. `parse_start` also accepts ages such as `10m`, which would be in the
+            // past.
             Some(StartAt::Time(time)) if text.contains(['-', '@']) => {
                 Ok(Self(time.as_millis().unsigned_abs()))
             }

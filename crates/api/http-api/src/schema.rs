@@ -25,7 +25,7 @@ pub fn topic_name(schema: &mut Schema) {
     set_text_pattern(schema, pattern);
 }
 
-/// Constrains topic names and patterns that are separated by commas, or each entry of a list of them.
+/// Constrains a string of comma-separated topic names and patterns. For a list of such strings, constrains each entry.
 pub fn topic_selection(schema: &mut Schema) {
     let one = format!("[a-zA-Z0-9._*-]{{1,{}}}", limits::TOPIC_NAME_BYTES_MAX);
     set_text_pattern(schema, format!("^!?{one}(,!?{one})*$"));

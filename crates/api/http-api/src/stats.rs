@@ -1,4 +1,4 @@
-//! The counters of all nodes, and their views of each other.
+//! Response types for each node's counters, and for each node's view of the other nodes.
 
 use std::borrow::Cow;
 

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::lists::{ListField, too_many};
 
-/// The magnitude (2⁶³) from which a float is rejected, because it may be a large integer that has lost digits.
+/// Floats of this magnitude (2⁶³) or more are rejected, because they may be large integers that lost digits in parsing.
 const EXACT_MAX: f64 = 9_223_372_036_854_775_808.0;
 
 /// Deserializes a string as itself, `null` as `None`, and any other JSON as its text without whitespace. Borrows a
@@ -36,7 +36,7 @@ pub fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
     Ok(text.map(Cow::into_owned))
 }
 
-/// The marker for messages, whose lists are limited only by the message size.
+/// The marker type for a message body. A JSON list in a message has no entry limit; only the message size bounds it.
 struct Message;
 
 impl ListField for Message {

@@ -12,8 +12,8 @@ use crate::{DecompressError, decompress};
 
 /// A compression ratio that few batches exceed.
 const USUAL_RATIO: usize = 16;
-/// Bounds for the output limit derived from [`USUAL_RATIO`]. Batches that exceed the limit count as large, and are
-/// decompressed one at a time.
+/// Bounds for the output limit derived from [`USUAL_RATIO`]. A batch that exceeds its output limit counts as large.
+/// Large batches are decompressed one at a time.
 const USUAL_BYTES_MIN: usize = 256 * 1024;
 const USUAL_BYTES_MAX: usize = 16 << 20;
 
@@ -64,7 +64,8 @@ pub(crate) fn expand_small(
 
 /// Decompresses to at most [`BATCH_DECOMPRESSED_BYTES_MAX`], one batch at a time.
 pub(crate) fn expand(codec: Compression, compressed: Bytes) -> Result<Bytes, DecompressError> {
-    // Threads that wait for this lock usually want the same batch, so look it up again afterwards.
+    // Look the batch up again after taking the lock: threads that wait here usually want the same batch, so the
+    // previous holder may have decompressed it.
     let _turn = DECOMPRESS_LOCK.lock();
     if let Some(same) = find(codec, &compressed) {
         return Ok(same);

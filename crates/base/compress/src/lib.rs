@@ -42,7 +42,8 @@ pub fn records_nonblocking(batch: &Batch) -> Option<Result<Records, DecompressEr
     Some(payload.map(|payload| batch.records_in(payload)))
 }
 
-/// Refuses a new batch that Hark could decompress, but Kafka's Java consumer could not: LZ4 with linked blocks.
+/// Rejects a new batch that uses LZ4 with linked blocks. Hark can decompress such a batch, but Kafka's Java consumer
+/// cannot.
 pub fn check_portable(batch: &Batch) -> Result<(), DecompressError> {
     /// The position of an LZ4 frame's flags, and the flag for independent blocks.
     const INDEPENDENT_BLOCKS: (usize, u8) = (4, 1 << 5);

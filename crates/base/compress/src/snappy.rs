@@ -10,7 +10,8 @@
 //! | then, each | length | i32 |
 //! | | block | a raw block of that length, from 32 KiB of input |
 //!
-//! No raw block begins like the magic: its first element would copy from before the beginning.
+//! The two forms cannot be confused. A raw block that began with the xerial magic would be invalid, because its first
+//! element would copy from before the start of the output.
 
 use bytes::Bytes;
 use snap::raw::{Decoder, Encoder, decompress_len};

@@ -1,10 +1,11 @@
-//! Files in a node's data directory that commands need to know without linking the server.
+//! The names of the files in a node's data directory, for CLI commands that do not link the server.
 
 use std::path::Path;
 
 /// Holds a token with all rights on this node.
 pub const ADMIN_TOKEN: &str = "admin.token";
-/// Names the storage engine. The directory would look empty to the other engine.
+/// The file that names the storage engine of the directory. Without it, the other engine would take the directory for
+/// empty.
 pub const ENGINE_MARKER: &str = "ENGINE";
 /// Locked for the lifetime of the process that uses the directory.
 pub const NODE_LOCK: &str = "NODE.LOCK";

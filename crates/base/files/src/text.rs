@@ -27,7 +27,7 @@ pub use stream::Utf8Reader;
 /// A file that may be binary.
 pub struct RawFile {
     pub bytes: Zeroizing<Vec<u8>>,
-    /// An error unless the file is a regular file with permissions suitable for a secret.
+    /// The result of the permission check: `Ok` only for a regular file whose permissions are suitable for a secret.
     pub privacy: Result<(), TextFileError>,
 }
 

@@ -16,7 +16,7 @@ pub struct Evictable<T> {
 #[derive(Debug)]
 struct Entry {
     pool: Pool,
-    /// The value's id among the pool's holders; `None` if no memory could be reserved for it.
+    /// The value's id among the pool's evictable holders; `None` if no memory could be reserved for the value.
     number: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ impl<T> Evictable<T> {
         }
     }
 
-    /// Wraps a value that is too small to count and is never evicted.
+    /// Wraps a value that is too small to be worth accounting for. It is never evicted.
     pub fn small(value: T) -> Self {
         Self {
             value: Arc::new(Mutex::new(Some((value, Reservation::default())))),

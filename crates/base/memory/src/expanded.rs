@@ -1,7 +1,7 @@
 //! The process-wide memory pool for decompressed batches.
 //!
-//! A batch takes up to 64 MiB, and a response to a slow client may pin it. So a thread that waits for this pool
-//! reclaims memory from responses.
+//! A decompressed batch takes up to 64 MiB, and a response to a slow client may keep it in memory. So a thread that
+//! waits for this pool evicts buffered responses.
 
 use std::sync::OnceLock;
 use std::time::Duration;

@@ -1,7 +1,9 @@
-//! A budget for state that cannot wait for memory, such as the tables of partitions or the open messages of queues.
+//! A memory budget for long-lived state that cannot wait for memory to become free, such as the tables of partitions or
+//! the open messages of queues.
 //!
-//! Any holder may grow until only the reserve is left, which is a quarter of the pool by default. The free part of the reserve is
-//! divided equally among the holders, so large holders cannot starve a small one. The division is per holder, not per share.
+//! Each object has a *share* of the pool, and each share belongs to a *holder*, such as a user. Any holder may grow
+//! until only the reserve is left, which is a quarter of the pool by default. The free part of the reserve is divided
+//! equally among the holders, so large holders cannot starve a small one. The division is per holder, not per share.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -9,7 +11,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 
-/// By default, a pool reserves this fraction for small holders.
+/// By default, the reserve for small holders is the pool's capacity divided by this.
 const RESERVE_DIVISOR: usize = 4;
 
 #[derive(Debug)]
@@ -24,7 +26,7 @@ pub struct FairPool {
     named: Mutex<SortedMap<Box<str>, Weak<PoolAccount>>>,
 }
 
-/// The owner of some shares, such as those of a user's partitions.
+/// A holder in the pool: the owner of a group of shares, such as the shares of one user's partitions.
 #[derive(Debug)]
 pub struct PoolAccount {
     pool: Arc<FairPool>,
@@ -88,7 +90,7 @@ impl FairPool {
         self.used.load(Relaxed)
     }
 
-    /// Returns the bytes that are left for any holder.
+    /// Returns the free bytes outside the reserve, which any holder may take.
     pub fn unreserved(&self) -> usize {
         (self.capacity - self.reserve).saturating_sub(self.used())
     }
@@ -156,24 +158,27 @@ impl PoolShare {
         let pool = &self.holder.pool;
         let held = self.holder.bytes();
         let free = pool.capacity.saturating_sub(pool.used());
-        // Only the free part of the reserve is divided. If holders arrived one after the other and each took an equal part of
-        // the whole reserve, they would exhaust it.
+        // Divide only the free part of the reserve. If each new holder could take an equal part of the whole reserve,
+        // holders that arrive one after another would exhaust it.
         let part = self.holder.part_of(pool.reserve.min(free + held));
         pool.unreserved().max(part.saturating_sub(held))
     }
 
-    /// Returns true if the holder has at most an equal part of the reserve.
+    /// Returns true if this share's holder is *small*: it uses no more than the reserve divided equally among all
+    /// holders.
     pub fn has_small_holder(&self) -> bool {
         self.holder.bytes() <= self.holder.part_of(self.holder.pool.reserve)
     }
 
-    /// Returns true if the pool is not full, and this object has less than an equal part of the reserve. Ignores its holder.
+    /// Returns true if the pool is not full, and this share is smaller than the reserve divided equally among all
+    /// shares. The size of the share's holder does not matter.
     pub fn fits_reserve(&self) -> bool {
         let pool = &self.holder.pool;
         pool.used() < pool.capacity && self.bytes < pool.reserve / pool.shares.load(Relaxed).max(1)
     }
 
-    /// Returns true if the object should free what it can spare: the pool is half full, and its holder is not small.
+    /// Returns true if the object should free the memory that it can spare. That is the case when the pool is half
+    /// full, unless the object's holder is small.
     pub fn should_shrink(&self) -> bool {
         let pool = &self.holder.pool;
         pool.used() > pool.capacity / 2 && !self.has_small_holder()

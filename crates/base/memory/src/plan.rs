@@ -9,7 +9,7 @@ const MIB: usize = 1 << 20;
 /// The memory limit at and above which every subsystem except the topics gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
-/// The MQTT connections of a node with ample memory.
+/// The maximum number of MQTT connections on a node with ample memory.
 pub const MQTT_CONNECTIONS_MAX: usize = 80_000;
 
 const GROUP_BYTES_MAX: usize = 512 * MIB;
@@ -19,11 +19,12 @@ const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
 const SESSION_BYTES_MAX: usize = 512 * MIB;
 const KEY_BYTES_MAX: usize = 512 * MIB;
 const DELIVERY_BYTES_MAX: usize = 256 * MIB;
-/// The budget for topics at [`ALL`]. It grows further, because a hub of the largest cluster needs more.
+/// The memory budget for topics when the memory limit is [`ALL`]. Unlike the other budgets, it keeps growing above that
+/// limit, because a hub of the largest supported cluster needs more.
 const TOPIC_BYTES: usize = 896 * MIB;
 const TOPIC_BYTES_MAX: usize = 3 * TOPIC_BYTES;
 
-/// The minimum with which a node can serve messages of every size under any client behaviour.
+/// The minimum memory limit with which a node can serve messages of every size, however its clients behave.
 const REQUIRED_BYTES: u64 = 512 << 20;
 
 /// The approximate address space that the program, its threads and the allocator map without using. It counts against
@@ -57,7 +58,7 @@ pub struct MemoryPlan {
     pub producers: usize,
     /// Transactional ids, and the open and aborted transactions of partitions.
     pub transactions: usize,
-    /// The batches that a gossip topic may have in two origin logs.
+    /// The budget for tracking duplicates: batches that a gossip topic may have stored in two origin logs.
     pub duplicates: usize,
     /// MQTT sessions, their subscriptions, and the index of retained messages.
     pub sessions: usize,
@@ -110,7 +111,7 @@ impl MemoryPlan {
             topics: scaled(TOPIC_BYTES).clamp(112 * MIB, TOPIC_BYTES_MAX),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
-            // The minimum holds 10,000 devices, and some that reconnect before their old connection has ended.
+            // The minimum allows for 10,000 devices, plus some that reconnect before their old connection has closed.
             mqtt_connections: part(MQTT_CONNECTIONS_MAX, 10_500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),
         }

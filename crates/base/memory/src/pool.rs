@@ -34,21 +34,22 @@ const ALLOWANCE_DIVISOR: usize = 16;
 const RESERVE_DIVISOR: usize = 4;
 /// Under memory pressure, the limit for large reservations is divided by this.
 const PRESSURE_DIVISOR: usize = 4;
-/// The interval at which the first waiter checks whether a holder has become evictable.
+/// The interval at which the waiter at the head of the queue checks whether a holder has become evictable.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A handle to a pool, for one user or for no user. Its clones count towards the same user.
+/// A handle to a memory pool. Its reservations are charged to one user, or to none. Clones are charged to the same
+/// user.
 #[derive(Debug, Clone)]
 pub struct Pool(Arc<Account>);
 
 #[derive(Debug)]
 struct Account {
     pool: Arc<PoolState>,
-    /// The bytes that the user holds. `None` without a user.
+    /// The bytes that the user holds. `None` if the handle has no user.
     held: Option<AtomicUsize>,
-    /// The FIFO queue of this user's waiters. The first one holds the permit, and represents the user in the pool's [`Waiters`].
-    /// This is a semaphore because it can be tested without acquiring it. Testing a mutex would lock it, and another thread
-    /// would mistake that for a waiter.
+    /// The FIFO queue of this user's waiters. The first waiter holds the permit, and represents the user in the pool's
+    /// [`Waiters`]. This is a semaphore because a semaphore can be checked without acquiring it. Checking a mutex would
+    /// lock it, and another thread would mistake that lock for a waiter.
     queue: Semaphore,
     /// Wakes this user's first waiter.
     wake: Notify,
@@ -73,7 +74,8 @@ pub(crate) struct PoolRegistry(Mutex<Vec<Weak<Account>>>);
 pub struct PoolFull;
 
 impl Pool {
-    /// Creates a pool of `bytes_max` bytes, and returns its handle for no user. A larger reservation takes the whole pool.
+    /// Creates a pool of `bytes_max` bytes, and returns a handle that is not charged to any user. A reservation larger
+    /// than `bytes_max` takes the whole pool.
     pub fn new(bytes_max: usize) -> Self {
         let pool = PoolState {
             bytes_max: bytes_max.max(1),
@@ -178,7 +180,8 @@ impl Pool {
         taken.await.map_err(|_| PoolFull)
     }
 
-    /// Waits for memory, behind this user's earlier reservations and behind users who hold less. Never evicts the holder `own`.
+    /// Waits for memory. The request queues behind this user's earlier requests, and behind users who hold less memory.
+    /// Never evicts the holder whose id is `own`.
     pub(crate) async fn wait_for(&self, bytes: usize, own: Option<u64>) -> Reservation {
         let _first_of_user = self.0.queue.acquire().await;
         let mut place = WaitQueueEntry::new(self);
@@ -197,7 +200,8 @@ impl Pool {
         }
     }
 
-    /// Evicts the oldest holder of any user that has had its memory for its minimum time (`tenure`), if any.
+    /// Evicts the oldest holder, regardless of its user. Only holders whose `tenure` (minimum time before eviction) has
+    /// passed are eligible; does nothing if there is none.
     pub fn take_back_oldest(&self) {
         let oldest = self.0.pool.holders.lock().select_oldest();
         oldest.into_iter().for_each(|it| self.evict(&it));
@@ -282,7 +286,7 @@ impl Pool {
         self.bytes_max() / ALLOWANCE_DIVISOR
     }
 
-    /// Returns true if the user's allowance and the reserve have room for `more` bytes.
+    /// Returns true if `more` bytes fit both into the user's allowance and into the pool's reserve for allowances.
     fn is_allowed(&self, more: usize) -> bool {
         self.has_user()
             && self.held().saturating_add(more) <= self.allowance()
@@ -293,7 +297,8 @@ impl Pool {
         self.0.held.as_ref().map_or(0, |it| it.load(Relaxed))
     }
 
-    /// Adds `difference` to the bytes that the user holds. The addition wraps, so the difference can be negative.
+    /// Adds `difference` to the bytes that the user holds. The addition wraps, so a caller subtracts by passing the
+    /// two's complement.
     fn add_held(&self, difference: usize) {
         let Some(held) = &self.0.held else { return };
         let before = held.fetch_add(difference, Relaxed);
@@ -304,7 +309,7 @@ impl Pool {
         }
     }
 
-    /// Identifies the user while a handle or reservation exists.
+    /// Returns an id for the user, which is valid as long as one of its handles or reservations exists.
     fn id(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }

@@ -30,7 +30,7 @@ pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Starts the thread that samples memory usage, unless the limit is more than a node ever uses.
+/// Starts the thread that samples memory usage. Does nothing if the limit is higher than a node's usage can ever be.
 pub fn watch(limit: MemoryLimit) {
     if limit.bytes >= ALL {
         return;

@@ -14,7 +14,8 @@ pub struct UploadReservation {
     pool: Pool,
     tenure: Duration,
     memory: Reservation,
-    /// The entry through which the pool can evict the upload. A small upload gets one only if it has a user, and waits.
+    /// The entry through which the pool can evict the upload. A small upload is normally not registered; it gets an
+    /// entry only if it belongs to a user and has to wait.
     entry: OnceLock<Entry>,
 }
 
@@ -91,7 +92,8 @@ impl UploadReservation {
         }
     }
 
-    /// Splits off the reservation of a completely received message. The rest is again safe from eviction for `tenure`.
+    /// Splits off the reservation of a completely received message. The remaining reservation starts a new `tenure`,
+    /// during which it cannot be evicted.
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Reservation {
         let served = self.memory.split(bytes);

@@ -1,7 +1,7 @@
 //! The domain types of Hark: ids, offsets, epochs, records, time and limits.
 //!
-//! All other crates use these types. They only validate themselves, have no encoding except their text form, and never
-//! touch a clock, a file or a socket.
+//! All other crates use these types. The types have no logic beyond validation, have no encoding except their text
+//! form, and never touch a clock, a file or a socket.
 //!
 //! Start with [`TopicName`], [`PartitionId`], [`Offset`], [`Record`] and [`limits`].
 

@@ -38,13 +38,14 @@ pub const PUBLISHERS_REMEMBERED_MAX: usize = 10_000;
 
 pub const PARTITIONS_PER_TOPIC_MAX: u32 = 10_000;
 pub const PARTITIONS_PER_NODE_MAX: usize = 200_000;
-/// Maximum partitions in a node's store, including those of internal and gossip topics, which bypass placement.
+/// Maximum partitions in a node's store. This includes the partitions of internal and gossip topics, which bypass
+/// replica placement.
 pub const PARTITIONS_STORED_MAX: usize = PARTITIONS_PER_NODE_MAX + 20_000;
 pub const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 pub const SEGMENT_BYTES_DEFAULT: u64 = 256 << 20;
 
-/// Maximum subscriptions of other nodes that a node remembers for topics that do not exist yet.
+/// Maximum subscriptions to not yet existing topics that a node remembers on behalf of other nodes.
 pub const TOPICS_AWAITED_MAX: usize = 1_000;
 
 /// Maximum provisional topics per node: gossip topics that no majority has committed yet.
@@ -99,11 +100,11 @@ pub const CURSOR_IN_HEAD_BYTES_MAX: usize = 15 * KIB;
 pub const GROUPS_MAX: usize = 100_000;
 /// Maximum entries on one page of topics or groups.
 pub const LIST_ENTRIES_MAX: usize = 1_000;
-/// Maximum size of a page whose groups are diagnosed.
+/// Maximum groups on one page of a list that includes a diagnosis of each group.
 pub const LIST_DIAGNOSED_GROUPS_MAX: usize = 100;
-/// Maximum positions at which one request reads the timestamp of the oldest uncommitted record.
+/// Maximum positions for which one request looks up the timestamp of the oldest uncommitted record.
 pub const BACKLOG_POSITIONS_MAX: usize = 10_000;
-/// The time without a commit or a request after which a diagnosis reports a member that has lag.
+/// A group diagnosis reports a lagging member as stalled after this time without a commit or a request.
 pub const GROUP_STALL_TIME: Duration = Duration::from_secs(30);
 pub const GROUP_MEMBERS_MAX: usize = 10_000;
 pub const GROUP_TOPICS_PER_MEMBER_MAX: usize = 1_000;
@@ -114,7 +115,7 @@ pub const SESSION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 pub const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum time that a live member keeps a reassigned partition without committing.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time after its last request during which a consumer with an expired session can still commit.
+/// A consumer whose session has expired can still commit for this long after its last request.
 pub const LATE_COMMIT_MAX: Duration = Duration::from_secs(24 * 3600);
 pub const GROUP_PROTOCOLS_PER_MEMBER_MAX: usize = 64;
 /// Maximum size of one member's subscription and protocols.
@@ -136,11 +137,12 @@ pub const COMMIT_RETENTION_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600
 
 // -- queues -------------------------------------------------------------------
 
-/// A node creates no queue while it coordinates this many.
+/// Maximum queues that a node coordinates. At this limit, the node refuses to create another queue.
 pub const QUEUES_PER_NODE_MAX: usize = 1_000;
-/// Maximum messages of one take, and maximum leases of one answer.
+/// Maximum messages that a queue worker takes in one request, and maximum leases that it answers in one request.
 pub const TAKE_RECORDS_MAX: usize = 1_000;
-/// Maximum size of the messages of one take. A larger first message is still returned.
+/// Maximum total size of the messages that a queue worker takes in one request. A larger first message is still
+/// returned.
 pub const TAKE_BYTES_MAX: usize = 4 * MIB;
 pub const LEASE_MIN: Duration = Duration::from_secs(1);
 pub const LEASE_MAX: Duration = Duration::from_secs(12 * 3600);
@@ -188,8 +190,8 @@ pub const HTTP_CONNECTIONS_RESERVED: usize = 16;
 pub const HTTP_BYTES_IN_FLIGHT_MAX: usize = 256 * MIB;
 /// Maximum bytes of buffered responses that clients have not read yet. Evicted data is read from the log again.
 pub const HTTP_ANSWER_BYTES_MAX: usize = 128 * MIB;
-/// The minimum share of [`HTTP_ANSWER_BYTES_MAX`] per response, however many clients are slow. Reads of this size use
-/// the page cache, so many clients that read the same data do not compete with publishers for the disk.
+/// The minimum share of [`HTTP_ANSWER_BYTES_MAX`] per response, however many clients are slow. Reads of this size go
+/// through the page cache. So many clients can read the same data without competing with publishers for the disk.
 pub const HTTP_ANSWER_SHARE_MIN: usize = 512 * KIB;
 /// Maximum unsent bytes in the kernel's socket buffer of a connection.
 pub const HTTP_SOCKET_UNSENT_BYTES_MAX: usize = 256 * KIB;
@@ -207,8 +209,8 @@ pub const KNOWN_BOOTS_MAX: usize = 8;
 pub const TOPICS_MAX: usize = 100_000;
 /// Maximum topics over the lifetime of a cluster, because the catalog remembers deleted topics.
 pub const TOPICS_EVER_MAX: usize = 1_000_000;
-/// Recent topic changes that the catalog remembers, so that a node can reconcile only the changed topics. A node that
-/// is further behind reconciles all topics.
+/// The number of recent topic changes that the catalog remembers, so that a node can reconcile only the changed topics.
+/// A node that is further behind reconciles all topics.
 pub const TOPIC_CHANGES_REMEMBERED_MAX: usize = 4096;
 pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 pub const REPLICAS_MAX: usize = 16;
@@ -250,7 +252,7 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = MIB;
 pub const SNAPSHOT_BYTES_MAX: usize = CATALOG_BYTES_MAX + 2 * MIB;
 /// The highest valid Raft log index, which no cluster reaches.
 pub const LOG_POSITION_MAX: u64 = 1 << 62;
-/// The largest plausible lead of another node's term over the local term. Terms grow by one per election.
+/// The most by which another node's term can plausibly exceed the local term. Terms grow by one per election.
 pub const TERM_AHEAD_MAX: u64 = 1 << 32;
 
 // -- between nodes: calls -----------------------------------------------------
@@ -274,7 +276,7 @@ pub const PEER_ANSWER_BYTES_KEPT_MAX: usize = 2 * PEER_FRAME_BYTES_MAX;
 pub const PEER_CONNECTIONS_MAX: usize = 4_096;
 /// Maximum inbound connections that are not authenticated yet.
 pub const PEER_HANDSHAKES_MAX: usize = 256;
-/// Maximum unauthenticated connections from one address at which no node has authenticated before.
+/// Maximum unauthenticated connections per address. Applies to addresses from which no node has authenticated before.
 pub const PEER_HANDSHAKES_PER_ADDRESS_MAX: usize = 64;
 /// Maximum bytes of gossip batches that a node receives in fragments at one time. Further batches are sent whole.
 pub const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
@@ -292,7 +294,7 @@ pub const PEER_REASON_BYTES_MAX: usize = 512;
 pub const RELEASE_BYTES_MAX: usize = 32;
 /// Maximum addresses for which connections or failed attempts are remembered.
 pub const PEER_TARGETS_MAX: usize = 4_096;
-/// Maximum file size of a cluster key, or of the authority that `hark init` signs with.
+/// Maximum size of a cluster key file, or of the file of the certificate authority that `hark init` signs with.
 pub const PEER_SECURITY_FILE_BYTES_MAX: usize = 256 * KIB;
 /// Maximum cluster keys: the current key, and the previous or next key during a rotation.
 pub const CLUSTER_KEYS_MAX: usize = 2;

@@ -56,8 +56,8 @@ impl fmt::Display for NodeIdArgument {
     }
 }
 
-/// `3`, or binary: three or more digits of 0 and 1 (`011`), or any number of them after `0b`.
-/// A decimal number made of such digits is written after `0d`, as in `0d101`.
+/// Parses a decimal id such as `3`, or a binary id. Three or more digits that are all 0 or 1 (`011`) are binary, and so
+/// are any digits after `0b`. A decimal id that would look binary needs the prefix `0d`, as in `0d101`.
 impl FromStr for NodeId {
     type Err = NodeIdError;
 

@@ -1,10 +1,11 @@
-//! The ids and sequence numbers with which idempotent producers' retries are deduplicated.
+//! The producer ids and sequence numbers that are used to deduplicate the retries of idempotent producers.
 
 /// The id of an idempotent producer, which is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerId(pub u64);
 
-/// The start of the range of random ids: above all ids from the catalog, and still exact in JSON.
+/// The lowest random producer id. Random ids are above all ids that the catalog assigns, and small enough for JSON
+/// numbers to represent exactly.
 const RANDOM_IDS_START: u64 = 1 << 52;
 
 impl ProducerId {

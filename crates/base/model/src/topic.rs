@@ -33,7 +33,7 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// The choice between consistency and availability that a topic makes for network partitions.
+/// A topic's choice between consistency and availability during a network partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Mode {
     /// Consistent: each partition has one leader, and no acknowledged record is lost.
@@ -68,7 +68,7 @@ impl TopicName {
         &self.0
     }
 
-    /// Returns true for the names of Hark's own topics, present and future, and of Kafka's.
+    /// Returns true if the name is reserved for an internal topic of Hark, including future ones, or of Kafka.
     pub fn is_internal(&self) -> bool {
         self.is_predecessor() || self.0.starts_with("__hark") || INTERNAL.contains(&&*self.0)
     }

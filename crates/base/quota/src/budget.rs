@@ -1,15 +1,17 @@
-//! The rule that stops the largest users from taking the last part of a shared budget.
+//! The rule that stops the heaviest users from exhausting a shared budget.
 //!
-//! The more a user would hold, the more it must leave free. This is a dynamic threshold (Choudhury and Hahne, 1998). It uses a
-//! square root, so that a useful part remains even if a second and a third user take all they can.
+//! The more a user would hold, the more of the budget it must leave free. This is a dynamic threshold (Choudhury and
+//! Hahne, 1998). The threshold uses a square root, so that a useful part of the budget remains even if a second and a
+//! third user take all they can.
 
 use crate::{Quota, Tenant, TenantRegistry};
 
-/// A user who would hold the whole budget must leave this fraction of it.
+/// A user who tries to take the whole budget must leave this fraction (1/n) of it free.
 const RESERVE_DIVISOR: u128 = 32;
-/// A user who holds less than this fraction of a budget may also take from the part that is not [open](Budget::open).
+/// A user who holds less than this fraction (1/n) of a budget is not limited to the [open](Budget::open) part, and may
+/// also take from the rest of the free space.
 const SMALL_USER_DIVISOR: usize = 16;
-/// A budget counts as full when its largest user has less than this fraction of it left.
+/// A budget counts as full when its largest user can add no more than this fraction (1/n) of the capacity.
 const FULL_DIVISOR: usize = 100;
 
 /// The present state of a limit that all users of a node share, in objects or in bytes.
@@ -28,7 +30,7 @@ pub struct BudgetUsage {
     pub capacity: usize,
     pub used: usize,
     pub is_bytes: bool,
-    /// True if the largest user is refused, or soon will be.
+    /// True if the requests of the user who holds the most are being refused, or soon will be.
     pub is_full: bool,
     pub largest: Tenant,
     /// The amount that `largest` holds.
@@ -106,7 +108,8 @@ impl Budget {
             is_bytes,
             is_full: self.open.min(self.room(held)) <= self.capacity / FULL_DIVISOR,
             largest,
-            // The same user's objects of another kind may count too, such as its MQTT connections.
+            // Clamp to `used`, because `held` may include the user's objects of another kind, such as its MQTT
+            // connections.
             held: held.min(used),
         }
     }

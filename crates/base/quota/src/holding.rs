@@ -2,7 +2,7 @@
 
 use crate::{Budget, Quota, Shortage, Tenant};
 
-/// A number of objects and their memory, which count towards a tenant until they are dropped.
+/// A count of objects and their memory, charged to a tenant until this value is dropped.
 #[derive(Debug)]
 pub struct QuotaHolding {
     tenant: Tenant,
@@ -22,7 +22,8 @@ impl QuotaHolding {
         }
     }
 
-    /// Takes one object of a budget. Concurrent calls cannot exceed the quota together.
+    /// Charges one object to the tenant, if its quota and the budget allow it. Concurrent calls cannot together exceed
+    /// the quota.
     pub fn acquire(tenant: Tenant, quota: Quota, budget: Budget) -> Result<Self, Shortage> {
         let held = tenant.add(quota, 1, 0);
         let this = Self {
@@ -46,7 +47,8 @@ impl QuotaHolding {
         self.bytes
     }
 
-    /// Records the amounts. Never fails: the caller checks the tenant's room before an object grows.
+    /// Sets the object count and the bytes. Never fails, because the caller checks the tenant's remaining room before
+    /// an object grows.
     pub fn set(&mut self, count: usize, bytes: usize) {
         let counted = self.count as usize;
         if (count, bytes) != (counted, self.bytes) {
@@ -61,7 +63,7 @@ impl QuotaHolding {
         self.set(self.count as usize, self.bytes + bytes);
     }
 
-    /// Moves the amounts to another tenant. Does nothing if that is the default tenant.
+    /// Moves the charged amounts to `tenant`. Does nothing if `tenant` is the default tenant.
     pub fn assign(&mut self, tenant: &Tenant) {
         if tenant.name().is_some() && *tenant != self.tenant {
             let mut assigned = Self::new(tenant.clone(), self.quota);

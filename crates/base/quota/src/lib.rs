@@ -1,8 +1,9 @@
 //! Accounts for what each user holds on a node, and limits it.
 //!
-//! A connection, session, group or other object has a [`QuotaHolding`], which counts towards its [`Tenant`] until it is dropped.
-//! Before an object is created or grows, its tenant's room is checked: against the [`Quotas`] that an operator has set, and
-//! against the node's [`Budget`], whose last part is kept for the other users. See `docs/decisions/2027-01-02-quotas.md`.
+//! A connection, session, group or other object has a [`QuotaHolding`], which is charged to its [`Tenant`] until it is
+//! dropped. Before an object is created or grows, two limits are checked: the [`Quotas`] that an operator has set for
+//! the tenant, and the node's [`Budget`], the last part of which is reserved for other users. See
+//! `docs/decisions/2027-01-02-quotas.md`.
 
 #![no_std]
 

@@ -8,7 +8,7 @@ use wire::codec::{Coded, DecodeError, Format, Reader, Writer};
 /// The value that exempts one user from a default quota.
 pub const UNLIMITED: u64 = u64::MAX;
 
-/// Catalogs and backups store the position of a variant, so new ones go last.
+/// Catalogs and backups store a variant by its position, so new variants must be added last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Quota {
     Connections,
@@ -32,7 +32,7 @@ pub enum Quota {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Quotas([Option<u64>; Quota::COUNT]);
 
-/// The reason why a user may not have more.
+/// The reason why a user is refused more of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Shortage {
     #[error(
@@ -128,7 +128,7 @@ impl Quotas {
         self.iter().next().is_none()
     }
 
-    /// Takes the values that are not set from `defaults`.
+    /// Fills in the unset values from `defaults`.
     #[must_use]
     pub fn or(&self, defaults: &Self) -> Self {
         Self(Quota::ALL.map(|it| self.get(it).or_else(|| defaults.get(it))))
@@ -147,7 +147,7 @@ impl<F: Format> Coded<F> for Quota {
     }
 }
 
-/// Encoded as a list of (quota, value), by quota.
+/// Encoded as a list of (quota, value) pairs, sorted by quota.
 impl<F: Format> Coded<F> for Quotas {
     fn write(&self, to: &mut Writer<F>) {
         to.put(&alloc::vec::Vec::from_iter(self.iter()));

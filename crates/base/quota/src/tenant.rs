@@ -10,17 +10,17 @@ use model::Instant;
 
 use crate::{Budget, Quota, Quotas, Shortage, UNLIMITED};
 
-/// The burst allowance: a user who has been idle may at once transfer what its rate allows in this time.
+/// The burst allowance. An idle user may transfer this much time's worth of its rate limit without delay.
 const BURST: Duration = Duration::from_secs(1);
-/// The memory of a tenant and of its registry entry, without the copy of the name that each of them has.
+/// The memory used by a tenant and its registry entry, excluding the copy of the name that each of them holds.
 const TENANT_BYTES: usize = 420;
 /// The amount of [`TenantMemory`] that is not charged to a pool.
 const UNCOUNTED_BYTES: isize = 512 << 10;
 
 /// A user as the holder of resources. Cheap to clone.
 ///
-/// The default stands for the node itself, the holder of its token, and the clients of a cluster without logins. It has no
-/// limits, and nothing is counted for it.
+/// The default tenant represents the node itself, clients that use the node's token, and the clients of a cluster
+/// without logins. It has no limits, and nothing is charged to it.
 #[derive(Clone, Default)]
 pub struct Tenant(Option<Arc<Totals>>);
 
@@ -29,20 +29,22 @@ struct Totals {
     counts: [AtomicUsize; Quota::COUNT],
     bytes: [AtomicUsize; Quota::COUNT],
     limits: [AtomicU64; Quota::COUNT],
-    /// The state of the inbound and the outbound rate limit (GCRA): the time, in nanoseconds, at which the bytes transferred
-    /// so far are within the rate.
+    /// The state of the inbound and the outbound rate limit (GCRA): the time, in nanoseconds, by which the permitted
+    /// rate will have covered all bytes transferred so far.
     busy_until: [AtomicU64; 2],
     memory: TenantMemory,
 }
 
-/// The memory that the [`Tenant`] objects themselves use, counted for each pool in which they hold anything. It reduces the
-/// room in that pool, because an issuer of JWTs can name a new user for each object. Cheap to clone.
+/// The memory that the [`Tenant`] objects themselves use. A tenant's size is charged to each pool in which it holds
+/// anything, and reduces the room in that pool. Tenants must be counted because a JWT issuer can name a new user for
+/// each object. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct TenantMemory(Arc<[AtomicIsize; Quota::COUNT]>);
 
 /// The tenants of a node.
 pub trait TenantRegistry: fmt::Debug + Send + Sync {
-    /// Returns the tenant of a user. `None` selects the tenant of anonymous clients, and an empty name the default tenant.
+    /// Returns the tenant of a user. `None` selects the tenant of anonymous clients. An empty name selects the default
+    /// tenant.
     fn of(&self, user: Option<&str>) -> Tenant;
 
     /// Returns the tenant with the largest amount, or the default tenant if every amount is zero.
@@ -95,7 +97,7 @@ impl Tenant {
         (self.0.as_ref()).map_or(0, |it| quota.of(&it.counts).load(Relaxed))
     }
 
-    /// Returns the memory that the tenant holds of the pool for these objects.
+    /// Returns the bytes that the tenant holds in the memory pool for the objects of `quota`.
     pub fn bytes(&self, quota: Quota) -> usize {
         (self.0.as_ref()).map_or(0, |it| pool_of(quota).of(&it.bytes).load(Relaxed))
     }
@@ -110,7 +112,7 @@ impl Tenant {
         }
     }
 
-    /// Checks that the quota and a budget of objects allow another one.
+    /// Checks that both the tenant's quota and the node's `budget`, which counts objects, allow one more object.
     pub fn check_count(&self, quota: Quota, budget: Budget) -> Result<(), Shortage> {
         self.check_quota(quota, 1)?;
         match self.room(budget, self.count(quota)) {
@@ -119,7 +121,7 @@ impl Tenant {
         }
     }
 
-    /// Returns the bytes that the tenant may add in a budget of memory.
+    /// Returns the bytes that the tenant may still take from a memory budget.
     pub fn byte_room(&self, quota: Quota, budget: Budget) -> usize {
         self.room(self.without_tenants(quota, budget), self.bytes(quota))
     }
@@ -135,7 +137,7 @@ impl Tenant {
         }
     }
 
-    /// Checks that the quota allows `more` objects, and a budget of memory their `bytes`.
+    /// Checks that the tenant's quota allows `more` objects, and that the memory budget has room for their `bytes`.
     pub fn check(
         &self,
         quota: Quota,
@@ -164,7 +166,8 @@ impl Tenant {
         self.delay_after(rate, 0, now)
     }
 
-    /// Returns the delay that a transfer of `bytes` would leave.
+    /// Returns how long the tenant would have to pause after transferring another `bytes` bytes. Does not record the
+    /// transfer.
     pub fn delay_after(&self, rate: Quota, bytes: u64, now: Instant) -> Duration {
         self.cost(rate, bytes)
             .map_or(Duration::ZERO, |(until, nanos)| {
@@ -188,7 +191,8 @@ impl Tenant {
         }
     }
 
-    /// Adds to the totals, and returns the previous count. The additions wrap, so a difference can be negative.
+    /// Adds to the totals, and returns the previous count. The additions wrap, so a caller subtracts by passing the
+    /// two's complement.
     pub(crate) fn add(&self, quota: Quota, count: usize, bytes: usize) -> usize {
         self.0.as_ref().map_or(0, |it| {
             let before = pool_of(quota).of(&it.bytes).fetch_add(bytes, Relaxed);

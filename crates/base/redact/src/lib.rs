@@ -1,4 +1,4 @@
-//! Removes secrets from errors and log lines, where they leave the program.
+//! Removes secrets from errors and log lines at the point where they leave the program.
 //!
 //! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape: they
 //! are recognised by their context, such as a URL, or because the process has [registered](register) them.
@@ -43,7 +43,7 @@ pub fn without_secrets(text: &str) -> Cow<'_, str> {
 
 /// Returns the first `chars_max` characters of a message without secrets. The cost does not depend on the rest.
 pub fn excerpt(message: &str, chars_max: usize) -> String {
-    // Examine more than the limit, because recognising a secret may need its end.
+    // Examine text beyond the limit, because a secret that straddles the limit may be recognisable only as a whole.
     let examined = message.get(..message.floor_char_boundary(8 * chars_max));
     let masked = without_secrets(examined.unwrap_or_default());
     masked.chars().take(chars_max).collect()

@@ -43,7 +43,8 @@ fn ends_with_word(text: &str, words: &[&str]) -> bool {
     starts.any(|start| start.is_empty() || start.ends_with([' ', '(']))
 }
 
-/// Returns false if a number continues as an address, a name or a fraction.
+/// Returns true if the number before `after` ends there. Returns false if the number is the start of an address, a name
+/// or a fraction.
 fn ends_word(after: &str) -> bool {
     let after = after.strip_prefix(['.', ':']).unwrap_or(after);
     !after.starts_with(|it: char| it.is_alphanumeric() || "-_/".contains(it))

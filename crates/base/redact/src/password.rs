@@ -26,7 +26,8 @@ pub fn is_secret_name(name: &str) -> bool {
     SECRET_NAMES.iter().any(|ending| ends_with(name, ending))
 }
 
-/// Returns true if the value of an option for a secret's file cannot be the secret itself: it exists, or looks like a path.
+/// Returns true if the value exists as a file or looks like a path. For an option that expects a secret's file, this
+/// shows that the user did not pass the secret itself.
 pub fn is_plausible_path(path: &Path) -> bool {
     let is_directory = |parent: &Path| parent.parent().is_some() && parent.is_dir();
     let has_extension = FILE_EXTENSIONS
@@ -38,7 +39,8 @@ pub fn is_plausible_path(path: &Path) -> bool {
         || has_extension && !path.to_string_lossy().contains(':')
 }
 
-/// Finds the values of `password=VALUE` and `"password": "VALUE"`, for all names of secrets.
+/// Finds the values in `password=VALUE` and `"password": "VALUE"`, and likewise for every other name that denotes a
+/// secret.
 pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
     let mut values = Vec::new();
     let mut end = 0;
@@ -53,7 +55,8 @@ pub(crate) fn assigned(text: &str) -> Vec<Range<usize>> {
     values
 }
 
-/// Finds the passwords of `"NAME:PASSWORD@HOST"`, as the parser of a JSON file quotes an address.
+/// Finds the passwords in quoted addresses of the form `"NAME:PASSWORD@HOST"`, which is how a JSON parser's error
+/// message shows an address.
 pub(crate) fn in_quoted_logins(text: &str) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     let mut is_escaped = false;
@@ -67,7 +70,7 @@ pub(crate) fn in_quoted_logins(text: &str) -> impl Iterator<Item = Range<usize>>
         start += part.len() + 1;
         let (name, rest) = part.split_once(':')?;
         let is_quoted = at > 0 && start <= text.len();
-        // A space follows the colon in prose, and a URL with a scheme is already masked.
+        // Skip prose, in which a space follows the colon, and URLs with a scheme, which are already masked.
         let is_login = is_user_name(name) && !rest.starts_with(' ') && !rest.starts_with("//");
         let password = password_in(part).filter(|_| is_quoted && is_login)?;
         Some(at + password.start..at + password.end)

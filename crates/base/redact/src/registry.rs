@@ -25,8 +25,8 @@ static PROCESS: RwLock<SecretRegistry> = RwLock::new(SecretRegistry {
 #[derive(Default)]
 pub struct SecretRegistry {
     secrets: Vec<String>,
-    /// Texts that contain a password or a part of one, each with its position. Their context makes even a short
-    /// password safe to mask.
+    /// Texts that contain a password or a part of one, each with the byte range of the password. Matching the
+    /// surrounding text makes it safe to mask even a short password.
     phrases: Vec<(String, Range<usize>)>,
 }
 
@@ -36,7 +36,7 @@ pub fn register(registry: SecretRegistry) {
     process.phrases.extend(registry.phrases);
 }
 
-/// Masks the [registered](register) secrets, and those that their shape or context reveals.
+/// Masks the [registered](register) secrets, and any secret that is recognisable by its shape or context.
 pub fn redacted(text: &str) -> Cow<'_, str> {
     PROCESS
         .read()
@@ -45,7 +45,8 @@ pub fn redacted(text: &str) -> Cow<'_, str> {
 }
 
 impl SecretRegistry {
-    /// Adds the value of a variable, option or setting if its name says that it is a secret, or else the secrets in it.
+    /// Registers the secrets in a variable, option or setting. If `name` denotes a secret, the whole value is
+    /// registered. Otherwise the value is searched for secrets.
     pub fn add(&mut self, name: &str, value: &str) {
         // Register tokens too: a message may repeat one in lower case, where `shape::find` no longer recognises it.
         for secret in shape::find(value) {
@@ -64,7 +65,8 @@ impl SecretRegistry {
         }
     }
 
-    /// Adds the password of `NAME:PASSWORD@HOST`, and the parts into which a parser of lists would split it.
+    /// Registers the password in `NAME:PASSWORD@HOST`, and also the fragments into which a list parser would split that
+    /// password.
     fn add_login(&mut self, address: &str) {
         let Some(at) = password_in(address) else {
             return;
@@ -105,7 +107,7 @@ impl SecretRegistry {
         }
     }
 
-    /// Masks these secrets, and those that their shape or context reveals.
+    /// Masks the secrets in this registry, and any secret that is recognisable by its shape or context.
     pub fn redact<'a>(&self, text: &'a str) -> Cow<'a, str> {
         if self.secrets.is_empty() && self.phrases.is_empty() {
             return without_secrets(text);
@@ -134,7 +136,8 @@ impl fmt::Debug for SecretRegistry {
     }
 }
 
-/// Returns a secret in lower case, as it is and with the escapes that parsers add when they quote a value.
+/// Returns the lower-case forms in which a secret may appear in a message: verbatim, and with the escapes that parsers
+/// add when they quote a value.
 fn forms(secret: &str) -> Vec<String> {
     let quoted = secret.replace('\\', "\\\\").replace('"', "\\\"");
     let escaped = secret.escape_debug().to_string();

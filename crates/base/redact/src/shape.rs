@@ -8,19 +8,21 @@ const TOKEN_PREFIX: &str = "hark_";
 const SEALING_KEY_PREFIX: &str = "hark-secret-";
 const PUBLIC_KEY_PREFIX: &str = "hark-public-";
 const PEM_MARKER: &str = "PRIVATE KEY-----";
-/// Shorter fragments of a secret are too short to recognise, and of little use.
+/// The minimum length of a masked fragment of a secret. Shorter fragments cannot be recognised, and reveal little.
 const FRAGMENT_MIN: usize = 8;
 /// The minimum length of a base64 secret without a known prefix. Application ids, such as UUIDs in base64, have up to
 /// 22 characters.
 const BASE64_MIN: usize = 24;
 /// Ids of topics and clusters have this many hexadecimal digits; keys have 64.
 const ID_DIGITS: usize = 32;
-/// A token has at least 43 characters after its prefix, and a key 64. From this length on, a match counts as certain.
+/// The length from which a match is certainly a credential. A token has at least 43 characters after its prefix, and a
+/// key has 64.
 const CREDENTIAL_MIN: usize = 40;
 
 /// Returns true if the text contains a token, a sealing key, a storage key or a private key, whole or nearly so.
 ///
-/// This is stricter than redaction, because it is the reason to refuse a name: a hash, for example, is a valid name.
+/// This requires more certainty than redaction does, because a match causes a name to be rejected. For example, a hash
+/// is redacted, but is a valid name.
 pub fn contains_credential(text: &str) -> bool {
     let mut prefixed = tokens(text).chain(keys(text)).chain(private_keys(text));
     prefixed.any(|secret| secret.len() >= CREDENTIAL_MIN && has_prefix(text, &secret))
@@ -48,7 +50,8 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::from_iter(tokens(text).chain(keys(text)).chain(private_keys(text)));
     secrets.extend(base64(text));
     secrets.order_by_key(|secret| secret.start);
-    // A stray character splits a secret, and the rest may be too short to be recognised alone.
+    // Extend each secret over the fragments that follow it. A stray character can split a secret, and the remainder may
+    // be too short to be recognised alone.
     let mut end = 0;
     for secret in &mut secrets {
         if secret.end > end {
@@ -124,7 +127,8 @@ fn is_fingerprint(before: &str) -> bool {
         .is_some_and(|it| it.ends_with("SHA256:"))
 }
 
-/// Extends a secret that ends at `end` over following fragments that a single stray character separates from it.
+/// Extends a secret that ends at `end` over any following fragments, each separated from it by a single stray
+/// character. Returns the new end.
 fn with_fragments(text: &str, mut end: usize) -> usize {
     while let Some(rest) = text.get(end + 1..) {
         let length = rest.bytes().take_while(|byte| is_base64url(*byte)).count();
@@ -148,7 +152,7 @@ fn has_prefix(text: &str, secret: &Range<usize>) -> bool {
             .any(|it| ends_with(before, it))
 }
 
-/// Returns true after `hark-secret-`, and after the `ID:` of a storage key.
+/// Returns true if `before` ends with the prefix of a key: `hark-secret-`, or the `ID:` of a storage key.
 fn has_key_prefix(before: &str) -> bool {
     let is_key_id = |rest: &str| {
         let word = rest.rsplit(|it: char| !it.is_ascii_alphanumeric()).next();
@@ -168,8 +172,8 @@ fn is_random_fragment(run: &str) -> bool {
     run.len() >= FRAGMENT_MIN && 4 * readable(run) < 3 * run.len()
 }
 
-/// Counts the characters that a person may have chosen: parts without mixed case, and the words of camel case. In random
-/// base64, that is about one character in seven.
+/// Counts the characters that look human-written: parts without mixed case, and camel-case words. In random base64,
+/// only about one character in seven qualifies.
 fn readable(run: &str) -> usize {
     let unreadable = |part: &str| {
         let has = |class: fn(&u8) -> bool| part.as_bytes().iter().any(class);
@@ -189,7 +193,7 @@ fn readable(run: &str) -> usize {
             .sum::<usize>()
 }
 
-/// Returns the longest sequences of an ASCII alphabet, each with its position.
+/// Returns the maximal runs of ASCII characters that satisfy `is_member`, each with its position.
 fn runs(text: &str, is_member: fn(u8) -> bool) -> impl Iterator<Item = (usize, &str)> {
     let mut end = 0;
     let chunks = text

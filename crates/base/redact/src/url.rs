@@ -56,7 +56,8 @@ pub fn split_urls(urls: &str) -> impl Iterator<Item = &str> {
     addresses(urls).into_iter().filter_map(|it| urls.get(it))
 }
 
-/// Returns the reason why a URL parser would take a part of this address's password for its host, path or query.
+/// Fails with advice on escaping if a URL parser would mistake a part of the address's password for the host, path or
+/// query.
 pub fn check_login(address: &str) -> Result<(), &'static str> {
     let password = password_in(address).and_then(|it| address.get(it));
     if password.is_some_and(|it| it.contains(['/', '?', '#', '\\'])) {
@@ -97,7 +98,8 @@ fn addresses(urls: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Returns true if `entry` follows a complete address, and starts with a web scheme or repeats that address's user.
+/// Returns true if `entry` starts a new address. That requires `earlier` to be a complete address, and `entry` to start
+/// with a web scheme or with the same user name.
 fn starts_address(earlier: &str, entry: &str) -> bool {
     let earlier = without_scheme(earlier);
     let entry = entry.trim_start();
@@ -109,11 +111,13 @@ fn starts_address(earlier: &str, entry: &str) -> bool {
     user.is_some_and(|user| user.len() > 1 && entry.starts_with(user)) && earlier.contains('@')
 }
 
-/// Finds the password of an address. A login without a password is a token, so the whole login is returned then.
+/// Finds the secret in an address, which is normally the password. A login without a password is a token, so in that
+/// case the whole login is the secret.
 fn secret_in(address: &str) -> Option<Range<usize>> {
     let login = login_in(address)?;
     let text = address.get(login.clone())?;
-    // `TOKEN@HOST:PORT,…@` looks like a user whose name contains an `@`.
+    // The list `TOKEN@HOST:PORT,…@` parses as a login whose user name contains an `@`. Treat the whole login as secret,
+    // because that name may be a token.
     let may_be_token = text.contains(',') && text.split(':').next()?.contains('@');
     let password = password_in(address).filter(|_| !may_be_token);
     password.or(Some(login))

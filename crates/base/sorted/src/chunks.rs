@@ -14,8 +14,8 @@ use crate::iter::{Borrowed, Items, Mutable, Owned};
 
 /// The size at which a chunk of a small sequence splits.
 const CHUNK_BYTES: usize = 2048;
-/// In a long sequence, the length of a full chunk is the number of chunks divided by this. That balances the cost of moving
-/// items within a chunk against the cost of moving chunks.
+/// In a long sequence, a chunk is full when its length reaches the number of chunks divided by this. That balances the
+/// cost of moving items within a chunk against the cost of moving chunks.
 const CHUNKS_PER_ITEM: usize = 64;
 
 /// A sequence of items. No chunk is empty.
@@ -25,7 +25,7 @@ pub(crate) struct Chunks<T> {
     len: usize,
 }
 
-/// The place of an item. The end of the sequence is the start of the chunk after the last.
+/// The position of an item. The end of the sequence is represented as the start of the chunk after the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     chunk: usize,
@@ -132,7 +132,7 @@ impl<T> Chunks<T> {
         )
     }
 
-    /// Returns the items from `start` to before `end`, which must not lie before `start`.
+    /// Returns the items from `start` up to, but excluding, `end`. `end` must not precede `start`.
     pub(crate) fn between(&self, start: Position, end: Position) -> Borrowed<'_, T> {
         let (whole, rest) = self.chunks.split_at(end.chunk);
         let back = match rest {
@@ -163,7 +163,8 @@ impl<T> Chunks<T> {
         }
     }
 
-    /// Returns the equivalent of `at` in a chunk that is not full. Ascending insertions leave full chunks behind.
+    /// Makes room for an insertion at `at`, and returns the equivalent position in a chunk that is not full. Appending
+    /// starts a new chunk instead of splitting the last one, so ascending insertions produce full chunks.
     fn make_room(&mut self, at: Position) -> Position {
         let Position { chunk, index } = at;
         let full = items_max(size_of::<T>(), self.chunks.len());
@@ -253,12 +254,12 @@ impl<T> Chunks<T> {
 }
 
 impl<K, V> Chunks<(K, V)> {
-    /// Returns the position of a key, or as an error the position at which to insert it.
+    /// Returns `Ok` with the position of a key, or `Err` with the position at which to insert it.
     pub(crate) fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
     where
         K: Borrow<Q>,
     {
-        // Plain loops compile to a fraction of the code of two calls of `binary_search_by`.
+        // These hand-written loops compile to much less machine code than two calls to `binary_search_by`.
         let chunks = self.chunks.as_slice();
         if chunks.is_empty() {
             return Err(Position::START);
@@ -297,7 +298,8 @@ fn items_max(item_bytes: usize, chunks: usize) -> usize {
     1 << usual.max(chunks / CHUNKS_PER_ITEM).ilog2()
 }
 
-/// Keeps a vector about half full, like a node of a B-tree. Memory budgets rely on that.
+/// Shrinks a vector that is less than about half full, so that its fill factor is like that of a B-tree node. Memory
+/// budgets rely on this bound.
 fn release_spare<T>(items: &mut Vec<T>) {
     if items.capacity() > 2 * items.len() + 4 {
         items.shrink_to(items.len() + items.len() / 4);

@@ -1,4 +1,4 @@
-//! A key's place in a map, which one search has found.
+//! The entry API: a key's position in a map, found with a single search.
 
 use core::mem;
 

@@ -1,4 +1,4 @@
-//! The iterators of maps and sets. All run in ascending order of keys, and from both ends.
+//! The iterators of maps and sets. All are double-ended, and yield keys in ascending order.
 
 use alloc::vec::{self, Vec};
 use core::{fmt, slice};
@@ -7,7 +7,8 @@ pub(crate) type Borrowed<'a, T> = Items<slice::Iter<'a, Vec<T>>, slice::Iter<'a,
 pub(crate) type Mutable<'a, T> = Items<slice::IterMut<'a, Vec<T>>, slice::IterMut<'a, T>>;
 pub(crate) type Owned<T> = Items<vec::IntoIter<Vec<T>>, vec::IntoIter<T>>;
 
-/// Defines an iterator that yields a part of each entry. With `left`, it knows its length.
+/// Defines an iterator that yields a part of each entry. With the optional `left` argument, the iterator tracks its
+/// remaining length.
 macro_rules! iterator {
     (
         $name:ident<$($life:lifetime,)? K, V>($items:ident $(, $left:ident)?) -> $item:ty,

@@ -1,8 +1,8 @@
 //! Ordered maps and sets, and a sort, that compile to little machine code.
 //!
-//! Each type of `BTreeMap`, and each order given to `slice::sort`, is compiled to a copy of a large algorithm.
-//! [`SortedMap`] and [`SortedSet`] have the methods of the standard B-trees, with the same meaning, but keep their
-//! entries in short sorted vectors. All callers of [`Order`] share one sort.
+//! Each instantiation of `BTreeMap`, and each comparator passed to `slice::sort`, compiles to its own copy of a large
+//! algorithm. [`SortedMap`] and [`SortedSet`] have the same methods and semantics as the standard B-trees, but keep
+//! their entries in short sorted vectors. All callers of [`Order`] share one compiled sort.
 
 #![no_std]
 

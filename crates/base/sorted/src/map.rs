@@ -12,7 +12,7 @@ use crate::iter::{
 };
 use crate::{Entry, OccupiedEntry, VacantEntry};
 
-/// A map in the order of its keys, with the methods of `BTreeMap`.
+/// A map sorted by key, with the methods of `BTreeMap`.
 ///
 /// A lookup is a binary search. An insertion or a removal also moves a part of one chunk: up to 64 entries in a map of
 /// 100,000, and a few hundred in one of 10 million.
@@ -227,7 +227,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         }
     }
 
-    /// Removes the chosen entries of a range as the iterator yields them.
+    /// Removes the entries in a range that match a predicate. Each entry is removed when the iterator yields it.
     pub fn extract_if(
         &mut self,
         range: impl RangeBounds<K>,
@@ -251,7 +251,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         })
     }
 
-    /// Returns the position of the first entry in a range, and that after its last.
+    /// Returns the position of the first entry in a range, and the position after the range's last entry.
     fn span<Q: Ord + ?Sized>(&self, start: Bound<&Q>, end: Bound<&Q>) -> (Position, Position)
     where
         K: Borrow<Q>,

@@ -1,4 +1,4 @@
-//! One stable sort for all types and orders. It sorts indexes, and then swaps the items into place.
+//! A single stable sort for all item types and comparators. It sorts indexes, and then swaps the items into place.
 
 #![expect(
     clippy::indexing_slicing,
@@ -40,7 +40,8 @@ impl<T> Order<T> for [T] {
     }
 }
 
-/// Returns the index of the item that belongs in each place, or nothing if the items are in order.
+/// Returns, for each position, the index of the item that belongs there. Returns an empty vector if the items are
+/// already sorted.
 fn sorted_indexes(count: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
     if (1..count).all(|index| compare(index - 1, index).is_le()) {
         return Vec::new();

@@ -7,7 +7,7 @@ const CYCLE_MS: i64 = 146_097 * 86_400_000;
 
 /// Formats milliseconds since 1970 as `2026-11-20T21:58:12.000Z`.
 pub fn rfc3339(millis: i64) -> String {
-    // The `time` crate ends at the year 9999, but a record may carry any timestamp.
+    // The `time` crate supports years only up to 9999, but a record may carry any timestamp.
     let at = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(millis.rem_euclid(CYCLE_MS));
     let year = i64::from(at.year()) + 400 * millis.div_euclid(CYCLE_MS);
     let month = u8::from(at.month());

@@ -66,7 +66,8 @@ pub trait Platform: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Lets the process's other threads run before the calling one. An unprivileged thread cannot undo this.
+    /// Lowers the calling thread's priority, so that the process's other threads run first. An unprivileged thread
+    /// cannot undo this.
     fn lower_thread_priority(&self) {}
 
     fn allow_huge_pages(&self, _is_allowed: bool) {}
@@ -105,7 +106,7 @@ pub trait Platform: fmt::Debug + Send + Sync {
 pub struct MemoryUse {
     pub mapped: u64,
     pub resident: u64,
-    /// The resident part that can be read again from files; 0 if unknown.
+    /// The resident bytes that are backed by files, and can be read from them again; 0 if unknown.
     pub file_backed: u64,
 }
 

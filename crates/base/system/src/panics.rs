@@ -1,7 +1,8 @@
-//! Marks the work in which a panic may be contained.
+//! Marks the tasks whose panics do not have to stop the node.
 //!
-//! A panic while serving a request ends only that request, or else one bad input could stop every node. Any other panic
-//! has ended work that the node depends on, such as replication or retention, so the node must stop.
+//! A panic while serving a request ends only that request. Otherwise one bad input could stop every node. A panic
+//! anywhere else must stop the node, because it has ended work that the node depends on, such as replication or
+//! retention.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -19,7 +20,7 @@ pin_project_lite::pin_project! {
         future: Option<F>,
     }
 
-    // The destructors of a cancelled request belong to it too.
+    // Dropping a cancelled request runs its destructors, so panics in them are contained too.
     impl<F> PinnedDrop for PanicContained<F> {
         fn drop(this: Pin<&mut Self>) {
             let _restore = ContainmentGuard::after_marking(true);
@@ -43,7 +44,7 @@ pub fn is_contained() -> bool {
     IS_CONTAINED.get()
 }
 
-/// Wraps blocking work that runs on another thread, so that its panics are contained if the caller's are.
+/// Wraps blocking work that runs on another thread, so that it inherits the caller's panic containment.
 pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let is_contained = is_contained();
     move || {

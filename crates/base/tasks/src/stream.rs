@@ -7,7 +7,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use parking_lot::Mutex;
 
-/// Futures that store their output elsewhere, and return its number.
+/// A stream of futures, each of which stores its output outside of itself and returns the number of that output.
 type Numbered<'a> = BoxStream<'a, BoxFuture<'a, u64>>;
 
 /// The equivalents of `buffered` and `buffer_unordered`.

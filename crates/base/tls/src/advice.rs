@@ -1,4 +1,5 @@
-//! Messages about files that cannot be used. Each names the cause and, where there is one, the command that helps.
+//! Error messages for certificate and key files that cannot be used. Each names the cause and, where there is one, a
+//! command that fixes it.
 
 use std::path::Path;
 
@@ -86,7 +87,7 @@ pub(crate) fn unusable_pair(
     })
 }
 
-/// Explains why the key of an authority cannot verify certificates.
+/// Explains why the key of a certificate authority cannot be used to verify certificates.
 pub(crate) fn unusable_authority(authority: &Certificate) -> Option<String> {
     let key = match authority.check_verifying().err()? {
         UnsupportedKey::Algorithm(name) => format!("of the type {name}"),

@@ -18,7 +18,7 @@ use x509_cert::{Version, attr::AttributeTypeAndValue};
 /// The user that a client certificate names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// The common name (CN). `None` if the certificate has none, or has several that do not form a directory path.
+    /// The common name (CN). `None` if the certificate has no CN, or has several CNs that do not form a directory path.
     pub name: Option<String>,
     pub expires: Timestamp,
 }
@@ -40,18 +40,19 @@ pub struct Certificate {
     pub(crate) is_authority: bool,
     pub(crate) subject_der: Vec<u8>,
     pub(crate) issuer_der: Vec<u8>,
-    /// The contents of the signature's `AlgorithmIdentifier`, as rustls compares them.
+    /// The contents of the signature's `AlgorithmIdentifier`, in the form that rustls compares.
     pub(crate) signature_algorithm: Vec<u8>,
     /// The contents of the public key's `AlgorithmIdentifier`.
     pub(crate) key_algorithm: Vec<u8>,
     pub(crate) public_key: Vec<u8>,
-    /// Purposes for which the trust settings of an OpenSSL `TRUSTED CERTIFICATE` rule it out.
+    /// The purposes for which the certificate is distrusted, according to the trust settings of an OpenSSL `TRUSTED
+    /// CERTIFICATE`.
     pub(crate) distrusted_for: Vec<TlsRole>,
     extended_key_usage: Option<ExtendedKeyUsage>,
 }
 
-/// `x509_cert::Certificate` with names, dates and extensions left encoded. Decoded as a whole, it rejects certificates that
-/// TLS accepts, such as those with a UUID as the identifier of an unrelated extension.
+/// Like `x509_cert::Certificate`, but with names, dates and extensions left encoded. Decoding the whole certificate
+/// would reject some that TLS accepts, such as one with a UUID as the identifier of an unrelated extension.
 #[derive(Sequence)]
 struct SignedCertificate<'a> {
     body: Body<'a>,
@@ -146,7 +147,8 @@ impl Certificate {
         (self.begins..=self.subject.expires).contains(&now)
     }
 
-    /// Returns whether the extended key usage, if there is one, includes `purpose`.
+    /// Returns whether the certificate's extended key usage includes `purpose`. A certificate without that extension
+    /// allows every purpose.
     pub(crate) fn allows(&self, purpose: TlsRole) -> bool {
         let usage = self.extended_key_usage.as_ref();
         usage.is_none_or(|usage| usage.0.contains(&purpose.oid()))
@@ -197,8 +199,9 @@ fn host(name: &GeneralName) -> Option<String> {
     }
 }
 
-/// Returns the only common name. In a directory path such as `CN=ann,CN=Users,DC=example`, the others are containers, and
-/// the entry's own name is at the end opposite to the domain.
+/// Returns the subject's common name. Several common names are accepted only in a directory path such as
+/// `CN=ann,CN=Users,DC=example`. There, the entry's own name is the one furthest from the domain, and the others name
+/// its containers.
 fn common_name(subject: AnyRef<'_>) -> Option<String> {
     let mut attributes = Vec::<AttributeTypeAndValue>::new();
     for part in elements(subject.value()).ok()? {

@@ -15,8 +15,8 @@ const PATH_MAX: usize = 16;
 #[derive(Debug, Clone)]
 pub(crate) struct Chain {
     pub(crate) leaf: Certificate,
-    /// The path from the leaf's issuer towards the root. Of several renewals of an authority, the one that expires last
-    /// is used.
+    /// The path from the leaf's issuer towards the root. If an authority's certificate was renewed and appears several
+    /// times, the one that expires last is used.
     pub(crate) issuers: Vec<Certificate>,
     /// The remaining certificates. They are sent too, because a peer may need a cross-signed one.
     pub(crate) others: Vec<Certificate>,
@@ -53,7 +53,8 @@ impl Subject {
     pub fn of_chain(presented: &[CertificateDer<'_>]) -> Option<Self> {
         let (leaf, others) = presented.split_first()?;
         let now = Timestamp::default().after(Duration::from_secs(UnixTime::now().as_secs()));
-        // Skip expired certificates, which verification cannot have used, and roots, whose dates it ignores.
+        // Skip expired certificates, because verification cannot have used them. Skip roots, because verification
+        // ignores their dates.
         let others = others.iter().filter_map(|it| Certificate::parse(it));
         let others = others.filter(|it| it.subject.expires >= now && !it.is_self_issued());
         let chain = Chain::new(Certificate::parse(leaf)?, others.collect());

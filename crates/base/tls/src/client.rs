@@ -57,7 +57,8 @@ pub fn client_config(
 }
 
 impl Identity {
-    /// Returns the reasons for which a server may refuse this client certificate. A TLS alert does not carry them.
+    /// Returns the reasons for which a server may refuse this client certificate. The server's TLS alert does not give
+    /// the reason.
     pub fn problems_as_client(&self) -> Vec<String> {
         let mut report = CertificateReport::default();
         if let Ok(own) = self.read() {

@@ -1,5 +1,5 @@
-//! Recognizes what a file holds. The structure decides, because names and PEM labels are often wrong: Windows labels a
-//! PKCS#7 bundle as a certificate.
+//! Recognizes the contents of a certificate or key file. It goes by the structure, because file names and PEM labels
+//! are often wrong: for example, Windows labels a PKCS#7 bundle as a certificate.
 
 use std::fmt;
 
@@ -173,7 +173,8 @@ fn bundled(content: AnyRef<'_>) -> Option<Vec<Certificate>> {
         .collect()
 }
 
-/// Distinguishes signing requests and revocation lists, which are signed like certificates.
+/// Recognizes certificate signing requests and revocation lists, which have the same signed outer structure as
+/// certificates.
 fn other_signed(body: AnyRef<'_>) -> Option<UnusableObject> {
     let fields = elements(body.value()).ok()?;
     let is_time = |it: &AnyRef<'_>| matches!(it.tag(), Tag::UtcTime | Tag::GeneralizedTime);

@@ -8,10 +8,10 @@ use crate::key::algorithm_name;
 use crate::report::date;
 use crate::verifier::reason;
 
-/// The words with which [`explain`] reports that a server has refused the client's certificate.
+/// The text with which [`explain`] reports that a server has refused the client's certificate.
 const CLIENT_CERTIFICATE_REFUSED: &str = "it refuses the client certificate";
 
-/// Explains to a client what is wrong with its server, if TLS is the cause of this error.
+/// Returns an explanation of a client's connection error if TLS caused it, and `None` otherwise.
 pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
     Some(match cause(error)? {
         rustls::Error::InvalidCertificate(why) => {
@@ -140,7 +140,8 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
 }
 
 pub(crate) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
-    // The source of an `io::Error` skips the error that it wraps.
+    // The `source` of an `io::Error` skips the wrapped error and returns the source of that error, so get the wrapped
+    // error explicitly.
     let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
     match (error.downcast_ref(), wrapped) {
         (Some(found), _) => Some(found),

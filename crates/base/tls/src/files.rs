@@ -19,7 +19,7 @@ use crate::key::PrivateKey;
 #[error("{0}")]
 pub struct TlsError(pub(crate) String);
 
-/// The files with which one side authenticates itself. Both may be the same file.
+/// The certificate file and key file with which a client or server authenticates itself. They may be the same file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The leaf and intermediate certificates, in any order.
@@ -49,7 +49,7 @@ pub struct Authorities {
 pub struct Fingerprint(Vec<u8>);
 
 impl Identity {
-    /// Reads both files, and finds the certificate of the key.
+    /// Reads both files, and finds the certificate that matches the key.
     pub fn read(&self) -> Result<KeyedChain, TlsError> {
         let mut certificates = certificates(&self.certificate, ExpectedObject::Certificate)?;
         let key = private_key(&self.key)?;
@@ -122,7 +122,7 @@ impl Authorities {
         hash.as_ref().iter().map(|it| format!("{it:02x}")).collect()
     }
 
-    /// Fails if no authority has a key with which signatures can be verified.
+    /// Fails unless at least one authority has a key that can be used to verify signatures.
     pub(crate) fn check_keys(&self) -> Result<(), TlsError> {
         let reasons = self.certificates.iter().map(advice::unusable_authority);
         match reasons.collect::<Option<Vec<_>>>().as_deref() {
@@ -168,7 +168,8 @@ fn certificates(path: &Path, wanted: ExpectedObject) -> Result<Vec<Certificate>,
     Ok(contents.certificates)
 }
 
-/// Checks the contents before the permissions, because `chmod` does not help with a wrong file.
+/// Reads a private key. Checks the file's contents before its permissions, because advice to run `chmod` would not help
+/// if it is the wrong file.
 fn private_key(path: &Path) -> Result<PrivateKey, TlsError> {
     let file = files::text::read_bytes(path, TLS_FILE_BYTES_MAX).map_err(about(path))?;
     let mut contents = intact(path, &file.bytes)?;

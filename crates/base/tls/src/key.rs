@@ -47,7 +47,7 @@ pub(crate) enum PrivateKey {
 pub(crate) enum UnsupportedKey {
     /// The name of its algorithm, curve or size.
     Algorithm(String),
-    /// Its curve is spelled out instead of named, or its point is compressed.
+    /// The key has explicit curve parameters instead of a named curve, or its point is compressed.
     Encoding,
 }
 
@@ -108,7 +108,8 @@ impl PrivateKey {
             Self::Pkcs1(der) => PrivatePkcs1KeyDer::from(der.to_vec()).into(),
             Self::Pkcs8(der) => PrivatePkcs8KeyDer::from(der.to_vec()).into(),
             Self::Elliptic(secret) => {
-                // Some tools omit leading zeros, and some add one as a sign.
+                // Normalize the scalar's length: some tools omit its leading zeros, and some add a zero byte for the
+                // sign.
                 let mut padded = Zeroizing::new(vec![0; certificate.public_key.len() / 2]);
                 let digits = UintRef::new(secret).ok()?;
                 let start = padded.len().checked_sub(digits.as_bytes().len())?;
@@ -125,7 +126,7 @@ impl PrivateKey {
 }
 
 impl Certificate {
-    /// Checks that signatures of this certificate's key can be verified.
+    /// Checks that signatures made with this certificate's key can be verified.
     pub(crate) fn check_verifying(&self) -> Result<(), UnsupportedKey> {
         self.check_key(|bits| RSA_VERIFYING_BITS.contains(&bits))
     }
@@ -172,7 +173,8 @@ impl Certificate {
     }
 }
 
-/// Names the algorithm in the contents of an `AlgorithmIdentifier`; for an elliptic curve key, its curve.
+/// Returns the name of the algorithm in the contents of an `AlgorithmIdentifier`. For an elliptic curve key, returns
+/// the name of the curve.
 pub(crate) fn algorithm_name(algorithm: &[u8]) -> String {
     let fields = elements(algorithm).unwrap_or_default();
     let oid = fields.get(usize::from(is_elliptic(algorithm)));

@@ -1,5 +1,5 @@
-//! Certificates and keys in files, and TLS 1.2 and 1.3 between clients and nodes. Connections between nodes are in `peer`,
-//! which reads its files with this crate.
+//! Loads certificates and keys from files, and configures TLS 1.2 and 1.3 between clients and nodes. Connections
+//! between nodes are handled by `peer`, which uses this crate to read its files.
 
 mod advice;
 mod certificate;

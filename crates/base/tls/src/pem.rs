@@ -1,7 +1,7 @@
 //! Finds PEM blocks (RFC 7468) wherever they begin.
 //!
 //! Line-based parsers silently skip a block whose marker is not alone on its line, which happens when files are
-//! concatenated. Here a block is either read or reported.
+//! concatenated. This parser either reads a block or reports it as damaged.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
@@ -17,7 +17,7 @@ pub(crate) struct Block<'a> {
     pub(crate) body: &'a str,
 }
 
-/// Returns the blocks that are not commented out, or the line of the first damaged marker.
+/// Returns the blocks that are not commented out. Fails with the line number of the first damaged marker.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block<'_>>, usize> {
     let mut found = Vec::new();
     let mut line = 1;

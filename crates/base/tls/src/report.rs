@@ -1,4 +1,4 @@
-//! Problems with certificates that can be loaded: they expire, or peers will refuse them.
+//! Warnings about certificates that load successfully, but are about to expire or will be refused by peers.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub struct CertificateReport {
 
 #[derive(Debug, Clone)]
 struct ValidityPeriod {
-    /// The name of the certificate and its command-line option, as the beginning of a warning.
+    /// The text that begins each warning: the name of the certificate and its command-line option.
     certificate: String,
     begins: Timestamp,
     expires: Timestamp,
@@ -30,7 +30,8 @@ struct ValidityPeriod {
 }
 
 impl CertificateReport {
-    /// Adds the chain in the file of `option`, which is presented for these `purposes`. `remedy` says how to renew it.
+    /// Adds a certificate chain to the report. `option` is the option that names its file, `purposes` are the roles in
+    /// which it is presented, and `remedy` says how to renew it.
     pub fn add_chain(
         &mut self,
         option: &str,
@@ -56,8 +57,8 @@ impl CertificateReport {
         }
     }
 
-    /// Adds the authorities in the file of `option`. Of several renewals of an authority, only the one that expires
-    /// last counts.
+    /// Adds the authorities from the file that `option` names. If an authority's certificate was renewed and appears
+    /// several times, only the one that expires last counts.
     pub fn add_authorities(&mut self, option: &str, authorities: &Authorities) {
         let mut by_expiry = Vec::from_iter(&authorities.certificates);
         by_expiry.order_by_key(|it| it.subject.expires);
@@ -157,7 +158,8 @@ fn leaf_defects(leaf: &Certificate, purposes: &[TlsRole]) -> Vec<(String, Option
             "subjectAltName=DNS:HOST".to_owned(),
         );
     }
-    // Clients accept a self-signed server certificate that they are given as their authority.
+    // A leaf must not be marked as an authority. The exception is a self-signed server certificate, which clients
+    // accept if it is configured as their authority.
     if leaf.is_authority && !(leaf.is_self_issued() && purposes == [TlsRole::Server]) {
         add(
             "is marked as an authority (CA:TRUE)".to_owned(),

@@ -37,8 +37,8 @@ struct ReloadableConfig {
 #[derive(Debug)]
 struct LastRead {
     fingerprint: Fingerprint,
-    /// New files that were not applied because fewer clients would accept them, such as a certificate that is not valid
-    /// yet. They are applied once they become valid or the current ones expire.
+    /// A configuration from changed files that was not applied because fewer clients would accept it, for example
+    /// because its certificate is not valid yet. It is applied once it becomes valid, or once the current one expires.
     pending: Option<LoadedConfig>,
 }
 
@@ -49,7 +49,7 @@ struct LoadedConfig {
     report: Arc<CertificateReport>,
 }
 
-/// The share of clients that can accept a chain, ordered from none to all.
+/// How many clients can accept a certificate chain, ordered from none to all.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ChainUsability {
     InvalidLeaf,
@@ -74,8 +74,9 @@ impl ServerTls {
 
     /// Reloads the files if they have changed, and returns true if the configuration was replaced.
     ///
-    /// The current configuration stays if the files cannot be loaded, as when only one has been replaced so far, or if
-    /// they are less usable at `now`. The error is returned once per change.
+    /// The current configuration is kept if the files cannot be loaded, for example because only one of them has been
+    /// replaced so far. It is also kept if fewer clients would accept the new one at `now`. The error is returned once
+    /// per change of the files.
     pub fn reload(&self, now: Timestamp) -> Result<bool, TlsError> {
         let fingerprint = self.0.files.fingerprint();
         let mut last = self.0.last_read.lock();
@@ -146,7 +147,7 @@ impl ServerFiles {
         let mut config = builder
             .with_single_cert(own.certificates(), own.key)
             .map_err(about(&self.identity.certificate))?;
-        // Firmware that was written for AWS IoT offers only the last name.
+        // Firmware that was written for AWS IoT offers only `x-amzn-mqtt-ca`.
         config.alpn_protocols = ["h2", "http/1.1", "http/1.0", "mqtt", "x-amzn-mqtt-ca"]
             .map(Vec::from)
             .into();

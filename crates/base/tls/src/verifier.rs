@@ -1,7 +1,8 @@
-//! Verifies servers against a file of authorities. A server may also present one of those certificates itself.
+//! Verifies server certificates against a file of trusted authorities. A server may also present one of the trusted
+//! certificates as its own.
 //!
-//! `openssl req -x509` marks a self-signed certificate as an authority. rustls rejects that from a server; curl does
-//! not.
+//! That exception exists because `openssl req -x509` marks a self-signed certificate as an authority. rustls rejects
+//! such a server certificate, whereas curl accepts it.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub(crate) struct Verifier {
 #[derive(Debug)]
 pub(crate) struct AnyCertificate(pub(crate) Arc<CryptoProvider>);
 
-/// Returns the reason behind an error that rustls has no name for.
+/// Returns the underlying `webpki` error of a certificate error for which rustls has no variant.
 pub(crate) fn reason(error: &CertificateError) -> Option<&webpki::Error> {
     match error {
         CertificateError::Other(other) => other.0.downcast_ref(),

@@ -37,8 +37,8 @@ pub struct Batch {
 impl Batch {
     /// Validates `bytes`, which must be exactly one batch. Does not copy.
     ///
-    /// Control batches are valid here (see [`BatchHeader::is_control`]). From clients, callers accept only [Kafka's
-    /// control batches](Self::is_kafka_control).
+    /// This function accepts all control batches (see [`BatchHeader::is_control`]). For a batch from a client, the
+    /// caller must reject any that is not one of [Kafka's control batches](Self::is_kafka_control).
     pub fn parse(bytes: Bytes) -> Result<Self, BatchError> {
         let size = size_of_first(&bytes)?;
         if bytes.len() > size {
@@ -71,8 +71,8 @@ impl Batch {
             fields.attributes |= APPEND_TIME_BIT;
         };
         let set_free = |fields: &mut Fields| fields.producer_id = -1;
-        // Each repair removes the error that triggered it. `parse` verifies the checksum first, so recomputing it hides
-        // no corruption.
+        // The recursion ends because each repair removes the error that triggered it. `parse` verifies the checksum
+        // first, so recomputing the checksum after a repair hides no corruption.
         match Self::parse(bytes.clone()) {
             Err(BatchError::Timestamp(-1)) => {
                 Self::parse_of_client(with_checksum(rewritten(bytes, stamp)), now)
@@ -169,7 +169,7 @@ impl Batch {
         self
     }
 
-    /// Gives all records the time of the append instead of their own timestamps.
+    /// Replaces the timestamps of all records with the log append time `now`.
     #[must_use]
     pub fn appended_at(mut self, now: Timestamp) -> Self {
         self.header.timestamp_type = TimestampType::LogAppendTime;
@@ -181,8 +181,8 @@ impl Batch {
         self
     }
 
-    /// Removes the producer and its transaction, or the marker of a message id, so that no later batch counts as a retry of
-    /// this one.
+    /// Removes the producer and its transaction, or the marker of a message id, so that no later batch is deduplicated
+    /// against this one.
     #[must_use]
     pub fn without_producer(mut self) -> Self {
         let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);

@@ -26,8 +26,8 @@ use thiserror::Error;
 pub use reader::Reader;
 pub use writer::Writer;
 
-/// A family of messages or records. The crate that declares it may implement [`Coded`] for any type, also for those of
-/// other crates.
+/// A family of messages or records. The crate that declares a format may implement [`Coded`] in that format for any
+/// type, including the types of other crates.
 pub trait Format {
     const NAME: &str;
     /// If true, unsigned integers wider than a byte are LEB128 varints. Only the shortest encoding is valid.
@@ -36,11 +36,12 @@ pub trait Format {
     const STRING_BYTES_MAX: usize = usize::MAX;
     /// A longer list is refused when read.
     const LIST_MAX: usize = usize::MAX;
-    /// If true, a set is refused unless it has the order in which it is written. Each set then has only one encoding.
+    /// If true, decoding rejects a set whose elements are not in the order in which the encoder writes them. Each set
+    /// then has only one valid encoding.
     const SORTED_SETS: bool = false;
 }
 
-/// A type with an encoding of at least one byte in the format `F`.
+/// A type that can be encoded in the format `F`. Every encoded value takes at least one byte.
 pub trait Coded<F>: Sized {
     fn write(&self, to: &mut Writer<F>);
     fn read(from: &mut Reader<'_, F>) -> Result<Self, DecodeError>;

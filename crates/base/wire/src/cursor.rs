@@ -17,8 +17,8 @@
 //! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
 //! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
 //!
-//! A cursor with a [`Snapshot`] uses version 3. After its dense positions it has one byte for the variant, and then the topic id
-//! and the dense positions of that variant's end, if it has one.
+//! A cursor with a [`Snapshot`] uses version 3. Its dense positions are followed by one byte for the snapshot's
+//! variant. If the variant holds an end cursor, that cursor's topic id and dense positions come next.
 
 mod browse;
 mod dense;
@@ -65,15 +65,15 @@ pub struct Cursor {
     snapshot: Option<Box<Snapshot>>,
 }
 
-/// The state of a reader that began at the newest record of each key. The cursor in a variant marks the end of the snapshot,
-/// and has no snapshot of its own.
+/// The progress of a reader that began with a snapshot, which is the newest record of each key. The cursor in a variant
+/// marks the end of the snapshot, and has no snapshot of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Snapshot {
     /// Superseded records below this end are left out.
     Skipping(Cursor),
-    /// The reader has a record of each key once it has reached this end.
+    /// Once the reader has reached this end, it has received a record for every key.
     Completing(Cursor),
-    /// The reader has all keys, but an older record of one may still arrive from another log.
+    /// The reader has received a record for every key, but an older record of a key may still arrive from another log.
     Complete,
 }
 
@@ -128,7 +128,7 @@ impl Cursor {
             .map(|(_, offset)| *offset)
     }
 
-    /// Returns true if the cursor is in the same topic as `other`, and in no partition before it.
+    /// Returns true if this cursor is in the same topic as `other`, and is at or past `other` in every partition.
     pub fn has_reached(&self, other: &Self) -> bool {
         let mut positions = other.positions.iter();
         self.topic == other.topic
@@ -139,7 +139,7 @@ impl Cursor {
         self.snapshot.as_deref()
     }
 
-    /// Returns true until a reader that began with a snapshot has all keys.
+    /// Returns true if the reader began with a snapshot, and has not received all keys yet.
     pub fn is_in_snapshot(&self) -> bool {
         self.snapshot().is_some_and(|it| *it != Snapshot::Complete)
     }
@@ -149,7 +149,8 @@ impl Cursor {
         self
     }
 
-    /// Returns the cursor moved back to the lowest of these offsets in each partition.
+    /// Rewinds the cursor, in each partition, to the lowest of `offsets` for that partition. Never moves a position
+    /// forwards.
     pub fn before(mut self, offsets: impl Iterator<Item = (PartitionIndex, Offset)>) -> Self {
         for (partition, offset) in offsets {
             self.set(
@@ -160,7 +161,8 @@ impl Cursor {
         self
     }
 
-    /// Moves the cursor up to `other` in the partitions where it is behind or has no position. Does not compare the topics.
+    /// Advances this cursor to `other` in each partition where it is behind or has no position. Does not compare the
+    /// topics.
     pub fn advance_to(&mut self, other: &Self) {
         for &(partition, next) in other.positions() {
             if self.position(partition) < Some(next) {

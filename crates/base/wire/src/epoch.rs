@@ -1,6 +1,6 @@
 //! The control batch that starts an epoch of an origin log. Readers skip it.
 //!
-//! Its single record has the key 0, 100 (two u16) and this value:
+//! The batch has a single record. Its key is two `u16` values, 0 and 100, and its value is:
 //!
 //! | bytes | field | |
 //! |---|---|---|
@@ -15,7 +15,7 @@ use model::{Offset, Record, Timestamp};
 
 use crate::{Batch, BatchBuilder};
 
-/// The version and type of the control record. The type is above all of Kafka's.
+/// The version and type of the control record. The type number is higher than any that Kafka uses.
 const KEY: [u8; 4] = [0, 0, 0, 100];
 const VERSION: u8 = 1;
 const VERSION_OF_LOSSES: u8 = 2;
@@ -23,7 +23,7 @@ const VERSION_OF_LOSSES: u8 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {
     pub previous_end: Offset,
-    /// The end of the records after `previous_end` that the log's node has lost, if any.
+    /// If the log's node has lost records after `previous_end`, the end offset of those records.
     pub lost_end: Option<Offset>,
 }
 

@@ -1,7 +1,7 @@
 //! The control batch that replaces a range of offsets removed by compaction. Readers skip it.
 //!
-//! Its single record has the key 0, 101 (two u16) and no value. Its last offset delta spans the whole range. It is the
-//! only batch that covers more offsets than it has records.
+//! The batch has a single record without a value. The key is two `u16` values, 0 and 101. The batch's last offset delta
+//! spans the whole range. It is the only kind of batch that covers more offsets than it has records.
 
 use core::ops::Range;
 
@@ -9,7 +9,7 @@ use model::{LeaderEpoch, Offset, Record, Timestamp};
 
 use crate::{Batch, BatchBuilder, BatchHeader, Compression};
 
-/// The version and type of the control record. The type is above all of Kafka's.
+/// The version and type of the control record. The type number is higher than any that Kafka uses.
 const KEY: [u8; 4] = [0, 0, 0, 101];
 
 /// A range of offsets whose records were removed by compaction.

@@ -35,5 +35,6 @@ pub use selector::{DURABLE_SUBSCRIPTIONS, TopicSelector};
 pub use spread::RoundRobinPartitioner;
 pub use version::{REPEAT_HEADER, RecordVersion};
 
-/// The record header that names the verified publisher, in a topic that stamps its records.
+/// The record header that names the authenticated publisher. It is added in topics that stamp their records with the
+/// publisher.
 pub const PUBLISHER_HEADER: &[u8] = b"hark-publisher";

@@ -1,5 +1,5 @@
-//! MQTT topic names and topic filters (MQTT 5, section 4.7). An MQTT topic name is the key of a record, and is called a
-//! *name* here to tell it from the name of a Hark topic.
+//! MQTT topic names and topic filters (MQTT 5, section 4.7). An MQTT topic name is stored as the key of a record. It is
+//! called a *name* here, to distinguish it from the name of a Hark topic.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -23,7 +23,8 @@ pub const EXPIRES_HEADER: &[u8] = b"mqtt-expires";
 
 /// Matches one level.
 pub const ONE_LEVEL: &str = "+";
-/// Matches its parent and any number of levels. Only valid as the last level.
+/// The multi-level wildcard, which matches its parent level and any number of levels below it. Only valid as the last
+/// level.
 pub const ALL_LEVELS: &str = "#";
 
 /// Returns the name of the compacted topic that holds the retained messages of `topic`.
@@ -62,7 +63,8 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, which release 0.3.0 has stored in wills.
+/// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, because wills stored by release 0.3.0
+/// may contain them.
 pub fn check_stored_name(name: &str) -> Result<(), NameError> {
     check_text(name)?;
     if name.bytes().any(|it| matches!(it, b'+' | b'#')) {
@@ -72,7 +74,8 @@ pub fn check_stored_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// Returns true for the characters at which a client may close its connection (section 1.5.4), as libmosquitto and Paho do.
+/// Returns true for the characters that may make a client close its connection when it receives them (section 1.5.4).
+/// libmosquitto and Paho do so.
 pub const fn is_disallowed(character: char) -> bool {
     matches!(character, '\0'..='\x1F' | '\x7F'..='\u{9F}' | '\u{FDD0}'..='\u{FDEF}')
         || character as u32 & 0xFFFE == 0xFFFE
@@ -97,7 +100,7 @@ pub fn expiry_of(record: &Record) -> Option<Timestamp> {
     Timestamp::from_millis(digits.parse().ok()?)
 }
 
-/// Returns true if a wildcard in the first level does not match this name or filter.
+/// Returns true if the name or filter starts with `$`. A wildcard in the first level does not match such a name.
 pub fn is_reserved(name: &str) -> bool {
     name.starts_with('$')
 }

@@ -8,7 +8,7 @@ use core::str::FromStr;
 
 use model::{TopicId, TopicName};
 
-/// The topic id of the commits that store a group's durable subscriptions. No topic has it.
+/// The pseudo topic id under which a group's durable subscriptions are stored as commits. No real topic has this id.
 pub const DURABLE_SUBSCRIPTIONS: TopicId = TopicId::from_bytes(*b"hark-durable-sub");
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

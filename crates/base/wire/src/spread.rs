@@ -2,7 +2,8 @@
 
 use model::PartitionIndex;
 
-/// The bytes sent to one partition in a row are limited to 1/n of the average bytes per partition so far.
+/// Limits a run of consecutive records for one partition. A run ends when its size reaches the average bytes per
+/// partition so far, divided by this.
 const RUNS: usize = 8;
 const RUN_BYTES_MAX: usize = 512 * 1024;
 

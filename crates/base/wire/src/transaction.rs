@@ -1,6 +1,7 @@
 //! The marker that ends a transaction in a log. Readers skip it.
 //!
-//! It is a control batch without a producer, whose single record has the key 0, 102 (two u16) and this value:
+//! The marker is a control batch without a producer, and has a single record. The key is two `u16` values, 0 and 102,
+//! and the value is:
 //!
 //! | bytes | field | |
 //! |---|---|---|
@@ -9,9 +10,9 @@
 //! | 9 | outcome | 0 abort, 1 commit |
 //! | 10..18 | first offset | u64, the transaction's first batch; the marker's own offset if it has none |
 //!
-//! A marker ends all earlier batches of its producer, but aborts only those from the first offset on. So compaction may
-//! remove a commit marker that another marker of the same producer follows. Kafka's own markers mean nothing to Hark,
-//! because clients may publish them.
+//! A marker ends all earlier batches of its producer. An abort marker aborts only the batches from its first offset on.
+//! So compaction may remove a commit marker if a later marker of the same producer exists. Hark ignores Kafka's own
+//! markers, because clients may publish them.
 
 use alloc::vec::Vec;
 
@@ -21,7 +22,7 @@ use model::{Offset, ProducerId, Record, Timestamp};
 use crate::codec::{Coded, DecodeError, Format, Reader, Writer};
 use crate::{Batch, BatchBuilder, Compression};
 
-/// The version and type of the control record. The type is above all of Kafka's.
+/// The version and type of the control record. The type number is higher than any that Kafka uses.
 const KEY: [u8; 4] = [0, 0, 0, 102];
 const VERSION: u8 = 1;
 const VALUE_BYTES: usize = 18;
@@ -32,11 +33,11 @@ pub enum Outcome {
     Commit,
 }
 
-/// The number of a transaction among those of its transactional id.
+/// The sequence number of a transaction within its transactional id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Serial(pub u64);
 
-/// One transaction, as a group or queue knows it.
+/// The identity of a transaction, as groups and queues record it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transaction {
     pub producer: ProducerId,
@@ -91,7 +92,8 @@ impl Marker {
 }
 
 impl Transaction {
-    /// Returns true if this transaction is over once `ending` is, because it is that one or an earlier one of its producer.
+    /// Returns true if ending the transaction `ending` also ends this one: this is the same transaction, or an earlier
+    /// one of the same producer.
     pub fn is_ended_by(self, ending: Self) -> bool {
         self.producer == ending.producer && self.serial <= ending.serial
     }

@@ -1,21 +1,23 @@
 //! The rule that decides which record has a key's newest value. Lookups, retained messages and compaction all follow it.
 //!
-//! The rule has two steps. In each log, the last record of the key replaces the earlier ones, whatever their timestamps. Of the
-//! records that remain, the one with the highest [rank](RecordVersion::outranks) is the value.
+//! The rule has two steps. First, within each log, the last record of the key replaces the earlier ones, regardless of
+//! their timestamps. Second, among the remaining records, the one with the highest [rank](RecordVersion::outranks) is
+//! the key's value.
 //!
-//! No comparison of two records can do both steps, because it would not be transitive. So a table of keys keeps the last record
-//! of each log. An outranked record becomes the value again if the winner is replaced by a record with an earlier timestamp.
+//! The two steps cannot be merged into one comparison of two records, because that comparison would not be transitive.
+//! So a table of keys must keep the key's last record from each log, not just the winner. An outranked record becomes
+//! the value again if the winner is replaced by a record with an earlier timestamp.
 
 use model::{Delivered, Offset, PartitionIndex, Timestamp};
 
-/// The header that marks a key's current value when a reader receives it again, in place of an outranked record. The header
-/// holds the partition and offset of that value.
+/// The header that marks a repeated record: a key's current value, which a reader receives again instead of an
+/// outranked record. The header holds the partition and offset of that value.
 pub const REPEAT_HEADER: &[u8] = b"hark-repeat-of";
 
-/// The place of a record among those with the same key.
+/// The version of a record, which ranks it among the records with the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordVersion {
-    /// The number of changes of mode or partitions that the topic had been through when the record was written.
+    /// The number of times that the topic's mode or partition count had changed when the record was written.
     pub generation: usize,
     pub partition: PartitionIndex,
     pub offset: Offset,

@@ -1,4 +1,5 @@
-//! Schedules the checks of logins, so that a fleet that logs in at once delays neither connected clients nor administrators.
+//! Schedules login checks, so that a burst of logins from a fleet of devices delays neither connected clients nor
+//! administrators.
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -13,10 +14,12 @@ use tokio::time::timeout;
 
 use super::is_administrator;
 
-/// Concurrent checks of ordinary users' passwords. Each may be a guess that the throttle has not counted yet.
+/// Maximum concurrent checks of ordinary users' passwords. Each running check may be a guess that the throttle has not
+/// counted yet.
 const BULK_CHECKS_MAX: usize = 8;
-/// The longest wait in a queue, which bounds the connections that stay there after their clients have given up. The check at the
-/// head of the queue is never wasted, because the client's next attempt finds the result in a cache.
+/// The maximum time that a login waits in a queue. It limits how many connections stay queued after their clients have
+/// given up. A check that runs after its client has given up is not wasted, because the client's next attempt finds the
+/// result in a cache.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const STACK_BYTES: usize = 256 << 10;
 
@@ -35,7 +38,8 @@ pub(super) struct CheckQueues {
 }
 
 impl Default for CheckQueues {
-    /// Uses half of the processors, because a low priority does not help under a container's quota, or on macOS.
+    /// Limits the checks to half of the processors. A low thread priority is not enough: it has no effect under a
+    /// container's CPU quota, or on macOS.
     fn default() -> Self {
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
         Self {
@@ -46,7 +50,7 @@ impl Default for CheckQueues {
 }
 
 impl CheckQueues {
-    /// Waits for a turn, in the order of arrival.
+    /// Waits for a permit to run a check. Permits are granted in order of arrival.
     pub(super) async fn turn(
         &self,
         lane: CheckPriority,
@@ -83,7 +87,8 @@ impl CheckPriority {
         if let Some(credential) = keys.and_then(|it| it.accept_cheaply(password)) {
             return Some(credential);
         }
-        // Use a new thread, not one of the runtime's pool, because a thread cannot raise its priority again.
+        // Use a new thread instead of one from the runtime's pool, because a thread that has lowered its priority
+        // cannot raise it again.
         thread::scope(|scope| {
             let builder = thread::Builder::new().stack_size(STACK_BYTES);
             let started = builder.spawn_scoped(scope, || {

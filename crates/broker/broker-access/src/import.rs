@@ -1,4 +1,4 @@
-//! Adds many users with hashed passwords, and many rules, with few entries of the Raft log.
+//! Imports many rules, and many users with hashed passwords, using few Raft log entries.
 
 use broker_api::ChangeMode;
 use broker_api::environment::ProposeError;
@@ -14,7 +14,7 @@ use super::{AccessControl, Permit};
 
 #[derive(Debug, Clone)]
 pub struct AccessImport {
-    /// A user without keys is only added, if it is missing.
+    /// The users to import. A user without password keys is added if it is missing, and is otherwise left unchanged.
     pub users: Vec<(String, Option<PasswordKeys>)>,
     /// Added in this order, and before the users.
     pub rules: Vec<AclEntry>,
@@ -25,7 +25,8 @@ pub struct AccessImport {
 pub struct ImportOutcome {
     pub users_added: usize,
     pub passwords_changed: usize,
-    /// The users that keep another password: administrators, and those whose password was not imported.
+    /// The users whose existing password was kept instead of the imported one: administrators, and users whose existing
+    /// password does not come from an import.
     pub passwords_kept: Vec<String>,
     pub rules_added: usize,
     /// The room in the cluster before the import.
@@ -34,7 +35,8 @@ pub struct ImportOutcome {
 }
 
 impl AccessControl {
-    /// Imports users and rules. It is idempotent, and removes nothing. After a failure, a part may have been imported.
+    /// Imports users and rules. The import is idempotent, and removes nothing. It is not atomic: after a failure, some
+    /// entries may have been imported.
     pub async fn import(
         &self,
         import: &AccessImport,
@@ -50,7 +52,7 @@ impl AccessControl {
             let batches =
                 Vec::from_iter(CommandBatch::pack(commands).into_iter().map(Command::Batch));
 
-            // A dry run on a copy of the catalog finds a refusal before anything is proposed.
+            // Do a dry run on a copy of the catalog, to detect a refusal before anything is proposed.
             let mut tried = with_version(&catalog, VERSION_OF_IMPORTS);
             for batch in &batches {
                 tried.apply(batch).map_err(ProposeError::Refused)?;

@@ -1,7 +1,7 @@
 //! Manages the issuers of JSON Web Tokens, and keeps their keys current. See `docs/decisions/2027-01-02-jwt.md`.
 //!
-//! A node that fetches changed keys uses them at once. A hub also proposes them, so that they survive a restart and reach
-//! nodes that cannot ask the issuer.
+//! A node that fetches changed keys uses them at once. A hub also proposes them to the catalog, so that they survive a
+//! restart and reach the nodes that cannot contact the issuer.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -18,9 +18,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{AccessControl, Permit};
 
-/// The interval of regular fetches, which find the keys that an issuer has withdrawn.
+/// The interval of the periodic key fetches, which detect that an issuer has withdrawn a key.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
-/// The shortest interval between two fetches for one issuer. Anybody can cause one, with a token that names an unknown key.
+/// The minimum interval between two key fetches for one issuer. Any client can trigger a fetch by sending a token that
+/// names an unknown key.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -47,9 +48,10 @@ pub(super) struct KeyFetches {
 
 #[derive(Debug, Default)]
 struct IssuerFetches {
-    /// The start of the last fetch. Locked until the next one has ended.
+    /// The start time of the last fetch. Each fetch holds this lock until it has finished.
     started: Arc<tokio::sync::Mutex<Option<Instant>>>,
-    /// The catalog's entry at the last fetch. `keys` and `error` apply only while that is unchanged.
+    /// The issuer's catalog entry at the time of the last fetch. `keys` and `error` are valid only while that entry is
+    /// unchanged.
     base: Option<Arc<Issuer>>,
     /// The fetched keys that the entry lacks.
     keys: Keys,
@@ -125,7 +127,7 @@ impl AccessControl {
         self.node.catalog().issuers().map(describe).collect()
     }
 
-    /// Adds an issuer, or replaces its settings and keys. `keys` is the text of the keys of [`KeySource::Fixed`].
+    /// Adds an issuer, or replaces its settings and keys. For [`KeySource::Fixed`], `keys` holds the keys as text.
     pub async fn set_issuer(
         &self,
         name: &str,
@@ -147,7 +149,8 @@ impl AccessControl {
             Some(text) => jwt::parse_keys(text.as_bytes()).map_err(str::to_owned),
             None => self.fetches.fetch(&settings).await,
         };
-        // Other settings can be changed while the issuer is down.
+        // If the key source is unchanged, a failed fetch keeps the current keys. So the other settings can be changed
+        // while the issuer is down.
         let same_source = catalog.issuer(name).filter(|it| {
             let present = &it.settings;
             present.identifier == settings.identifier && present.key_source == settings.key_source
@@ -198,7 +201,8 @@ impl AccessControl {
             .await??)
     }
 
-    /// Sets the HTTP client, and returns the task that fetches all keys regularly. An edge node gets them from the hubs.
+    /// Sets the HTTP client, and returns the task that periodically fetches the keys of all issuers. An edge node gets
+    /// the keys from the hubs instead.
     pub fn follow_issuers(self: Arc<Self>, fetcher: Box<dyn KeyFetcher>) -> BoxFuture<'static, ()> {
         self.fetches.fetcher.get_or_init(|| fetcher);
         Box::pin(async move {
@@ -217,7 +221,8 @@ impl AccessControl {
         })
     }
 
-    /// Waits for a fetch of the issuer's keys that starts after this call, unless an earlier one makes `is_done` true.
+    /// Waits for a fetch of the issuer's keys that starts after this call. Returns early if `is_done` is true once the
+    /// previous fetch has finished.
     pub(super) async fn refresh_keys(
         self: &Arc<Self>,
         issuer: &Issuer,
@@ -239,7 +244,7 @@ impl AccessControl {
             None => {}
         }
         *started = Some(Instant::now());
-        // Other logins wait for this fetch, so it continues if this one's client disconnects.
+        // Spawn the fetch, so that it continues if this login's client disconnects. Other logins may be waiting for it.
         let access = Arc::clone(self);
         let fetch = tokio::spawn(async move {
             access.update_keys(&name).await;
@@ -254,7 +259,7 @@ impl AccessControl {
         };
         let outcome = self.fetches.fetch(&issuer.settings).await;
         self.fetches.record(&issuer, &outcome);
-        // Hubs accept no keys from an edge node, because a stolen one could supply its own.
+        // Hubs accept no keys from an edge node, because a stolen edge node could supply an attacker's keys.
         let can_store = self.node.can_propose() && !self.node.cluster.is_edge();
         if let Some(keys) = outcome.ok().filter(|it| can_store && *it != issuer.keys) {
             tokio::spawn(self.store_keys(issuer, keys));

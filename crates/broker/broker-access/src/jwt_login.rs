@@ -1,4 +1,5 @@
-//! Logs clients in with JSON Web Tokens. Their users are not stored, and are never administrators.
+//! Authenticates clients with JSON Web Tokens. The users that these tokens name are not stored, and are never
+//! administrators.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -18,12 +19,13 @@ use super::principal::{Identity, Principal};
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// The memory of a cached session, without its subject.
 const SESSION_BYTES: usize = 192;
-/// The size up to which a subject counts as part of its connection's memory.
+/// Subjects up to this size count as part of their connection's memory.
 const SMALL_SUBJECT_BYTES: usize = 512;
-/// Larger subjects have their own budget, which is this fraction (1/n) of the memory for sessions.
+/// Subjects above `SMALL_SUBJECT_BYTES` have a separate budget: the memory for sessions divided by this.
 const SUBJECTS_DIVISOR: usize = 4;
 
-/// A login with a JWT. It stays valid until the token expires, or the issuer's settings change or its key is withdrawn.
+/// A login with a JWT. It stays valid until the token expires, the issuer's settings change, or the signing key is
+/// withdrawn.
 #[derive(Debug)]
 pub(super) struct JwtSession {
     subject: Arc<str>,
@@ -40,7 +42,8 @@ pub(super) struct JwtSessions {
     recent_bytes: usize,
     /// The previous contents of `recent`, dropped when it fills up again.
     older: HashMap<Hash, Arc<JwtSession>>,
-    /// The subjects in use. A user's connections share one list of roles, however many tokens it gets.
+    /// The interned subjects that are in use. All connections of a user share one list of roles, however many tokens
+    /// the user has.
     subjects: HashSet<Arc<str>>,
     subject_bytes: usize,
 }
@@ -89,7 +92,8 @@ impl JwtSessions {
         Some(session)
     }
 
-    /// Returns the one copy of a subject, or `None` if there is no memory for a new one.
+    /// Interns a subject, and returns the shared copy. Returns `None` if the subject is new and there is no memory for
+    /// it.
     fn share(&mut self, subject: Arc<str>, bytes_max: usize) -> Option<Arc<str>> {
         if let Some(shared) = self.subjects.get(&subject) {
             return Some(Arc::clone(shared));
@@ -136,7 +140,7 @@ impl AccessControl {
         Ok(Principal(Identity::Jwt(session.ok_or(JwtError::NoMemory)?)))
     }
 
-    /// Verifies a token, with the issuer's present keys if it names an unknown one.
+    /// Verifies a token. If the token names an unknown key, refreshes the issuer's keys and verifies it again.
     pub(super) async fn log_in_with_jwt(
         self: &Arc<Self>,
         token: &str,
@@ -178,7 +182,8 @@ impl AccessControl {
     }
 }
 
-/// Returns the JWT in a proof. Without issuers, a password is a password whatever it looks like.
+/// Returns the JWT in a login proof. If no issuer is configured, a password is never treated as a JWT, even if it looks
+/// like one.
 pub(super) fn jwt_in<'a>(proof: &'a LoginProof, catalog: &Catalog) -> Option<&'a str> {
     match proof {
         LoginProof::Jwt(token) => Some(token.exposed()),

@@ -1,4 +1,4 @@
-//! A client's rights to the single records of a topic whose keys are MQTT names.
+//! A client's per-record rights in a topic whose keys are MQTT names.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl KeyRights {
         key.map_or(Ok(()), |key| self.check_key(Operation::Write, key))
     }
 
-    /// Checks a right on records with any key and headers.
+    /// Checks that the client has a right on all records of the topic, whatever their keys and headers.
     pub fn check_all(&self, operation: Operation) -> Result<(), AccessDenied> {
         if operation == Operation::Write {
             self.check_user_header()?;
@@ -68,7 +68,8 @@ impl KeyRights {
         self.check(operation, names)
     }
 
-    /// Refuses the user header in a companion, where it would charge a name to another user's quota.
+    /// Fails if the topic is a companion topic (one that holds retained messages). There, a client could set the user
+    /// header to charge a retained name to another user's quota.
     fn check_user_header(&self) -> Result<(), PermissionError> {
         if self.topic.as_str().ends_with(RETAINED_SUFFIX) {
             return Err(PermissionError::UserHeader);

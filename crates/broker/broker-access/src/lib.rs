@@ -97,7 +97,8 @@ impl AccessControl {
         }
     }
 
-    /// Refuses a topic to all clients of an edge node that is confined to others. The hubs would refuse the node anyway.
+    /// If this edge node is confined to a set of topics, denies all its clients access to any other topic. The hubs
+    /// would refuse the node's requests anyway.
     pub fn check_confinement(&self, topic: &model::TopicName) -> Result<(), AccessDenied> {
         if !self.node.cluster.is_edge() {
             return Ok(());
@@ -117,7 +118,7 @@ impl AccessControl {
         decide(self.rules(&catalog), &catalog, user, Operation::Read, topic).is_ok()
     }
 
-    /// Returns whether a rule denies a client to describe a resource, or its source.
+    /// Returns whether a deny rule forbids the client to describe a resource, or the resource from which it is derived.
     pub fn is_hidden(
         &self,
         options: &LoginOptions,
@@ -242,7 +243,7 @@ impl AccessControl {
     }
 }
 
-/// Applies [`UserRights::decide`]. For a user without denials, it comes down to one lookup.
+/// Applies [`UserRights::decide`], with a fast path of a single lookup for a user who has no deny rules.
 fn decide(
     rules: Arc<Rules>,
     catalog: &Catalog,

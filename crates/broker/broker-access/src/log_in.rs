@@ -31,9 +31,11 @@ pub(super) struct Logins {
     verified: RwLock<Option<VerifiedLogins>>,
     rejected: Mutex<Option<RejectedLogins>>,
     password_throttle: Mutex<Throttle>,
-    /// Separate, because every retry of an outdated password counts: with SCRAM it looks like a new guess.
+    /// The throttle for SCRAM logins. It is separate because SCRAM cannot recognise a repeated password, so every retry
+    /// of an outdated password counts as a new guess.
     scram_throttle: Mutex<Throttle>,
-    /// Separate, so that revoked tokens and unknown certificates do not hold up passwords.
+    /// The throttle for tokens and certificates. It is separate so that revoked tokens and unknown certificates do not
+    /// delay password logins.
     other_throttle: Mutex<Throttle>,
     refreshes_started: AtomicU64,
     /// Sequence number of the last finished catalog refresh. Locked during a refresh.
@@ -74,7 +76,8 @@ impl AccessControl {
             return is_valid.then(|| Principal(Identity::User(Arc::new(session))));
         }
         let is_anonymous = match self.mode(options, &catalog) {
-            // Ignore credentials while logins are off: a proxy may forward its own. SCRAM cannot succeed without keys.
+            // Ignore credentials while logins are off, because a proxy may forward its own. SCRAM is the exception: its
+            // exchange cannot succeed without the user's keys.
             LoginMode::Off => !matches!(proof, LoginProof::Scram(_)),
             LoginMode::Optional => {
                 matches!(proof, LoginProof::None | LoginProof::Certificate { .. })
@@ -255,7 +258,8 @@ impl AccessControl {
         attempt: LoginAttempt<'_>,
     ) -> Result<Principal, AccessError> {
         let LoginAttempt { client, proof, .. } = attempt;
-        // Decided by the name alone, so that the refusal does not reveal whether the user exists.
+        // Check by the user name alone whether this node serves the user, so that the refusal does not reveal whether
+        // the user exists.
         let is_elsewhere =
             |name: &str| !name.is_empty() && !catalog.serves_user(self.node.id(), name);
         let why = match (self.session(catalog, proof, client), proof) {

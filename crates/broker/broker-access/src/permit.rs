@@ -1,4 +1,5 @@
-//! Authorizes a change against the catalog that it changes. See `docs/decisions/2026-12-26-guarded-commands.md`.
+//! Authorizes a change against the same catalog state that the change is applied to. See
+//! `docs/decisions/2026-12-26-guarded-commands.md`.
 
 use std::sync::Arc;
 
@@ -17,13 +18,14 @@ use super::{AccessControl, Principal};
 #[derive(Debug, Clone, Copy)]
 pub enum Right<'a> {
     To(Operation, Resource<'a>),
-    /// `write` on a topic that does not exist yet, and no rule that denies `create`.
+    /// The right to auto-create a topic by publishing to it. It requires `write` on the topic's name, and that no rule
+    /// denies `create`.
     ToCreateByPublishing(&'a TopicName),
     /// A valid login, which is all that users need to manage their own account.
     Login,
 }
 
-/// The authority to change the catalog. Services propose every change that a client can request through a permit.
+/// The authority to change the catalog. Every change that a client can request must be proposed through a permit.
 #[derive(Debug, Clone, Copy)]
 pub enum Permit<'a> {
     /// The node's own authority, which needs no check.
@@ -60,7 +62,8 @@ impl<'a> Permit<'a> {
         }
     }
 
-    /// Proposes a command. It takes effect only if the client has the right in the catalog that it is applied to.
+    /// Proposes a command. The command takes effect only if the client still has the right when the command is applied
+    /// to the catalog.
     pub async fn propose(
         self,
         node: &Node,
@@ -72,8 +75,9 @@ impl<'a> Permit<'a> {
         }
     }
 
-    /// Checks the right against an up-to-date catalog, for a change that is not a catalog command. Without a majority,
-    /// only the owner and the clients of a cluster without users pass.
+    /// Checks the right against an up-to-date catalog, for a change that is not a catalog command. Without a majority
+    /// the catalog cannot be refreshed, so the check fails. The exceptions are the owner, and the clients of a cluster
+    /// without users.
     pub async fn confirm(self) -> Result<Result<(), ClusterError>, AccessDenied> {
         let Self::Client(claim) = self else {
             return Ok(Ok(()));

@@ -12,7 +12,8 @@ use super::principal::account_of;
 use super::{AccessControl, Permit, Principal, RequiredAccess, Right};
 
 impl Permit<'_> {
-    /// Returns the user to whom a change is charged. The node may also act on behalf of a user.
+    /// Returns the tenant to which a change is charged. For a permit of the node or its owner, that is the tenant on
+    /// whose behalf the current request runs.
     pub fn tenant(self) -> Tenant {
         match self {
             Self::Node | Self::Owner => current_tenant(),
@@ -44,7 +45,7 @@ impl AccessControl {
         }
     }
 
-    /// Changes a user's quotas. Returns the quotas that are set for that user itself afterwards.
+    /// Changes a user's quotas. Returns the user's own quotas after the change, without the defaults.
     pub async fn update_quotas(
         &self,
         update: QuotaUpdate,

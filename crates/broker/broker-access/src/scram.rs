@@ -18,7 +18,7 @@ impl AccessControl {
         mechanism: ScramMechanism,
         start: ScramStart,
     ) -> Result<ScramExchange, AccessError> {
-        // A challenge with an outdated salt would fail the right password.
+        // Refresh the catalog first: a challenge with an outdated salt would make the correct password fail.
         self.refresh_catalog().await;
         let catalog = self.node.catalog();
         if self.mode(options, &catalog) == LoginMode::Off {
@@ -42,7 +42,8 @@ impl AccessControl {
         login::check_user_name(name)?;
         login::check_no_credential(name)?;
         let is_set = matches!(change, ScramChange::Set(_));
-        // `catalog_to_change` would raise the cluster version even for a refused change.
+        // Do not use `catalog_to_change` here, because it would raise the cluster version even if the change is then
+        // refused.
         self.refresh_catalog().await;
         let mut catalog = self.node.catalog();
         loop {

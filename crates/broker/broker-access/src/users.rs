@@ -198,7 +198,8 @@ impl AccessControl {
                 .await?
             {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
-                // Concurrent additions have reached the user limit of earlier versions, so retry with the higher version.
+                // Users that were added concurrently have reached the user limit of this cluster version. Retry with a
+                // version that allows more users.
                 Err(ProposeError::Refused(Refusal::Limit(_)))
                     if for_count(&self.node.catalog()) > version.max(catalog.version()) => {}
                 swapped => return Ok(swapped.map(|()| account)?),
@@ -206,8 +207,8 @@ impl AccessControl {
         }
     }
 
-    /// Returns an up-to-date catalog once all nodes support users. Checks the permit against it, so that errors cannot
-    /// reveal user names to a client that has lost its right.
+    /// Ensures that the cluster version supports users, and returns an up-to-date catalog. Also checks the permit
+    /// against that catalog, so that later errors cannot reveal user names to a client that has lost its right.
     pub(super) async fn catalog_to_change(
         &self,
         permit: Permit<'_>,
@@ -220,8 +221,8 @@ impl AccessControl {
         Ok(catalog)
     }
 
-    /// Proposes a command that needs `version`. Raising the version prevents a rollback, so the command is tried on `catalog`
-    /// first, and is not proposed if it is refused or changes nothing.
+    /// Proposes a command that needs cluster version `version`. Raising the version prevents a rollback, so the command
+    /// is first tried on `catalog`. If that dry run is refused or changes nothing, the command is not proposed.
     pub(super) async fn propose_with_version(
         &self,
         version: u8,
@@ -242,7 +243,8 @@ impl AccessControl {
         Ok(self.propose(command, permit).await?)
     }
 
-    /// Proposes a command so that it also applies on a node that crashes right away and restarts without a majority.
+    /// Proposes a command, and then makes followers persist its commit. The command therefore stays applied on a node
+    /// that crashes right away and restarts without a majority.
     pub(super) async fn propose(
         &self,
         command: Command,
@@ -257,8 +259,8 @@ impl AccessControl {
 
     /// Ensures that followers have stored the commit index of earlier changes, by proposing two no-ops.
     ///
-    /// A follower learns of a commit with the next entry at the latest, and has stored it before the entry after that. The
-    /// earlier changes stay committed even if the no-ops fail.
+    /// Two are needed: a follower learns of a commit with the next entry at the latest, and stores the commit index
+    /// before it handles the entry after that. The earlier changes stay committed even if the no-ops fail.
     pub(super) async fn persist_commit_index(&self) {
         for _ in 0..2 {
             let version = VERSION_OF_USERS;

@@ -6,11 +6,12 @@ use model::Timestamp;
 /// A node's own login settings, which apply in addition to the cluster's users and rules.
 #[derive(Debug, Clone, Default)]
 pub struct LoginOptions {
-    /// Rejects every anonymous client, even before the first user exists and despite rules for `anonymous`.
+    /// If true, every anonymous client is rejected, even before the first user exists, and even if rules grant rights
+    /// to `anonymous`.
     pub is_required: bool,
     /// Keeps the node closed to anonymous clients while the first user is being added.
     pub awaits_first_user: bool,
-    /// A token with all rights on this node. Learning it requires read access to the data directory.
+    /// A token with all rights on this node. Obtaining it requires read access to the data directory.
     pub local_token: Option<Token>,
 }
 
@@ -56,7 +57,7 @@ pub struct TokenDescription {
 /// A change to a user's keys for one SCRAM mechanism.
 #[derive(Debug, Clone)]
 pub enum ScramChange {
-    /// Also adds the user, if there is none of this name.
+    /// Sets the user's keys. Creates the user if it does not exist.
     Set(ScramCredential),
     /// Keeps the user, with its tokens and rules.
     Delete(ScramMechanism),

@@ -12,7 +12,7 @@ use super::{Gap, PartitionOutage, ReadAllowance, ReadMode, SearchFilter};
 #[derive(Debug, Clone)]
 pub struct BrowseRequest {
     pub topic: TopicName,
-    /// The start of a first page, or the `next` or `head` of an earlier response.
+    /// The start position for a first page, or else the `next` or `head` cursor of an earlier response.
     pub cursor: BrowseCursor,
     /// `None` means all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
@@ -23,7 +23,7 @@ pub struct BrowseRequest {
     pub max_bytes: ReadAllowance,
     /// The maximum bytes of each key, message and header value.
     pub truncate: Option<usize>,
-    /// The maximum time to wait for a record after a head.
+    /// The maximum time to wait for a new record, if `cursor` is a head cursor.
     pub wait: Duration,
     pub mode: ReadMode,
 }
@@ -35,9 +35,9 @@ pub struct BrowsePage {
     pub next: Option<BrowseCursor>,
     /// The end of the topic, for following it.
     pub head: BrowseCursor,
-    /// The number of records that this response passes, whether they match or not.
+    /// The number of records that were scanned for this response, whether they matched or not.
     pub scanned: u64,
-    /// The number of records after the requested head that were not examined.
+    /// The number of records after the request's head cursor that were skipped without being examined.
     pub skipped: u64,
     /// False if the read was passive, and this node does not store the gossip topic.
     pub is_stored: bool,

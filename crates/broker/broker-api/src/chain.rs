@@ -1,7 +1,7 @@
-//! Reads by partition number and offset, for clients that know nothing of successors.
+//! Reads by partition number and offset, for clients that are unaware of a topic's predecessors and successors.
 //!
-//! To such a client, partition *n* of a topic is one log: the partitions *n* of all links of the topic's chain, oldest
-//! first. Its offsets increase, and have a gap only where they had to jump.
+//! Such a client sees partition *n* of a topic as a single log, which is the concatenation of partition *n* of each
+//! link in the topic's chain, oldest first. Its offsets increase, and have a gap only where they had to jump.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use super::{Isolation, ReadAllowance};
 pub enum ExpectedTopic {
     /// The topic that currently has the name. If there is none, it may be created.
     Any,
-    /// This topic, or after a change of mode or partitions its successor. Never a recreated topic of the same name.
+    /// This topic, or its successor if its mode or partition count has changed. Never a recreated topic of the same
+    /// name.
     OrSuccessor(TopicId),
-    /// Only this topic. After a change, a batch that it has not stored fails with `Superseded`, so that the publisher can
-    /// assign its records to the new partitions.
+    /// Only this topic. If the topic has been superseded and has not already stored the batch, the publish fails with
+    /// `Superseded`. The publisher can then assign its records to the new partitions.
     Exactly(TopicId),
 }
 
@@ -50,13 +51,15 @@ pub struct ChainReadRequest {
     pub topics: Vec<(TopicKey, Vec<ChainPosition>)>,
     /// The bytes to wait for, in all partitions together.
     pub min_bytes: usize,
-    /// The limit on the response. Only its first batch may exceed this limit, that of its partition, or the share.
+    /// The size limit of the response. Only the response's first batch may exceed a limit, whether that is this one,
+    /// its partition's limit or `share`.
     pub max_bytes: usize,
     pub share: ReadAllowance,
     pub wait: Duration,
-    /// True if the wait also ends when a position has moved over offsets without records.
+    /// If true, the wait also ends when a position advances over offsets that have no records.
     pub reports_skips: bool,
-    /// True if this node's in-sync replicas serve the read, up to the high watermark known here, instead of the leaders.
+    /// If true, this node serves the read from its own in-sync replicas instead of from the leaders, up to the high
+    /// watermark that it knows.
     pub reads_followers: bool,
     pub isolation: Isolation,
 }
@@ -71,11 +74,12 @@ pub struct ChainPosition {
 /// The result of reading at one [`ChainPosition`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainReadResult {
-    /// Unsigned batches of records; never control batches or duplicates. The first may begin before the position.
+    /// The record batches, without signatures. Control batches and duplicates are omitted. The first batch may begin
+    /// before the requested position.
     pub batches: Vec<Batch>,
     /// The position for the next read. It may have advanced even if there are no batches.
     pub next: Offset,
-    /// The first retained offset, or a lower bound if that lies in a predecessor on another node.
+    /// The first retained offset. If that offset is in a predecessor on another node, this is only a lower bound.
     pub start: Offset,
     /// The high watermark of the partition's last link.
     pub end: Offset,

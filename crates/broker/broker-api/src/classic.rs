@@ -1,4 +1,5 @@
-//! The types of *classic* group members, which join, sync and commit in separate requests, and read by themselves.
+//! The types for *classic* group members, which join, sync and commit in separate requests, and fetch records directly
+//! instead of through the coordinator.
 //!
 //! They address a topic and its predecessors as one topic. Most of their requests are those of the `groups` crate.
 

@@ -13,20 +13,21 @@ use super::{EffectiveSettings, TopicSettings};
 /// integer that JSON clients read exactly.
 pub const UNLIMITED: u64 = (1 << 53) - 1;
 
-/// The property that lists `compact`, `delete`, both or neither. It records what the settings alone leave open.
+/// The property that lists `compact`, `delete`, both or neither. It is stored because the other settings do not fully
+/// determine the policy.
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The property with the age in milliseconds below which compaction ignores a record.
 pub const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 /// The property with the minimum retention of tombstones, in milliseconds.
 pub const TOMBSTONE_RETENTION: &str = "delete.retention.ms";
 
-/// The property with the age in milliseconds at which a record is compacted, however little else is new.
+/// The property with the age in milliseconds at which a record is compacted, even if little of the log is new.
 pub const COMPACTION_DEADLINE: &str = "max.compaction.lag.ms";
-/// The property with the share of a log that must be new before it is compacted.
+/// The property with the fraction of a log that must be new (dirty) before the log is compacted.
 pub const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// The property with the age in milliseconds at which a segment is closed, however small it is.
 pub const SEGMENT_AGE: &str = "segment.ms";
-/// The property that keeps a requested minimum ISR size which exceeds the topic's replicas.
+/// The property that preserves the requested minimum ISR size if it is larger than the topic's number of replicas.
 pub const REQUESTED_MIN_ISR: &str = "min.insync.replicas";
 
 /// The property that makes a topic stamp each record with its publisher. It is fixed at creation, and hidden from Kafka clients.
@@ -63,7 +64,8 @@ pub struct TopicDefinition {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfiguredTopic {
-    /// As in [`TopicRoute`](super::TopicRoute). `None` if the creation was only validated.
+    /// The topic's id, as in [`TopicRoute`](super::TopicRoute). `None` if the request was only validated, and no topic
+    /// was created.
     pub id: Option<TopicId>,
     /// The largest partition count of the topic and its predecessors.
     pub partitions: u32,
@@ -95,7 +97,8 @@ impl ConfiguredTopic {
         let limits = self.effective();
         let is_compacted = self.configuration.is_compacted;
         let policy = self.configuration.properties.get(CLEANUP_POLICY);
-        // Another door may have turned compaction on or off since the policy was stored.
+        // Ignore a stored policy that disagrees with `is_compacted`: a client of another door may have turned
+        // compaction on or off since the policy was stored.
         let policy = policy.filter(|policy| policy.contains("compact") == is_compacted);
         limits.retention.is_some()
             || limits.retention_bytes.is_some()

@@ -5,7 +5,8 @@ use sorted::{SortedMap, SortedSet};
 
 use super::{GroupCommit, GroupDescription};
 
-/// A topic, a partition and its end offset, which distinguishes the partition from those of predecessors.
+/// A topic, a partition and the partition's end offset. The end offset distinguishes the partition from the same
+/// partition of the topic's predecessors.
 type PositionKey = (TopicName, PartitionIndex, Option<Offset>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +16,8 @@ pub struct GroupReport {
     pub diagnosis: Vec<DiagnosticFinding>,
     /// The timestamp of the first record at or after each position that has lag.
     pub timestamps: SortedMap<PositionKey, Timestamp>,
-    /// Counted before hidden topics are removed, which makes their readers look idle.
+    /// The number of idle members. It is counted before the topics that the caller may not see are removed, because
+    /// their readers would then look idle.
     pub idle_members: usize,
 }
 

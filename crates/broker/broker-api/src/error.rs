@@ -75,7 +75,7 @@ pub enum TopicError {
     Unknown(TopicRef),
     #[error("topic '{0}' exists already")]
     Exists(TopicRef),
-    /// The topic of this name has another id than the request expected.
+    /// A topic of this name exists, but its id differs from the one that the request expected.
     #[error("topic '{0}' was deleted and made again")]
     Replaced(TopicRef),
     #[error("this topic name is reserved for internal use")]
@@ -158,7 +158,8 @@ pub enum PublishError {
     Fenced,
     #[error("out of order: the next sequence number of this producer is {expected}, not {given}")]
     OutOfOrder { expected: i32, given: i32 },
-    /// The log's leader must ask the transaction's coordinator first. `producer` is the id under which it stores the batch.
+    /// The log's leader has not admitted the transaction yet, and must first ask the transaction's coordinator.
+    /// `producer` is the producer id under which the leader stores the batch.
     #[error("the transaction has not begun in this partition; try again")]
     NotAdmitted {
         log: PartitionId,

@@ -1,4 +1,4 @@
-//! Recognises the records that a redrive would deliver as messages of a queue.
+//! Recognises dead-letter copies: records that a redrive would deliver as messages of a queue.
 
 use std::str::FromStr;
 
@@ -21,9 +21,9 @@ pub struct CopySource {
     pub topic: TopicName,
 }
 
-/// The sources that the dead-letter copies in a publish name. Usually empty.
+/// The sources named by the dead-letter copies in a publish request. Usually empty.
 ///
-/// Holds at most one more than `COPY_SOURCES_MAX`, so that an excess can be detected.
+/// Holds up to `COPY_SOURCES_MAX` + 1 entries, so that the caller can detect that the limit is exceeded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FailedCopies(pub SortedSet<CopySource>);
 
@@ -32,7 +32,7 @@ impl FailedCopies {
         Self::from_sources(records.into_iter().filter_map(CopySource::of))
     }
 
-    /// Decodes the records only if their bytes contain the name of the header.
+    /// Finds the sources in a batch. Skips decoding the records unless their raw bytes contain the header's name.
     pub fn in_batch(records: &Records) -> Self {
         if memmem::find(records.payload(), QUEUE_HEADER).is_none() {
             return Self::default();

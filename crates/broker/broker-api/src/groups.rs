@@ -7,7 +7,8 @@ use wire::cursor::Cursor;
 
 use super::{PollResponse, QueueDescription, ReadStart};
 
-/// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces its old self.
+/// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces the existing
+/// member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupJoinRequest {
     pub group: String,
@@ -34,8 +35,8 @@ pub struct GroupPollRequest {
     /// The position up to which the member has processed records. It is committed before reading, but never moves a
     /// commit backwards. Without it the poll starts at the group's commits, so uncommitted records are redelivered.
     pub done: Option<Cursor>,
-    /// The start position for partitions without a commit. Any position but the earliest is committed immediately, so
-    /// that "latest" is resolved once and not on every poll.
+    /// The start position for partitions without a commit. Unless it is "earliest", the resolved position is committed
+    /// immediately, so that "latest" is resolved once and not on every poll.
     pub start: ReadStart,
     /// Commits the returned records before responding, which gives at-most-once delivery.
     pub auto_commit: bool,
@@ -47,13 +48,13 @@ pub struct GroupPollRequest {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberOptions {
-    /// The end of the records that the member is still processing. The poll continues there instead of at the group's
-    /// commits, and no other member gets those partitions until the records are committed.
+    /// The end of the records that the member is still processing. The poll continues from there instead of from the
+    /// group's commits. No other member gets those partitions until the records are committed.
     pub after: Option<Cursor>,
     /// The node whose replicas to read. The poll falls back to the leaders if that node does not respond.
     pub prefer: Option<NodeId>,
-    /// Marks a member that only inspects records: it advances by `after` alone, and rebalances do not wait for its
-    /// commits.
+    /// True for a member that only inspects records. Its position advances only through `after`, and rebalances do not
+    /// wait for its commits.
     pub never_commits: bool,
     /// The maximum number of the topic's records that the member may read ahead of its commits. At the limit the poll
     /// waits.
@@ -116,7 +117,7 @@ pub struct GroupDescription {
     pub queue: Option<Box<QueueDescription>>,
 }
 
-/// A request to reset the offsets of a group or queue in one topic. It must have no members or workers.
+/// A request to reset the offsets of a group or queue in one topic. The group or queue must have no members or workers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupReset {
     pub group: String,
@@ -145,9 +146,10 @@ pub struct GroupMember {
     pub member_id: String,
     pub consumer: Option<String>,
     pub partitions: Vec<(TopicName, Vec<PartitionIndex>)>,
-    /// The client's address, as remembered by the node that it connects to. A classic member's client id follows it.
+    /// The client's address, as recorded by the node that it connects to. For a classic member, the client id is
+    /// appended.
     pub client: Option<String>,
-    /// The time of the client's last request to that node.
+    /// The time of the client's last request to the node that it connects to.
     pub heard: Option<Timestamp>,
     /// True if two programs use this consumer name at once, so that both receive its messages.
     pub is_shared: bool,
@@ -165,6 +167,7 @@ pub struct GroupCommit {
     pub lag: Option<u64>,
     /// The reason why `end` is unknown.
     pub reason: Option<String>,
-    /// True if the group's next record lies in or behind an open transaction.
+    /// True if an open transaction blocks the group: its next record is part of the transaction, or comes after the
+    /// transaction's first record.
     pub is_held: bool,
 }

@@ -6,7 +6,7 @@ use seglog::{DiskSpace, Health};
 const HEADROOM_BYTES_MAX: u64 = 128 << 20;
 const HEADROOM_SHARE: u64 = 8;
 
-/// Returns the free space at which a node stops accepting users' records.
+/// Returns the disk's headroom: the amount of free space at which a node stops accepting users' records.
 pub fn headroom_of(disk: DiskSpace) -> u64 {
     (disk.used_bytes.saturating_add(disk.free_bytes) / HEADROOM_SHARE).min(HEADROOM_BYTES_MAX)
 }
@@ -34,7 +34,7 @@ pub struct NodeHealth {
 pub struct RepairStats {
     pub scrubbed_bytes: u64,
     pub repairs: u64,
-    /// The attempts for which no other replica had the records.
+    /// The repair attempts that failed because no other replica had the records.
     pub repairs_failed: u64,
 }
 
@@ -55,9 +55,9 @@ impl NodeHealth {
             || self.disk.is_some() && reported.disk.is_none()
     }
 
-    /// Returns true if the disk counts as full only because of its [headroom](headroom_of), so that the node still
-    /// replicates the internal topics. If a full disk has much more free space than the headroom, the cause must be a disk
-    /// quota, which stops all writes.
+    /// Returns true if the disk counts as full only because its free space has dropped into the
+    /// [headroom](headroom_of). The node then still replicates the internal topics. Returns false for a full disk with
+    /// much more free space than the headroom: the cause must then be a disk quota, which stops all writes.
     pub fn is_in_headroom(&self) -> bool {
         let has_some =
             |it: DiskSpace| (headroom_of(it) / 8..headroom_of(it) * 2).contains(&it.free_bytes);

@@ -82,7 +82,7 @@ pub use self::transactions::*;
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
     pub node_name: Option<String>,
-    /// True if this broker supplies the names for `with_node_names`. At most one in a process may.
+    /// True if this broker supplies the node names for `with_node_names`. At most one broker per process may do so.
     pub names_nodes_in_messages: bool,
     pub auto_create_topics: bool,
     pub default_partitions: u32,
@@ -98,17 +98,17 @@ pub struct BrokerOptions {
     pub initial_rebalance_delay: Duration,
     /// The time for which a node must be down before its replicas are rebuilt on other nodes.
     pub rebuild_after: Duration,
-    /// The bytes per second at which this node copies such replicas.
+    /// The rate, in bytes per second, at which this node copies the replicas that it rebuilds.
     pub rebuild_rate: u64,
-    /// The bytes per second at which this node checks its stored records; 0 turns that off.
+    /// The rate, in bytes per second, at which this node scrubs (verifies) its stored records; 0 disables scrubbing.
     pub scrub_rate: u64,
-    /// The time for which MQTT publishes with QoS 0 may wait for a common sync.
+    /// The time for which MQTT publishes with QoS 0 may be delayed, so that they share one sync.
     pub mqtt_linger: Duration,
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
     pub memory: MemoryPlan,
-    /// True on an edge node that has yet to upload the records that its hubs have lost.
+    /// True on an edge node that still has to upload records which its hubs have lost.
     pub has_lost_records: bool,
     /// True if this node creates the topic for the events of MQTT clients.
     pub mqtt_events: bool,

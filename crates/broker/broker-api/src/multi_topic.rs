@@ -50,7 +50,7 @@ pub enum SelectionError {
 pub struct MultiPollRequest {
     pub topics: TopicSet,
     pub start: MultiReadStart,
-    /// The limit for all topics together. With 0, the poll only resolves its start position.
+    /// The record limit across all topics. With 0, the poll only resolves its start position.
     pub max_records: usize,
     /// A soft limit for all topics together.
     pub max_bytes: ReadAllowance,
@@ -63,7 +63,7 @@ pub struct MultiPollRequest {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MultiReadStart {
-    /// The position in the topics that exist now. Later topics are read from their first record.
+    /// The start position in the topics that exist now. Topics that are created later are read from their first record.
     At(ReadStart),
     After(MultiCursor),
 }
@@ -104,7 +104,7 @@ pub struct MultiPollResponse {
     /// Sorted by topic and partition.
     pub unavailable: Vec<(TopicName, PartitionOutage)>,
     pub cursor: MultiCursor,
-    /// The id that is read under the name of each topic. Omits a topic whose start is unknown.
+    /// The id of the topic that is being read under each name. Omits topics whose start position is unknown.
     pub ids: SortedMap<TopicName, TopicId>,
     /// `None` without a group.
     pub assignment: Option<Assignment>,
@@ -120,7 +120,7 @@ pub struct TopicRecords {
 }
 
 impl TopicRecords {
-    /// Takes the records and gaps of a response, unless it has none.
+    /// Moves the records and gaps out of a response. Returns `None` if the response has neither.
     pub fn take(name: &TopicName, polled: &mut crate::PollResponse) -> Option<Self> {
         (!polled.records.is_empty() || !polled.gaps.is_empty()).then(|| Self {
             name: name.clone(),
@@ -210,7 +210,7 @@ impl TopicSet {
             || self.patterns.iter().any(|it| it.matches(name.as_str())) && !self.excludes(name)
     }
 
-    /// Returns true if no pattern may match a topic.
+    /// Returns true if an exclusion matches the topic, so that no pattern selects it.
     pub fn excludes(&self, name: &TopicName) -> bool {
         self.excluded.iter().any(|it| it.matches(name.as_str()))
     }

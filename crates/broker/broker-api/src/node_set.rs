@@ -1,4 +1,4 @@
-//! A set of nodes that is cheap to clone, because every record's receipt has one.
+//! A set of nodes that is cheap to clone. Cloning must be cheap because every record's receipt contains such a set.
 
 use std::fmt;
 use std::ops::Deref;

@@ -9,7 +9,7 @@ pub enum DeletionReason {
     Expired,
     /// The oldest messages of the partitions that exceed the size limit.
     Excess,
-    /// Messages that have a newer one with their key.
+    /// Messages that are superseded by a newer message with the same key.
     Superseded,
     /// Messages that all groups and queues have finished.
     Consumed,
@@ -43,8 +43,8 @@ impl TopicDescription {
             );
         }
 
-        // If the change turns off the `consumed` policy, both limits count as stricter: under that policy, neither of them has
-        // deleted an unfinished message.
+        // If the change turns off the `consumed` policy, treat both the age limit and the size limit as stricter than
+        // before. Under that policy, neither limit deleted unfinished messages.
         let is_stricter =
             |old: Option<u128>, new: u128| self.deletes_consumed || old.is_none_or(|old| new < old);
         let by_age = after

@@ -40,7 +40,7 @@ pub struct NodeProgress {
 pub enum ReplicaRole {
     Assigned,
     Subscribed,
-    /// Has accepted records of a gossip topic, and stores only its own origin log.
+    /// The node has accepted records of a gossip topic, and stores only its own origin log.
     Writer,
 }
 
@@ -52,7 +52,8 @@ pub struct SwitchProgress {
     /// True once the predecessor is closed, and all groups are known to have committed its records.
     pub is_done: bool,
     pub nodes: Vec<(NodeId, SwitchState)>,
-    /// The first groups by name that have records from before the change to commit, with their number if known.
+    /// The groups that have yet to commit records from before the change, each with the number of those records if
+    /// known. Only the first groups in name order are listed.
     pub groups: Vec<(String, Option<u64>)>,
     /// The number of such groups.
     pub groups_total: usize,

@@ -11,8 +11,8 @@ use crate::error::PublishError;
 #[derive(Debug, Clone)]
 pub struct Publish {
     pub topic: TopicName,
-    /// The partition for all records. With `None`, records are partitioned by key, and keyless ones by their
-    /// [id](crate::ID_HEADER) or else by the sticky partitioner.
+    /// The partition for all records. With `None`, each record is partitioned by its key. A record without a key is
+    /// partitioned by its [id](crate::ID_HEADER), and one without either by the sticky partitioner.
     pub partition: Option<PartitionIndex>,
     pub records: Vec<Record>,
 }
@@ -77,7 +77,7 @@ pub struct Receipt {
     pub leader_epoch: LeaderEpoch,
     /// The number of disks that have the record.
     pub copies: u16,
-    /// The nodes of those disks. Empty in the stored receipts of some transactions.
+    /// The nodes whose disks have the record. Empty in the stored receipts of some transactions.
     pub nodes: NodeSet,
     pub timestamp: Timestamp,
     /// True for a retry that was recognised by its message id or its producer's sequence number, and not stored again.
@@ -96,9 +96,10 @@ impl Receipt {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishOutcome {
-    /// In the order of the records; empty with [`Acks::None`].
+    /// One entry per record, in request order. Empty with [`Acks::None`].
     pub receipts: Vec<Option<Receipt>>,
-    /// The reason why some records have no receipt. It is [`PublishError::IdReused`] only if that applies to all of them.
+    /// The reason why some records have no receipt. It is [`PublishError::IdReused`] only if all of those records
+    /// failed for that reason.
     pub refusal: Option<PublishError>,
 }
 

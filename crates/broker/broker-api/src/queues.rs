@@ -11,14 +11,14 @@ pub use queue::{
 
 use super::{Delivered, Gap, PartitionOutage, ReadStart};
 
-/// A worker's request for messages. The first take creates the queue.
+/// A *take*: a worker's request to lease messages. The first take creates the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseRequest {
     pub group: String,
     /// The worker's name, for operators. It need not be unique, and may be empty.
     pub consumer: String,
     pub topic: TopicName,
-    /// The start position of a queue that has none yet.
+    /// The start position, used only if the queue does not have one yet.
     pub start: ReadStart,
     /// Clamped to 1 to `TAKE_RECORDS_MAX`.
     pub max_records: usize,
@@ -51,7 +51,7 @@ pub struct LeasedRecord {
     pub attempt: u32,
 }
 
-/// A worker's answer for up to `TAKE_RECORDS_MAX` leases. A reason is truncated to `REASON_BYTES_MAX`.
+/// A worker's verdict on up to `TAKE_RECORDS_MAX` leases. The verdict's reason is truncated to `REASON_BYTES_MAX`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseAnswer {
     pub group: String,
@@ -65,7 +65,7 @@ pub type LeaseResult = Result<(), LeaseError>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewQueue {
     pub name: String,
-    /// The topic and the start position. `None` leaves them to the first take.
+    /// The topic and the start position. With `None`, the first take sets them.
     pub topic: Option<(TopicName, ReadStart)>,
     pub settings: QueueSettingsChange,
 }
@@ -87,11 +87,11 @@ pub struct QueueDescription {
     /// True if `max_open` or the node's memory stops the queue from reading its topic.
     pub is_full: bool,
     pub blocker: Option<BlockingMessage>,
-    /// The reason why the failed topic refused the latest copy.
+    /// The error with which the failed (dead-letter) topic refused the latest copy of a message.
     pub copy_error: Option<String>,
 }
 
-/// The message that blocks the most others of its key.
+/// The message that blocks the largest number of later messages with the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockingMessage {
     pub partition: PartitionIndex,
@@ -99,8 +99,8 @@ pub struct BlockingMessage {
     pub blocked: u64,
 }
 
-/// A request for a page of a queue's open messages, oldest first. With the state `Failed`, the copies in the failed
-/// topic follow them.
+/// A request for a page of a queue's open messages, oldest first. With the state `Failed`, the open messages are
+/// followed by the copies in the failed topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageQuery {
     pub group: String,
@@ -115,7 +115,7 @@ pub struct MessageQuery {
 pub struct MessagePage {
     pub topic: Option<TopicName>,
     pub messages: Vec<QueueMessage>,
-    /// `None` on the last page. A page may be short, or empty, and still have a successor.
+    /// The cursor of the next page; `None` on the last page. A short or empty page is not necessarily the last.
     pub next: Option<String>,
 }
 
@@ -140,7 +140,8 @@ pub struct QueueMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedriveOutcome {
     pub count: u64,
-    /// The failed messages that are left. One request stops at `max_open`, and after a few seconds.
+    /// The number of failed messages that are left. A single request stops when the queue reaches `max_open`, or after
+    /// a few seconds.
     pub remaining: u64,
 }
 
@@ -159,17 +160,18 @@ pub const fn lease_error_code(error: LeaseError) -> model::ErrorCode {
     }
 }
 
-/// An upper bound on the length of a lease. A longer text is emptied before it is forwarded.
+/// An upper bound on the length of a lease string. A longer string cannot be valid, and is replaced by an empty one
+/// before it is forwarded.
 const LEASE_BYTES_MAX: usize = 64;
 
 impl LeaseRequest {
-    /// Empties the acks that are too long to be leases, so that a waiting take holds little memory.
+    /// Replaces acks that are too long to be leases with empty strings, so that a waiting take holds little memory.
     pub fn shrink(&mut self) {
         free_oversized(&mut self.acks);
     }
 }
 
-/// Empties the texts that are too long to be leases.
+/// Replaces strings that are too long to be leases with empty strings.
 pub fn free_oversized(leases: &mut [String]) {
     for lease in leases.iter_mut().filter(|it| it.len() > LEASE_BYTES_MAX) {
         *lease = String::new();

@@ -26,12 +26,12 @@ pub struct ReadRequest {
     pub max_bytes: ReadAllowance,
     pub wait: Duration,
     pub order: ReadOrder,
-    /// True to let one partition fill a whole poll in [`ReadOrder::Partition`]. Otherwise each partition gets a share. The
-    /// first partition is chosen at random.
+    /// If true, one partition may fill a whole poll in [`ReadOrder::Partition`]. If false, each partition gets a share
+    /// of the poll. The first partition is chosen at random.
     pub prefers_runs: bool,
-    /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
-    /// leaders. Only polls with [`ReadPositions::Start`] are forwarded to another node, and they fall back to the
-    /// leaders if that node does not respond.
+    /// The node whose replicas to read, up to the high watermark known there. Partitions without a replica on that node
+    /// are read from their leaders. Only polls with [`ReadPositions::Start`] are forwarded to another node. They fall
+    /// back to the leaders if that node does not respond.
     pub copy: Option<NodeId>,
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
@@ -42,16 +42,20 @@ pub struct ReadRequest {
     pub stays_in_link: bool,
 }
 
-/// The rule for a batch that lies in several origin logs of a gossip topic, because it was retried on another node.
+/// The delivery policy for a batch that is stored in several origin logs of a gossip topic, because it was retried on
+/// another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DuplicatePolicy {
-    /// Delivers the copy that the reader reaches first. Only for a reader that has received every record before its cursor.
+    /// Delivers the copy that the reader reaches first. Valid only for a reader that has received every record before
+    /// its cursor.
     #[default]
     FirstReached,
-    /// Delivers the primary copy, on which all nodes agree. Another copy is delivered too if its node lacks the primary.
+    /// Delivers the primary copy, which is the same on all nodes. A node that lacks the primary copy also delivers
+    /// another copy.
     ///
-    /// This is for a reader whose positions advance separately, such as a group, a queue or an MQTT session. Such a reader may
-    /// have skipped the copy in one log while it has not yet finished the copy in the other log.
+    /// This is for a reader whose positions in different logs advance independently, such as a group, a queue or an
+    /// MQTT session. Such a reader may have skipped the copy in one log while it has not yet finished the copy in the
+    /// other log.
     Primary,
     /// Delivers every copy. For a lookup by position, and for an index that must be the same on all nodes.
     All,
@@ -92,7 +96,8 @@ pub enum ReadOrder {
     Partition,
     /// By timestamp. The newest records are held back briefly, in case earlier ones are still in transit.
     Time,
-    /// By timestamp, without holding records back. Waits for all leaders that are available instead.
+    /// By timestamp, without holding back the newest records. Instead, the read waits for a response from every
+    /// available leader.
     StoredTime,
 }
 
@@ -207,7 +212,8 @@ pub struct Gap {
 pub enum GapReason {
     /// Removed by retention or by an explicit deletion.
     Deleted,
-    /// Corrupted on disk or lost with it, or encoded by the publisher in a way that cannot be decoded.
+    /// The records are corrupted on disk, were lost with a disk, or were encoded by the publisher in a way that cannot
+    /// be decoded.
     Damaged,
 }
 
@@ -218,7 +224,8 @@ pub struct FetchedPartition {
     pub start: Offset,
     /// The offset at which the read ends: the high watermark, or the last stable offset.
     pub end: Offset,
-    /// `None` unless the log has had a transaction, and its leader's release reports them.
+    /// The log's watermarks. `None` if the log has never had a transaction, or if its leader runs a release that does
+    /// not report them.
     pub watermarks: Option<Watermarks>,
     pub batches: Result<Vec<Batch>, FetchError>,
 }
@@ -317,7 +324,8 @@ impl ReadPositions {
 }
 
 impl PollResponse {
-    /// Returns the position before the records and gaps of a group's response, in which each partition's records are adjacent.
+    /// Returns the cursor just before the records and gaps of a group's response. Relies on each partition's records
+    /// being adjacent in such a response.
     pub fn start(&self) -> Cursor {
         let mut rest = self.records.as_slice();
         let records = std::iter::from_fn(|| {
@@ -360,7 +368,7 @@ impl BatchesResponse {
     }
 }
 
-/// Keeps the first `max` records of a response, and moves its cursor back before the others.
+/// Keeps the first `max` records of a response, and rewinds its cursor to just before the dropped records.
 pub fn truncate_records(
     records: &mut Vec<Delivered>,
     gaps: &mut Vec<Gap>,

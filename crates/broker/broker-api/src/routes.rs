@@ -1,4 +1,4 @@
-//! The view of a cluster for clients that connect to each partition's leader themselves.
+//! The cluster metadata for clients that connect directly to each partition's leader.
 
 use model::{ClusterId, LeaderEpoch, Mode, NodeId, PartitionIndex, TopicId, TopicName};
 
@@ -6,7 +6,7 @@ use model::{ClusterId, LeaderEpoch, Mode, NodeId, PartitionIndex, TopicId, Topic
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRoutes {
     pub cluster: Option<ClusterId>,
-    /// Ordered by id. Always includes this node, and never a node of a release without the Kafka door.
+    /// The nodes, ordered by id. Always includes this node. Omits nodes that run a release without the Kafka door.
     pub nodes: Vec<NodeRoute>,
 }
 
@@ -20,7 +20,7 @@ pub struct NodeRoute {
     pub is_fenced: bool,
 }
 
-/// A topic with all its predecessors, as one topic whose partitions never disappear.
+/// A topic and all its predecessors, presented as a single topic whose partition count never decreases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRoute {
     pub name: TopicName,
@@ -35,7 +35,7 @@ pub struct TopicRoute {
 pub struct PartitionRoute {
     /// The node that clients should use. If the leader is across an edge link, this node is reported in its place.
     pub leader: Option<NodeId>,
-    /// The epoch within the current topic. It starts again in a successor.
+    /// The leader epoch within the current topic. Epochs start over in a successor.
     pub leader_epoch: LeaderEpoch,
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,

@@ -32,7 +32,7 @@ pub struct ScheduleReceipt {
     pub deliver_at: Timestamp,
     /// The number of disks that have the message.
     pub copies: u16,
-    /// True if this message was waiting already, or its topic has it, so that nothing was stored.
+    /// True if nothing was stored, because this message was already scheduled or is already in its topic.
     pub duplicate: bool,
 }
 
@@ -59,11 +59,11 @@ pub struct ScheduledPage {
     pub is_incomplete: bool,
 }
 
-/// The scheduled messages that this node is to deliver.
+/// Statistics on the scheduled messages that this node is responsible for delivering.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ScheduleStats {
     pub messages: u64,
-    /// The time since the oldest of them became due; zero if none is due.
+    /// The time since the oldest scheduled message became due; zero if none is due.
     pub overdue: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Searches records for a key, or for text in any case.
+//! Searches records for a key, or case-insensitively for a text.
 
 use bytes::Bytes;
 use model::Record;
@@ -62,7 +62,7 @@ impl TextSearch {
                 && headers.any(|it| self.is_in(&it.name) || is_in(it.value.as_ref()))
     }
 
-    /// Searches binary values too: the text is valid UTF-8, so a match lies within one valid run.
+    /// Also searches binary values. The search text is valid UTF-8, so any match lies within one run of valid UTF-8.
     fn is_in(&self, bytes: &[u8]) -> bool {
         let mut folded = String::new();
         match str::from_utf8(bytes) {

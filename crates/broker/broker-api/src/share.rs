@@ -54,7 +54,7 @@ impl ReadAllowance {
         self.0.bytes.min(self.fair().max(HTTP_ANSWER_SHARE_MIN))
     }
 
-    /// Returns true if there are so many readers that the limit holds only a few large batches.
+    /// Returns true if there are so many concurrent readers that each one's limit fits only a few large batches.
     pub fn is_crowded(&self) -> bool {
         self.fair() < CROWDED_BELOW_BYTES
     }
@@ -69,7 +69,7 @@ impl ReadAllowance {
         fair
     }
 
-    /// Registers a read that runs or waits for the disk, until the guard is dropped.
+    /// Registers a read that is running or waiting for the disk. The read counts until the guard is dropped.
     pub fn reading(&self) -> ReadAllowanceGuard {
         self.0.readers.fetch_add(1, Ordering::Relaxed);
         ReadAllowanceGuard(Arc::clone(&self.0))

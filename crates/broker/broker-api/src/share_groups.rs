@@ -22,16 +22,18 @@ pub struct ShareAssignment {
     pub interval: Duration,
 }
 
-/// A member's answers for leases, and its request for more messages. Both share a write.
+/// A share group member's verdicts on its leases, together with its request for more messages. Both are persisted in
+/// one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareFetch {
     pub group: String,
     pub member: String,
     pub topics: Vec<ShareFetchTopic>,
-    /// With 0, the request only answers for leases and takes no messages. Clamped to `TAKE_RECORDS_MAX`.
+    /// The maximum number of messages to take. With 0, the request only reports verdicts on leases. Clamped to
+    /// `TAKE_RECORDS_MAX`.
     pub max_records: usize,
-    /// The higher record limit that applies if it lets the fetch return a whole stored batch. With 0, the fetch returns no
-    /// batches. Clamped to `POLL_RECORDS_MAX`.
+    /// A higher record limit, which applies only if it lets the fetch return a whole stored batch. With 0, the fetch
+    /// returns no batches. Clamped to `POLL_RECORDS_MAX`.
     pub max_with_batch: usize,
     pub max_bytes: usize,
     pub wait: Duration,
@@ -49,7 +51,7 @@ pub struct ShareFetchTopic {
 pub struct ShareFetchOutcome {
     /// One entry for each topic of the request; `None` if the group has no queue for it.
     pub topics: Vec<Option<ShareTopicOutcome>>,
-    /// The duration of the new leases, or else of the leases of the first topic.
+    /// The duration of the new leases. If no lease was granted, the lease duration of the first topic.
     pub lease: Duration,
 }
 
@@ -67,7 +69,7 @@ pub struct ShareTopicOutcome {
 pub struct LeasedBatch {
     pub partition: PartitionIndex,
     pub batch: Batch,
-    /// The lease of the first record. Those of the others [follow it](Lease::after).
+    /// The lease of the first record. The leases of the other records [follow from it](Lease::after).
     pub lease: Lease,
     pub duration: Duration,
     /// Counts from 1.

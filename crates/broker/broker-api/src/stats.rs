@@ -60,7 +60,7 @@ pub struct MetricSample {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricValues {
-    /// The records of the step, and a node's disk usage in thousandths.
+    /// The records published and delivered during the step, and a node's disk usage in thousandths.
     Traffic {
         published: Traffic,
         delivered: Traffic,
@@ -80,7 +80,7 @@ pub struct ClientConnection {
     pub client: String,
     /// Empty before the first request.
     pub protocol: String,
-    /// The user and the program of the latest request.
+    /// The user and the client program that sent the latest request.
     pub user: Option<String>,
     pub agent: Option<String>,
     pub is_encrypted: bool,
@@ -89,7 +89,7 @@ pub struct ClientConnection {
     pub bytes_sent: u64,
 }
 
-/// The source of the client connections, which only the doors know.
+/// Provides the list of client connections, which only the doors have.
 pub trait ClientConnections: Send + Sync + std::fmt::Debug {
     fn count(&self) -> u64;
     /// Returns up to `max` connections, those with the most bytes first.

@@ -17,7 +17,8 @@ pub struct NodeStatus {
     pub topics: usize,
     pub partitions: PartitionCounts,
     pub groups: usize,
-    /// The step that this boot's registration waits for, phrased to follow "waiting for …". `None` once registered.
+    /// The step that the registration of this boot is waiting for, as text that completes "waiting for …". `None` once
+    /// registered.
     pub waits_for: Option<String>,
     /// The reason why an edge node has messages that it cannot send, after its cluster was restored.
     pub stranded: Option<String>,
@@ -27,7 +28,7 @@ pub struct NodeStatus {
     pub recent_reads: Vec<TopicName>,
     /// The gossip messages that this node has accepted, and that no other node has yet.
     pub unsent_messages: u64,
-    /// The number of such messages that were deleted since the node started.
+    /// The number of unsent messages that were deleted since the node started.
     pub discarded_messages: u64,
     /// Nodes with wrong clocks, and their skew in milliseconds: positive if ahead of the other nodes.
     pub clocks_off: Vec<(NodeId, i64)>,

@@ -7,12 +7,13 @@ use wire::BatchError;
 
 use crate::{Properties, duration_property};
 
-/// The property that is `LogAppendTime` if the accepting node replaces the publishers' timestamps.
+/// The property that selects the timestamp type. With `LogAppendTime`, the accepting node replaces the publishers'
+/// timestamps.
 pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-/// The properties with the milliseconds by which a timestamp may precede or follow the node's time.
+/// The properties that limit by how many milliseconds a record's timestamp may precede or follow the node's time.
 pub const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 pub const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
-/// The property that sets both bounds in Kafka 3.
+/// The Kafka 3 property that limits a timestamp's difference from the node's time in both directions.
 pub const TIMESTAMP_DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -35,9 +35,10 @@ pub struct NewTopic {
     pub kind: TopicKind,
     /// True to delete records once all groups and queues have finished them, and no earlier.
     pub deletes_consumed: bool,
-    /// True to give each record the header `hark-publisher`. Fixed from then on.
+    /// If true, each record gets the header `hark-publisher`. Cannot be changed after the topic is created.
     pub stamps_publisher: bool,
-    /// The MQTT names whose messages go to this topic. Validated at creation, and fixed from then on.
+    /// The MQTT filter that selects the names whose messages go to this topic. Validated at creation, and immutable
+    /// afterwards.
     pub mqtt_filter: Option<String>,
 }
 
@@ -51,8 +52,8 @@ pub struct Reconfiguration {
     pub settings: TopicChanges,
 }
 
-/// The processing of a topic's batches. A topic cannot be both compacted and signed, because compaction rewrites
-/// batches.
+/// The way in which a topic's batches are processed. A topic cannot be both compacted and signed, because compaction
+/// rewrites batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicKind {
     Plain,
@@ -117,12 +118,12 @@ pub struct TopicDescription {
     pub predecessors: Vec<Predecessor>,
     /// Recent publishers, most recent first. Filled in only if the other nodes were queried.
     pub publishers: Vec<Publisher>,
-    /// Filled in only if the other nodes were queried, although it is judged locally.
+    /// The topic's health. It is computed locally, but is filled in only if the other nodes were queried.
     pub health: Option<TopicHealth>,
 }
 
 impl TopicDescription {
-    /// Returns the replication factor. Partitions have more or fewer replicas until they have been moved.
+    /// Returns the replication factor. A partition may have more or fewer replicas until its reassignment has finished.
     pub fn replication_factor(&self) -> u16 {
         u16::try_from(self.homes).unwrap_or(u16::MAX)
     }

@@ -27,7 +27,7 @@ pub struct TopicTotals {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EmptyTopicOutcome {
     pub deleted: u64,
-    /// The records from the oldest open transaction of each partition on.
+    /// The records that were kept: in each partition, those from the start of its oldest open transaction onwards.
     pub kept: u64,
 }
 

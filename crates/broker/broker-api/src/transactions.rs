@@ -1,4 +1,4 @@
-//! The types of transactions, beside those of the `transactions` crate.
+//! The broker API's types for transactions, in addition to those in the `transactions` crate.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::Receipt;
 /// The isolation level, which selects the transactional records that a read returns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolation {
-    /// Only committed ones. The read ends before the oldest open transaction.
+    /// Returns only committed records. The read ends before the oldest open transaction.
     #[default]
     Committed,
     /// Also those of open and aborted transactions.
@@ -55,7 +55,7 @@ pub struct TransactionDescription {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionList {
     pub transactions: Vec<TransactionDescription>,
-    /// True if a coordinator did not respond, or had more than a list can hold.
+    /// True if a coordinator did not respond, or had more entries than a list can hold.
     pub is_incomplete: bool,
 }
 
@@ -73,7 +73,7 @@ pub struct ActiveProducer {
 /// A request that atomically publishes messages and commits or acknowledges its input.
 #[derive(Debug, Clone)]
 pub struct TransactRequest {
-    /// A repeat with this id gets the first receipts, and changes nothing.
+    /// The idempotency key. A repeated request with the same id returns the original receipts, and changes nothing.
     pub id: String,
     pub messages: Vec<TransactMessage>,
     pub input: Option<TransactInput>,
@@ -89,13 +89,14 @@ pub struct TransactMessage {
 /// The messages that a transaction has processed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactInput {
-    /// Moves a group's commit to `cursor`, provided that its next message is the first one after `from`.
+    /// Moves a group's commit to `cursor`, provided that the group's next unprocessed message is the first one after
+    /// `from`.
     Commit {
         group: String,
         from: Cursor,
         cursor: Cursor,
     },
-    /// Acknowledges messages of a queue, provided that these are their newest leases.
+    /// Acknowledges messages of a queue, provided that `leases` are still the newest leases of those messages.
     Ack { group: String, leases: Vec<String> },
 }
 
@@ -129,6 +130,6 @@ pub struct TransactionStats {
     pub unfinished: TransactionList,
     pub committed: u64,
     pub aborted: u64,
-    /// Aborted in this node's logs, because their coordinator had lost them.
+    /// The transactions that were aborted in this node's logs because their coordinator no longer knew them.
     pub orphaned: u64,
 }

@@ -1,9 +1,10 @@
-//! Notices that a whole cluster has started from copies of its data directories.
+//! Detects that a whole cluster has been started from copies of its data directories.
 //!
-//! The cluster refuses a single outdated copy, but if all directories go back together, no node knows of a later history.
-//! Its leaders would assign offsets that readers have already passed. So each directory records when its `hark.db` was
-//! created, which a copy changes. A node that runs on a copy acknowledges nothing in leader mode until a voter confirms the
-//! present history, as after a move to another disk. If none can, it marks the cluster as rolled back.
+//! The cluster refuses a single node that starts from an outdated copy. But if all directories are rolled back
+//! together, no node knows of the later history, and leaders would assign offsets that readers have already passed. To
+//! detect this, each directory records the creation time of its `hark.db`, which changes when the file is copied. A
+//! node that runs on a copy acknowledges nothing in leader mode until a voter confirms that the history is current, as
+//! it is after a move to another disk. If no voter can confirm that, the node marks the cluster as rolled back.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
-//! Notes which transactions a backup includes: those that are committed at one moment, in all logs.
+//! Takes a consistent cut for a backup: the backup includes exactly the transactions that were committed at one moment,
+//! across all logs.
 //!
-//! The client pauses commits, reads the groups, and asks for the cut, which ends the pause. It then reads past open
-//! transactions, and leaves out the batches that the cut excludes.
+//! The backup client pauses commits, reads the groups, and then requests the cut, which ends the pause. It then reads
+//! the logs past any open transactions, and omits the batches that the cut excludes.
 
 use archive::{CommitPause, LogCut, Response};
 use broker_api::error::BackupError;
@@ -59,8 +60,8 @@ impl Backups {
         Ok(try_join_all(calls).await?.into_iter().flatten().collect())
     }
 
-    /// Returns the cuts of the logs that this node leads. First waits until the records that only this node has so far are
-    /// committed, because `acks=leader` has acknowledged them.
+    /// Returns the cuts of the logs that this node leads. First waits for records that are not replicated yet to be
+    /// committed, because they may already have been acknowledged under `acks=leader`.
     pub(crate) async fn led_cuts(&self, logs: &[PartitionId]) -> Result<Vec<LogCut>, BackupError> {
         let mut replicas = Vec::with_capacity(logs.len());
         for log in logs {
@@ -89,7 +90,7 @@ impl Backups {
         let mut topics = self.topics.all();
         topics.retain(|it| catalog.restoring(it.id).is_none());
         let mut logs = Vec::from_iter(topics.iter().flat_map(|it| self.topics.chain(it).log_ids()));
-        // Origin logs have no transactions, and no partitions in the catalog.
+        // Skip origin logs, which have no transactions and no partitions in the catalog.
         logs.retain(|it| catalog.partition(*it).is_some());
         self.cuts_of(logs).await
     }

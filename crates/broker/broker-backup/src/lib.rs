@@ -1,12 +1,14 @@
-//! The node's side of `hark backup` and `hark restore`, which drive it call by call and keep all state themselves.
+//! The server side of `hark backup` and `hark restore`. Those commands drive the process with a series of calls, and
+//! keep all of its state.
 //!
 //! ```text
 //! backup:  sessions, groups ─► delayed messages ─► ends of the logs ─► batches        read.rs
 //! restore: hidden topics ─► batches ─► groups, sessions, delayed messages ─► reveal   restore.rs
 //! ```
 //!
-//! A backup reads in that order, so that no commit lies beyond its records, and no delayed message slips between the list
-//! and the log. `cut.rs` keeps transactions whole. `copies.rs` handles the other kind of restore, from copied data directories.
+//! A backup reads in the order shown above. This ensures that no saved commit lies beyond the saved records, and that
+//! no delayed message is missed because it moves from the list to the log during the backup. `cut.rs` keeps
+//! transactions atomic. `copies.rs` handles the other kind of restore, from copied data directories.
 //!
 //! `broker-transactions/pause.rs` pauses commits until `cut.rs` has noted the open transactions. A restore creates
 //! hidden topics in `broker-topics/restore.rs`, and fills them at the original offsets. An edge node that has outlived
@@ -126,7 +128,7 @@ impl Backups {
         }
     }
 
-    /// Answers a call that needs this node's replica or coordinator.
+    /// Handles a call that needs a replica or coordinator on this node.
     async fn serve(
         &self,
         request: Request,
@@ -179,7 +181,8 @@ impl Backups {
         topic.ok_or(TopicError::Unavailable(Outage::TopicNotOpen))
     }
 
-    /// Brings the catalog up to date, if there is a majority. A run that began without a majority reports that.
+    /// Refreshes the catalog if there is a majority. Otherwise does nothing: a run that began without a majority
+    /// reports that itself.
     async fn refresh(&self) -> Result<(), TopicError> {
         if self.node.cluster.has_majority() {
             self.topics.refresh().await

@@ -1,4 +1,4 @@
-//! Reads a cluster for a backup. Nothing here changes it, or subscribes a node to a gossip topic.
+//! Reads a cluster for a backup. Nothing here modifies the cluster, or subscribes a node to a gossip topic.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use wire::Batch;
 use crate::Backups;
 
 const PAGE_BYTES: usize = 2 << 20;
-/// The time that a leader waits for its followers to commit what it has acknowledged alone.
+/// The maximum time that a leader waits for its followers to commit records that it has acknowledged without them.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
 
@@ -139,7 +139,8 @@ impl Backups {
         })
     }
 
-    /// Raises the starts of origin logs to those of the catalog. A node that has just returned still has the deleted records.
+    /// Raises the start offsets of origin logs to those in the catalog. A node that has just come back online may still
+    /// have the deleted records.
     fn leave_out_emptied(&self, id: TopicId, topic: &mut SavedTopic) {
         for (index, start) in self.node.catalog().emptied_before(id) {
             let links = topic.links.iter_mut().filter(|it| it.mode == Mode::Gossip);
@@ -189,7 +190,8 @@ impl Backups {
         failed
     }
 
-    /// Measures the partitions whose leader does not answer, using the replica that knows of the most committed records.
+    /// Measures the partitions whose leader does not answer. For each, uses the replica with the highest committed
+    /// offset.
     async fn measure_survivors(
         &self,
         topic: &Arc<Topic>,
@@ -229,8 +231,8 @@ impl Backups {
         [vec![(self.node.id(), Some(local))], join_all(calls).await].concat()
     }
 
-    /// Returns the bounds of partitions that this node leads. Waits for those records that only this node has so far,
-    /// because `acks=leader` has acknowledged them.
+    /// Returns the bounds of partitions that this node leads. First waits for records that are not replicated yet to be
+    /// committed, because they may already have been acknowledged under `acks=leader`.
     pub(crate) async fn led_bounds(
         &self,
         topic: TopicId,
@@ -244,7 +246,8 @@ impl Backups {
             until_committed(replica, end).await?;
         }
         let bounds = Vec::from_iter(replicas.iter().map(|it| it.start()..it.end()));
-        // Without a cut, a backup ends before the oldest open transaction. Most end soon.
+        // Without a cut, a backup ends before the oldest open transaction. Most transactions end soon, so wait briefly
+        // for them.
         let until = Instant::now() + TRANSACTION_WAIT;
         for (replica, bounds) in replicas.iter().zip(&bounds) {
             let _ = timeout_at(until, replica.until(|| replica.stable_end() >= bounds.end)).await;
@@ -255,7 +258,8 @@ impl Backups {
             .collect())
     }
 
-    /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
+    /// Measures each origin log by combining its replicas on all nodes. Returns the nodes that did not answer and whose
+    /// logs may have grown.
     async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [SavedLog]) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let mut others = self.node.others();
@@ -292,7 +296,8 @@ impl Backups {
         unreachable
     }
 
-    /// Reads a log from the first holder that has the offset intact, or else from the one that skips the least.
+    /// Reads a log from the first node that has an intact record at the requested offset. If no node has one, uses the
+    /// response that skips the fewest offsets.
     pub(crate) async fn read_from_holders(
         &self,
         read: ReadLogRequest,

@@ -1,4 +1,4 @@
-//! Fills the hidden topics of a restore, and reveals them.
+//! Fills the hidden topics of a restore with records, and then makes them visible.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ impl Backups {
         let next = replica.next_offset();
         if next >= append.from {
             let batches = continuation(next, append.batches, append.until)?;
-            // The table of transactions also counts the offsets of gaps.
+            // If the batches include gaps, the log needs its transaction table, because that table also counts the
+            // offsets in gaps.
             if batches.iter().any(|it| CompactedRange::read(it).is_some()) {
                 self.topics.note_transactions(&replica).await?;
             }
@@ -84,7 +85,7 @@ impl Backups {
 
     /// Restores the access settings, and reveals the topics.
     ///
-    /// The caller's right was confirmed before. It is not checked again, because the restored users may take it away.
+    /// The caller's right was confirmed earlier. It is not checked again, because restoring the users may revoke it.
     pub(crate) async fn finish(
         &self,
         topics: Vec<TopicId>,
@@ -137,8 +138,8 @@ impl Backups {
         });
         self.propose_all(quotas.collect()).await?;
 
-        // Rules come first, then administrators, then the other users. An interruption then leaves a cluster that an
-        // administrator can log in to, and no user without its deny rules.
+        // Restore the rules first, then the administrators, then the other users. If the restore is interrupted, an
+        // administrator can still log in, and no user exists without its deny rules.
         let is_admin = |user: &catalog::User| {
             login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
         };
@@ -151,7 +152,7 @@ impl Backups {
         self.propose_access(others.into_iter().map(add).collect())
             .await?;
 
-        // Like a user, an issuer that exists keeps its settings.
+        // An issuer that already exists keeps its settings, as an existing user does.
         let add = |issuer| Command::SwapIssuer {
             issuer: Arc::new(issuer),
             before: None,
@@ -201,7 +202,7 @@ impl Backups {
         self.propose_all(commands).await
     }
 
-    /// Proposes users or rules in batches, if the cluster's version has them.
+    /// Proposes users or rules in command batches, or one by one if the cluster version does not support batches.
     async fn propose_access(&self, commands: Vec<Command>) -> Result<(), BackupError> {
         if self.node.catalog().version() < catalog::VERSION_OF_IMPORTS {
             return self.propose_all(commands).await;
@@ -222,7 +223,7 @@ impl Backups {
             .run_unordered(COMMANDS_AT_ONCE);
         while let Some(outcome) = outcomes.next().await {
             match outcome {
-                // Stale: another client has just added a user of this name.
+                // `Stale` means that another client has just added a user of this name.
                 Ok(_) | Err(ProposeError::Refused(Refusal::Stale)) => {}
                 Err(ProposeError::Refused(refusal)) => {
                     return Err(BackupError::Invalid(refusal.to_string()));
@@ -242,7 +243,8 @@ impl Backups {
     }
 }
 
-/// Returns what a log that ends at `end` lacks of `batches`, with the holes before, between and after them filled.
+/// Returns the batches to append to a log that ends at `end`. Omits those of `batches` that the log already has, and
+/// fills the offset holes before, between and after the others.
 fn continuation(
     mut end: Offset,
     batches: Vec<Batch>,
@@ -261,7 +263,8 @@ fn continuation(
             )));
         }
         all.extend(fill_hole(end, header.base_offset)?);
-        // This cluster gives the same producer ids to other producers, whose batches would count as retries.
+        // Strip the producer id. This cluster assigns the same ids to other producers, whose batches would then be
+        // mistaken for retries.
         all.push(batch.without_signature().without_producer());
         end = header.next_offset();
     }

@@ -30,7 +30,7 @@ pub enum Request {
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
     },
-    /// Asks whether the receiver's data directory is known to hold the cluster's present history.
+    /// Asks whether the receiver's data directory is known to be current, and not a rolled-back copy.
     IsCurrent,
     /// Like `Bounds`, past open transactions, which it lists.
     Cuts(Vec<PartitionId>),
@@ -105,7 +105,7 @@ impl RpcHandler for Backups {
 }
 
 impl Backups {
-    /// Has a node, which may be this one, [serve](Self::serve) a call.
+    /// Sends a call to a node, which may be this one, to be [served](Self::serve) there.
     pub(crate) async fn at_node(
         &self,
         node: NodeId,

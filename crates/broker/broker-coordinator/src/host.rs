@@ -21,12 +21,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{StateLog, StateTopic};
 
-/// The pseudo partition of a coordinator that depends on no other node.
+/// The pseudo partition index of a local coordinator, which depends on no other node.
 pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest time for which the first coordinator that starts on a node waits for the node's other coordinators.
+/// The maximum time for which the first coordinator to start on a node waits for the node's other coordinators to
+/// start.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of one log, in memory.
@@ -34,16 +35,17 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
     /// Returns false once the coordinator has stopped, or its log is no longer [current](StateLog::is_current).
     fn is_current(&self) -> bool;
 
-    /// Rejects further requests, fails those that wait, and ends the driver. Idempotent.
+    /// Rejects further requests, fails the pending ones, and ends the driver task. Idempotent.
     fn stop(&self);
 
-    /// Reacts to the loss of leadership. The driver must end, but may first learn the outcomes of its writes.
+    /// Handles the loss of leadership. The driver task must end, but may first wait for the outcomes of its writes.
     fn depose(&self) {
         self.stop();
     }
 }
 
-/// A coordinator's background work. If it fails, the state in memory may be ahead of the log, which is replayed again.
+/// A coordinator's background task. If it fails, the in-memory state may be ahead of the log, so the log is replayed
+/// again.
 pub type CoordinatorTask = BoxFuture<'static, Result<(), String>>;
 
 /// The replay of a log, which yields its coordinator.
@@ -76,7 +78,8 @@ pub struct CoordinatorHost<C> {
     started: RevisionCounter,
     /// The time at which the first coordinator started.
     first_start: OnceLock<Instant>,
-    /// Wakes [`Self::run`] for a new local log, which no change of the catalog announces.
+    /// Wakes [`Self::run`] when a local log is created. Creating one does not change the catalog, so nothing else would
+    /// wake it.
     wanted: Notify,
 }
 
@@ -110,8 +113,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         current.cloned().collect()
     }
 
-    /// Returns the coordinator of a partition that this node leads, and waits for it while it is loading. `blocker`
-    /// returns a reason why loading cannot finish.
+    /// Returns the coordinator of a partition that this node leads, waiting for it if it is still loading. `blocker`
+    /// returns the reason why loading cannot finish, if there is one.
     pub async fn wait_for(
         &self,
         index: PartitionIndex,
@@ -153,8 +156,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         }
     }
 
-    /// Returns a running coordinator. Shortly after the node's start, first waits for its other coordinators, because quotas
-    /// count the state of all of them.
+    /// Returns a running coordinator. Shortly after the node has started, first waits for the node's other coordinators
+    /// to load, because quotas count the state of all of them.
     async fn serving(&self, index: PartitionIndex) -> Option<Arc<C>> {
         let until = *self.first_start.get()? + START_TIMEOUT;
         if index != LOCAL_PARTITION && Instant::now() < until && self.get(index).is_some() {
@@ -265,7 +268,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
 
             let outcome = tokio::select! {
                 biased;
-                // Only a replay of the log can tell the deleted account's state from that of the new account.
+                // A deleted user's name was reused. Reload the coordinator, because only a replay of the log can
+                // separate the deleted account's state from the new account's.
                 () = reused_names.changed() => Err("a deleted user's name was reused".to_owned()),
                 outcome = driver => outcome,
                 never = self.end_in_time(&coordinator, shutdown) => match never {},
@@ -333,7 +337,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         is_committed.then(|| StateLog::replicated(node, replication, replica))
     }
 
-    /// Returns whether this node leads a partition in its newest catalog, which it may not have applied yet.
+    /// Returns whether this node leads a partition according to the newest catalog, which the node may not have applied
+    /// yet.
     fn leads(&self, index: PartitionIndex) -> bool {
         let catalog = self.node.catalog();
         match self.topic.state(&catalog, index) {
@@ -342,7 +347,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
         }
     }
 
-    /// Returns whether this node must run the coordinator of a partition, by the catalog that it has applied.
+    /// Returns whether this node must run the coordinator of a partition, according to the catalog that the node has
+    /// applied.
     fn is_assigned(&self, index: PartitionIndex) -> bool {
         if self.node.is_closed() {
             return false;

@@ -4,8 +4,9 @@
 //! key ─► partition of the state topic ─► its leader ─► coordinator: state in memory, changes in the log
 //! ```
 //!
-//! A [`StateTopic`] routes a key to a node. There, the [`CoordinatorHost`] has the service replay the partition's
-//! [`StateLog`] when the node becomes its leader, and ends the coordinator when the node is deposed.
+//! A [`StateTopic`] routes a key to a partition and its leader. When a node becomes the leader, its [`CoordinatorHost`]
+//! calls the service to replay the partition's [`StateLog`]. When the node loses leadership, the host stops the
+//! coordinator.
 
 mod growth;
 mod host;

@@ -17,7 +17,8 @@ use wire::{Batch, BatchBuilder, BatchError};
 
 use crate::LOCAL_PARTITION;
 
-/// A partition of a state topic during one term of this node's leadership, or the node's local log.
+/// The log of a coordinator. It is either a partition of a state topic, opened for one leader epoch of this node, or
+/// the node's local log.
 #[derive(Debug)]
 pub struct StateLog {
     node: Arc<Node>,
@@ -119,7 +120,7 @@ impl StateLog {
         }
     }
 
-    /// Applies all records to `state`, off the async workers.
+    /// Applies all records of the log to `state`, without blocking the async worker threads.
     pub async fn replay<S: Send + 'static>(
         &self,
         mut state: S,
@@ -148,7 +149,7 @@ impl StateLog {
         })
     }
 
-    /// Reads the first records of `offsets`. Skips damage that no other replica can repair.
+    /// Reads the first records in `offsets`. Skips damaged records that cannot be repaired from another replica.
     pub async fn read_chunk(&self, offsets: Range<Offset>) -> Result<LogChunk, ReadError> {
         let id = self.id;
         let chunk = self.read(move |store| LogChunk::read(store, id, offsets.clone()));
@@ -164,7 +165,7 @@ impl StateLog {
         }
     }
 
-    /// Runs a blocking read, and repeats it after repairing damage from another replica.
+    /// Runs a blocking read. If it finds damaged records, repairs them from another replica and retries.
     pub async fn read<T: Send + 'static>(
         &self,
         read: impl Fn(&dyn Store) -> Result<T, ReadError> + Clone + Send + 'static,

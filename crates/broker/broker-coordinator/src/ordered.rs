@@ -1,7 +1,7 @@
-//! The log of a state machine that writes under one lock.
+//! The log of a state machine whose writes are all serialized by one lock.
 //!
-//! Each batch is appended at its expected offset, so the log never has a record without all earlier ones. A failed write ends the
-//! coordinator, and the host replays the log.
+//! Each batch is appended at its expected offset, so a record is never stored unless all earlier records are. A failed
+//! write stops the coordinator, and the host replays the log.
 
 use std::future::pending;
 use std::ops::Deref;
@@ -36,7 +36,7 @@ pub struct PendingWrites(mpsc::UnboundedReceiver<Write>);
 pub trait LogOwner: Sync {
     fn on_committed(&self, write: u64);
 
-    /// Passes the whole state to [`OrderedLog::rewrite`], under the lock of all other writes.
+    /// Passes the whole state to [`OrderedLog::rewrite`], while holding the lock that serializes all writes.
     fn rewrite(&self);
 }
 
@@ -50,7 +50,7 @@ struct Write {
 #[derive(Debug)]
 enum WritePurpose {
     Change(u64),
-    /// The whole state, which replaces the records before this offset.
+    /// A write of the whole state, which replaces the records before this offset.
     Rewrite(Offset),
 }
 
@@ -58,7 +58,7 @@ enum WritePurpose {
 #[derive(Debug)]
 pub struct LogValue {
     pub value: Vec<u8>,
-    /// The tenant that a header of the record names.
+    /// The tenant named in a header of the record.
     pub tenant: Tenant,
     /// A header with additional data, which older releases ignore.
     pub header: Option<Header>,
@@ -83,7 +83,7 @@ impl OrderedLog {
         (this, PendingWrites(pending))
     }
 
-    /// Appends a record for each value. [`LogOwner::on_committed`] gets the number `write`.
+    /// Appends a record for each value. Once they are committed, [`LogOwner::on_committed`] is called with `write`.
     pub fn write(&self, write: u64, values: Values<'_>) {
         self.append(WritePurpose::Change(write), values);
     }
@@ -94,8 +94,8 @@ impl OrderedLog {
         self.append(WritePurpose::Rewrite(start), values);
     }
 
-    /// Reports committed writes to `owner`, and asks it to rewrite the log when that has grown enough. Returns the first
-    /// failure.
+    /// Reports committed writes to `owner`, and asks it to rewrite the log when the log has grown enough. Runs until a
+    /// write fails, and returns that failure.
     pub async fn report_writes(&self, mut writes: PendingWrites, owner: &dyn LogOwner) -> String {
         while let Some(write) = writes.0.recv().await {
             if let Err(why) = self.report(write, owner).await {
@@ -145,7 +145,7 @@ impl OrderedLog {
 
         let mut next = self.next.lock();
         let append = |batch: wire::Batch| {
-            // The offsets stay used if the append is refused, so that all later ones are refused too.
+            // Advance the next offset even if the append is refused, so that all later appends are refused too.
             let at = *next;
             *next = at.saturating_add(batch.header().record_count.into());
             self.growth.add(batch.bytes().len() as u64);

@@ -27,7 +27,8 @@ pub struct Failover {
 }
 
 impl CoordinatorLocation {
-    /// Sends a request to a coordinator on another node. If that has moved, refreshes the catalog for the next attempt.
+    /// Sends a request to a coordinator on another node. If the coordinator has moved, refreshes the catalog for the
+    /// next attempt.
     pub async fn request<R: RpcRequest>(
         self,
         remote: &RpcClient,
@@ -51,12 +52,14 @@ impl Failover {
         }
     }
 
-    /// Waits until another attempt may succeed. Returns false at once if the period is over or the node is stopping.
+    /// Waits until another attempt may succeed. Returns false at once if the failover period is over or the node is
+    /// stopping.
     pub fn wait(self, node: &Node) -> BoxFuture<'_, bool> {
         self.wait_after(Instant::now(), node)
     }
 
-    /// Like [`Self::wait`], for a long poll. The poll is retried if its last attempt was `started` within the period.
+    /// Like [`Self::wait`], for a long poll. The poll is retried if its last attempt `started` within the failover
+    /// period, even if that period has ended since.
     pub fn wait_after(self, started: Instant, node: &Node) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let may_repeat = started < self.until && !node.is_closed();

@@ -24,11 +24,12 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 /// An internal topic whose partition leaders are coordinators.
 #[derive(Debug)]
 pub struct StateTopic {
-    /// Fixed, so that concurrent creations by two nodes yield one topic.
+    /// The topic's id. It is a constant, so that two nodes that create the topic concurrently get the same topic.
     pub id: TopicId,
     pub name: &'static str,
     pub partitions: u32,
-    /// The id of a log outside the topic, without replicas. Each node that has created this log runs a coordinator for it.
+    /// The id of an optional unreplicated log outside the topic. Each node that has created this local log runs a
+    /// coordinator for it.
     pub local_log: Option<PartitionId>,
 }
 
@@ -92,8 +93,9 @@ impl StateTopic {
             })
     }
 
-    /// Returns a random in-sync replica of the partition of `key` if this node is cut off. Any of them may have become the
-    /// coordinator, and a client keeps asking the same node until it is sent to one that works.
+    /// If this node is cut off from the majority, returns a random in-sync replica of the partition of `key`. Any of
+    /// those replicas may have become the coordinator. The choice is random because a client keeps asking this node
+    /// until it is directed to a working coordinator.
     pub fn guess_coordinator(&self, node: &Node, key: &[u8]) -> Option<NodeId> {
         let catalog = node.catalog();
         let state = self.state_of(&catalog, key)?;
@@ -167,8 +169,8 @@ impl StateTopic {
         node.change_store(create).await
     }
 
-    /// Creates the topic with the replicas of `places`, or else with one replica of each partition, all on `sole_leader`
-    /// if given. Returns false if another node has created it first.
+    /// Creates the topic with the replica placement in `places`. Without `places`, each partition gets one replica,
+    /// which is on `sole_leader` if that is given. Returns false if another node has created the topic first.
     pub async fn create(
         &self,
         node: &Node,

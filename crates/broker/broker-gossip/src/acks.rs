@@ -28,7 +28,7 @@ pub enum RequiredDisks {
     /// No other node's disk.
     Own,
     AtLeast(u16),
-    /// The disks of all live hubs that store the topic, except substitutes and sick ones.
+    /// The disks of all live hubs that store the topic, except substitutes and unhealthy hubs.
     All,
 }
 
@@ -111,8 +111,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the other nodes whose disks count, the best first. Like an in-sync set, `All` leaves out sick nodes, unless
-    /// there are no others.
+    /// Returns the other nodes whose disks count towards the acknowledgement, best first. Like an in-sync set, `All`
+    /// omits unhealthy nodes, unless there are no healthy ones.
     fn nodes_to_await(&self, topic: &GossipTopic, disks: RequiredDisks) -> Vec<NodeId> {
         let mut others = Vec::from(self.others_nearest_first(topic));
         if disks == RequiredDisks::All {
@@ -168,8 +168,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the other live hubs that store a topic, beginning with this node's direct push targets.
-    /// Substitutes and sick nodes come last.
+    /// Returns the other live hubs that store a topic, beginning with this node's direct push targets. Substitutes and
+    /// unhealthy nodes come last.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let me = Peer::from(self.node.id());
         let members = self.members(topic);
@@ -188,8 +188,8 @@ impl Gossip {
         others.into()
     }
 
-    /// Waits like [`Self::until_stored`], for a publisher on `caller`. Pulls the records if they are late, because their path
-    /// through the broadcast tree may include a node that is behind or sick.
+    /// Waits like [`Self::until_stored`], on behalf of a publisher on the node `caller`. Pulls the records if they are
+    /// late, because their path through the broadcast tree may include a lagging or unhealthy node.
     pub(crate) async fn handle_await(
         &self,
         caller: NodeId,

@@ -1,7 +1,7 @@
 //! Drains a node's gossip topics, so that removing the node loses no acknowledged message.
 //!
-//! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
-//! marker to `__subscriptions`. Only then may it be removed.
+//! A draining node forwards publishes to another node. Once active nodes store all of its logs, the draining node
+//! writes a handoff marker to `__subscriptions`. Only then may it be removed.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,9 +30,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl Gossip {
     /// Returns whether publishes go to another node's log, because this node is drained or its disk hangs.
     pub fn forwards_publishes(&self, topic: TopicId) -> bool {
-        // Other nodes do not know a provisional topic, and would refuse its messages.
+        // Never forward publishes to a provisional topic: other nodes do not know the topic, and would refuse its
+        // messages.
         let steps_aside = self.node.steps_aside() && !self.topics.is_provisional(topic);
-        // Once the disk has resumed, write locally rather than forward to nodes that may be unreachable.
+        // Once the disk is no longer stalled, write locally rather than forward to nodes that may be unreachable.
         let steps_aside =
             steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
@@ -124,8 +125,8 @@ impl Gossip {
         false
     }
 
-    /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. With
-    /// `is_lost`, a node that has exited passes, because its disk is gone anyway.
+    /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. If
+    /// `is_lost` is set, the check succeeds for a node whose process has exited, because its disk is gone anyway.
     pub async fn check_handed_off(&self, id: NodeId, is_lost: bool) -> Result<(), NodeError> {
         let until = Instant::now() + REMOVAL_TIMEOUT;
         loop {

@@ -28,10 +28,12 @@ use crate::rpc::EdgeTopicAttachment;
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
     pub(crate) feeds: Mutex<EdgeFeeds>,
-    /// Used on an edge node. A feed is stopped under this lock, or a late stop could end the feed of the next attachment.
+    /// The parent of each topic; used only on an edge node. A feed must be stopped under this lock. Otherwise a late
+    /// stop could end the feed of the next attachment.
     parents: Mutex<Parents>,
     parents_changed: Notify,
-    /// Held while a topic's candidates are found and set, so that outdated ones cannot replace newer ones.
+    /// Held while a topic's candidate parents are computed and set, so that an outdated list cannot replace a newer
+    /// one.
     choosing: Mutex<()>,
     /// True once a client of this edge node has used a group or a queue.
     has_groups: AtomicBool,
@@ -56,7 +58,8 @@ impl Gossip {
         !edge.is_confined() || check_topic(edge, topic).is_ok()
     }
 
-    /// Returns false if `node` is an edge node, and the log is not its own or not in its topics.
+    /// Returns false if `node` is an edge node that may not send this log. An edge node may send only its own logs, and
+    /// only in the topics that it is confined to.
     pub fn accepts_from(&self, node: NodeId, log: PartitionId) -> bool {
         let catalog = self.node.catalog();
         let edge = catalog.limits_of(node);
@@ -122,8 +125,8 @@ impl Gossip {
         }
     }
 
-    /// Returns a substitute reply for a part that could not be read, so that the feed neither stops nor retries in a tight
-    /// loop.
+    /// Returns the reply to assume for a part that could not be read, so that the feed neither stops nor retries in a
+    /// tight loop.
     fn reply_without_records(&self, part: &PushedRange) -> PushReply {
         match self.topics.replica(part.log) {
             Some(log) if log.start() < log.synced_end() => PushReply::Has(part.from),
@@ -133,7 +136,8 @@ impl Gossip {
         }
     }
 
-    /// Starts or stops the feeds to an edge node. Returns the local end of its log in each topic that this hub stores.
+    /// Starts or stops the feeds to an edge node. For each topic that this hub stores, returns the end offset of the
+    /// hub's replica of the edge node's log.
     pub(crate) fn handle_attach(
         &self,
         edge: NodeId,
@@ -175,7 +179,8 @@ impl Gossip {
         only: Option<PartitionIndex>,
         theirs: Vec<(PartitionIndex, Offset)>,
     ) {
-        // The ends are read under the lock, because the machine ignores appends to a topic without a feed.
+        // Read the end offsets under the lock. The state machine ignores appends to a topic that has no feed yet, so an
+        // append in between would be missed.
         let mut feeds = self.edges.feeds.lock();
         let input = Input::Start {
             peer: to.into(),

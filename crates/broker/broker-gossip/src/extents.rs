@@ -1,4 +1,5 @@
-//! Finds the offset ranges of a gossip topic's logs, from another node if this one does not have the topic's records.
+//! Finds the offset ranges of a gossip topic's logs. Queries another node if this node does not have the topic's
+//! records.
 
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;

@@ -11,10 +11,10 @@ use model::{Instant, Offset, PartitionId};
 use sorted::SortedMap;
 use wire::Batch;
 
-/// The time without a new fragment after which a partial batch may be evicted to make room for another.
+/// A partial batch that has received no new fragment for this long may be evicted to make room for another.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// A range of the bytes of a log's first batch at or after `from`.
+/// A byte range of one batch: the log's first batch at or after the offset `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchFragment {
     pub from: Offset,
@@ -24,7 +24,8 @@ pub struct BatchFragment {
 }
 
 impl BatchFragment {
-    /// Cuts the next fragment. The rest of the batch is divided evenly, so that the last one is not tiny.
+    /// Returns the next fragment of a batch. The rest of the batch is divided evenly, so that the last fragment is not
+    /// tiny.
     pub(crate) fn of(batch: &Batch, from: Offset, position: u32, bytes_max: usize) -> Self {
         let all = batch.bytes();
         let start = all.len().min(position as usize);

@@ -1,10 +1,12 @@
 //! Decides which replicas of gossip topics are in sync. See `docs/decisions/2027-01-04-in-sync.md`.
 //!
-//! Each hub checks its own replicas (`checking`). It asks the other hubs in which logs they are ahead (`comparing`), and is in
-//! sync once it has those records too. The result is its *verdict*, which the other hubs fetch (`reports`).
+//! Each hub checks its own replicas (`checking`). It asks the other hubs which of their logs are ahead of its own
+//! (`comparing`), and is in sync once it has received those records. The result of a check is the hub's *verdict*,
+//! which the other hubs fetch (`reports`).
 //!
-//! A verdict does not cover later events. So a hub that gains a replica, restarts or comes back after an outage gets a new
-//! *generation* in that topic, and counts as behind until it has a verdict from that generation or a later one.
+//! A verdict says nothing about later events. So a hub gets a new *generation* in a topic when it gains a replica,
+//! restarts or comes back after an outage. It then counts as behind until it has a verdict from that generation or a
+//! later one.
 
 mod checking;
 pub(crate) mod comparing;
@@ -29,9 +31,9 @@ use crate::Gossip;
 /// The reason why a node is not in sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncObstacle {
-    /// This many of its replicas lack records. A gossip topic counts as one.
+    /// This many of the node's replicas lack records. A gossip topic counts as one replica.
     Behind(usize),
-    /// A hub that is not known to be down has not said which records it has.
+    /// This hub is not known to be down, but has not reported which records it has.
     Silent(NodeId),
     /// All other assigned replicas of a gossip topic are down. The id names one of them.
     ReplicasDown(NodeId),
@@ -65,20 +67,21 @@ struct SyncGenerations {
 /// A hub's verdict on its own replicas.
 #[derive(Debug, Clone)]
 struct SyncVerdict {
-    /// This node's newest generation before it asked for the verdict.
+    /// The newest generation that this node had assigned before it asked for the verdict.
     generation: u64,
     at: Instant,
     behind: SortedSet<TopicId>,
 }
 
 impl Gossip {
-    /// Returns true if a node that stores a topic is up, and has its records. Sends no request.
+    /// Returns true if `node`, which stores the topic, is up and has all of the topic's records. Uses only local state.
     ///
-    /// Edge nodes and hubs of release 0.4.0 give no verdicts, and edge nodes fetch none. In those cases, a node counts as in
-    /// sync if it is up.
+    /// Edge nodes and hubs that run release 0.4.0 give no verdicts, and edge nodes do not fetch verdicts. In those
+    /// cases, a node counts as in sync if it is up.
     pub fn is_in_sync(&self, node: NodeId, topic: &GossipTopic) -> bool {
         let is_other = node != self.node.id();
-        // Nodes may disagree about which hubs are lost, so a substitute may not know yet that it is one.
+        // Do not rely on the verdict of a substitute that has not reported catching up. Nodes may disagree about which
+        // hubs are lost, so it may not know yet that it is a substitute.
         if !self.node.is_up(node) || is_other && self.lagging_substitutes(topic).contains(&node) {
             return false;
         }
@@ -95,7 +98,7 @@ impl Gossip {
         }
     }
 
-    /// Returns the generation in which a hub's current boot has joined a topic, or `None` if that is not noted yet.
+    /// Returns the generation in which a hub's current boot joined a topic, or `None` if that is not recorded yet.
     fn generation_in(&self, topic: &GossipTopic, node: NodeId) -> Option<u64> {
         let incarnation = self.node.catalog().node(node)?.incarnation;
         match topic.gossip.holders.lock().as_deref() {
@@ -104,10 +107,10 @@ impl Gossip {
         }
     }
 
-    /// Notes which live hubs store a topic, and returns all nodes that do. The first holders of a new topic lack nothing, and
-    /// get generation 0.
+    /// Records which live hubs store a topic, and returns all nodes that store it. The first holders of a new topic
+    /// cannot lack any records, so they get generation 0.
     pub(crate) fn note_holders(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
-        // Locked first, so that an outdated list cannot replace a newer one.
+        // Take the lock before computing the list, so that an outdated list cannot replace a newer one.
         let mut holders = topic.gossip.holders.lock();
         let storing = self.storing_nodes(topic);
         let is_new = holders.is_none() && self.sync.has_started.load(Ordering::SeqCst);

@@ -1,10 +1,10 @@
 //! Tracks which nodes store which gossip topics.
 //!
-//! A topic's assigned replicas, a few nodes derived from its id, always store it. Other nodes store it while they are
-//! subscribed, either explicitly or because clients read it there. Each node writes its subscriptions to its origin log
-//! of `__subscriptions`, an internal gossip topic that every node stores, so they can change during a network
-//! partition. That log lists gossip topics by id. Explicit subscriptions originate in the node's profile, which lists
-//! topics of either mode by name.
+//! A topic is always stored by its assigned replicas, which are a few nodes derived from its id. Other nodes store it
+//! while they are subscribed, either explicitly or because clients read it there. Each node writes its subscriptions to
+//! its origin log of `__subscriptions`, an internal gossip topic that every node stores. Subscriptions can therefore
+//! change during a network partition. That log lists gossip topics by id. Explicit subscriptions originate in the
+//! node's profile, which lists topics of either mode by name.
 
 mod listing;
 mod on_demand;
@@ -32,8 +32,9 @@ pub use self::record::reread;
 use self::record::{SubscriptionReason, Subscriptions};
 use super::Gossip;
 
-/// The handoff marker, written as a subscription to this pseudo topic: the node is drained or stopped, accepts no more
-/// gossip records, and other nodes store all its records. Older releases ignore it.
+/// The pseudo topic id of the handoff marker, which a node writes as a subscription to this id. The marker states that
+/// the node is drained or stopped, that it accepts no more gossip records, and that other nodes store all its records.
+/// Older releases ignore it.
 const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -111,20 +112,21 @@ impl Gossip {
         nodes
     }
 
-    /// Returns true if this node stores the gossip topic that a predecessor has become.
+    /// Returns true if the current successor of `predecessor` is a gossip topic that this node stores.
     pub fn stores_topic_of(&self, predecessor: &Topic) -> bool {
         let current = self.current_of(predecessor);
         current.is_some_and(|it| self.is_stored_here(&it))
     }
 
-    /// Returns true if this node should not keep a predecessor that it need not store. An edge node keeps the records of a
-    /// gossip topic until they expire, or the next reader would download them again.
+    /// Returns true if this node may delete its logs of a predecessor that it is no longer required to store. An edge
+    /// node keeps the records of a gossip topic until they expire, because the next reader would otherwise download
+    /// them again.
     pub fn may_release_topic_of(&self, predecessor: &Topic) -> bool {
         let is_kept = self.is_edge && self.current_of(predecessor).is_some();
         !is_kept && self.interests.is_restored.load(Ordering::SeqCst)
     }
 
-    /// Returns the gossip topic that a predecessor has become.
+    /// Returns the current successor of `predecessor`, if it is a gossip topic.
     fn current_of(&self, predecessor: &Topic) -> Option<GossipTopic> {
         let current = || self.node.catalog().newest(predecessor.id);
         let current = predecessor.is_closed().then(current)?;
@@ -152,7 +154,7 @@ impl Gossip {
     }
 
     pub(crate) fn is_stored_everywhere(&self, topic: &GossipTopic) -> bool {
-        // The assigned replicas of a provisional topic may all be unreachable.
+        // Every node stores a provisional topic, because its assigned replicas may all be unreachable.
         topic.name.is_internal() || self.topics.is_provisional(topic.id)
     }
 
@@ -161,7 +163,8 @@ impl Gossip {
         self.storing_nodes(topic).contains(&self.node.id())
     }
 
-    /// Returns the nodes that store a topic only in place of a lost node. They may still lack most of it.
+    /// Returns the substitutes: the nodes that store a topic only in place of a lost node. They may still lack most of
+    /// its records.
     pub(crate) fn substitutes(&self, topic: &GossipTopic) -> Vec<NodeId> {
         if self.node.rebuild.lost_nodes().is_empty() {
             return Vec::new();
@@ -193,7 +196,8 @@ impl Gossip {
         let is_handed_off = if self.is_leaving_cluster() {
             was_handed_off || self.is_fully_replicated().await
         } else {
-            // Publishes go to other nodes until this one has its logs back.
+            // Keep the handoff marker until this node has its own logs back, so that publishes are forwarded to other
+            // nodes until then.
             was_handed_off && self.may_lack_own_logs.load(Ordering::SeqCst)
         };
         if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {

@@ -6,9 +6,9 @@
 //!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
 //! ```
 //!
-//! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O. `interest`
-//! determines which nodes store a topic. Consumers read all origin logs from their local node. Edge nodes stay outside
-//! the cube: see `edges`.
+//! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O.
+//! `interest` determines which nodes store a topic. Consumers read all origin logs from their local node. Edge nodes
+//! are not part of the hypercube; see `edges`.
 //!
 //! 1. `own_log.rs` decides where this node's origin log continues.
 //! 2. `overlay::spread` chooses the recipients of a batch, and `pushing.rs` sends it. Large batches travel as
@@ -105,9 +105,10 @@ pub struct Gossip {
     is_edge: bool,
     edges: Edges,
     grown: Arc<AppendedLogs>,
-    /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
+    /// Serializes the pulls from each node that is on a slow link, so that only one transfer at a time is queued on
+    /// that link.
     pull_turns: Mutex<SortedMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
-    /// The number of the latest push of the broadcast tree to each node.
+    /// The sequence number of the latest broadcast-tree push to each node.
     last_pushes: Mutex<SortedMap<NodeId, u64>>,
     /// The logs that are being pushed to this node over a slow link, each with the time by which its next push is due.
     slow_pushes: Mutex<SortedMap<PartitionId, Instant>>,
@@ -121,7 +122,8 @@ pub struct Gossip {
     failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
-    /// True while this node may lack origin logs of its own, which it gave up during a drain or lost with its disk.
+    /// True while this node may lack some of its own origin logs, because it dropped them during a drain or lost its
+    /// disk.
     may_lack_own_logs: AtomicBool,
     own_logs_wanted: Notify,
     sync: SyncState,
@@ -137,8 +139,8 @@ struct MembershipInputs {
     revision: u64,
     topics: usize,
     subscriptions: u64,
-    /// The live nodes. On an edge node, each comes with the number of connections made to it so far. That reveals an outage
-    /// between two checks, during which a topic may have been registered.
+    /// The live nodes. On an edge node, each entry includes the number of connections made to that node so far. A
+    /// changed count reveals an outage between two checks, during which a topic may have been registered.
     up: Vec<(NodeId, u64)>,
     lost: Arc<SortedSet<NodeId>>,
     sick: Arc<SortedSet<NodeId>>,
@@ -233,7 +235,7 @@ impl Gossip {
         self.feed_machine(Input::Stored { log, end, arrival });
     }
 
-    /// Handles another node's log end offsets. Returns the local end offsets of the logs that are ahead here.
+    /// Handles another node's log end offsets. Returns the local end offsets of the logs in which this node is ahead.
     fn compare_heads(
         &self,
         from: NodeId,
@@ -368,8 +370,8 @@ impl Gossip {
         }
     }
 
-    /// Updates the machine's view of slow links, and keeps the pushes on them from timing out. A second push would only
-    /// queue behind the first.
+    /// Updates the state machine's view of slow links, and keeps the pushes on those links from timing out. A retried
+    /// push would only queue behind the first.
     fn report_slow_links(&self) {
         let machine = self.machine.lock();
         let delayed = machine.delayed_peers(self.node.now());

@@ -1,5 +1,5 @@
-//! Opens this node's origin log for writing, once per boot. It continues at its end if that is proven to be the highest
-//! offset ever used, and jumps otherwise; see [`replica::continuity`].
+//! Opens this node's origin log for writing, once per boot. The log continues at its end offset if no higher offset can
+//! ever have been used. Otherwise its offsets jump ahead; see [`replica::continuity`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +21,14 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The recovery timeout if the disk is known to be outdated. It is longer, because the link may be busy with the records that
 /// the disk lacks.
 const OUTDATED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of attempts without progress after which a node stops trying to recover the records of its log that live hubs may
-/// have.
+/// The number of attempts without progress after which this node gives up recovering its own log's records from live
+/// hubs.
 const RECOVERY_ATTEMPTS_MAX: usize = 3;
 const RECOVERY_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for which an edge node waits for the next records of its own log while a hub is pushing them.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum by which each change of a topic moves its creation time ahead of the clock.
+/// The most by which one change of a topic can move the topic's creation time ahead of the clock.
 const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 
 /// The result of comparing this node's origin log with its replicas.
@@ -36,14 +36,14 @@ const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 pub struct OwnLogComparison {
     /// The highest end offset that the log is known to have had.
     pub end: Offset,
-    /// Set if offsets after `end` may have been used.
+    /// The reason why the log must jump ahead. Set if offsets after `end` may have been used.
     pub jump: Option<JumpCause>,
 }
 
 /// The hubs' answers about this node's origin log.
 #[derive(Debug, Default)]
 struct HubLogEnds {
-    /// The highest end offset beyond the local one, and its hub.
+    /// The highest reported end offset that exceeds the local one, and the hub that reported it.
     furthest: Option<(Offset, NodeId)>,
     /// The hubs that store the topic, and did not answer.
     silent: Vec<NodeId>,
@@ -97,7 +97,8 @@ impl Gossip {
             end == Offset::ZERO && catalog.may_reuse_slot(self.node.id(), topic.created);
         let jump = jump.or_else(|| is_reused.then_some(JumpCause::ReusedSlot));
 
-        // An internal topic always jumps. No client sees its offsets, so there is no reason to risk reusing them.
+        // The log of an internal topic always jumps ahead. No client sees its offsets, so there is no reason to risk
+        // reusing them.
         if jump.is_none() && !topic.name.is_internal() {
             return self.start_at(log, first).await;
         }
@@ -111,8 +112,8 @@ impl Gossip {
             (end > first).then_some(end)
         };
 
-        // Jump at least to the partition's first offset, because readers skip everything before it. A clock that is far behind
-        // would not get there by itself.
+        // Jump at least to the partition's first offset, because readers skip everything before it. An offset derived
+        // from a clock that is far behind could be lower than that.
         let used = end.max(first);
         let jumped = log.jump(&*self.node.store, used, lost_end, now)?.await;
         let to = jumped
@@ -129,7 +130,8 @@ impl Gossip {
         Ok(())
     }
 
-    /// Returns true if this node's lost disk was the only replica of a topic, and nothing is left of its log.
+    /// Returns true if this node's lost disk held the only replica of a topic, and nothing is left of this node's
+    /// origin log.
     pub(crate) fn has_lost_only_replica(&self, topic: &GossipTopic) -> bool {
         let me = self.node.id();
         let outdated = self.node.registration.continuity.outdated;
@@ -144,10 +146,12 @@ impl Gossip {
             && self.topics.assigned_replicas(topic) == [me]
     }
 
-    /// Moves an empty log to the offset at which the topic's predecessors have left its partition.
+    /// Moves the start of an empty log to `first`, the offset at which the same partition ends in the topic's
+    /// predecessors.
     async fn start_at(&self, log: &Arc<Replica>, first: Offset) -> Result<(), PublishError> {
         if log.synced_end() < first {
-            // The offsets before it must not count as messages that were deleted before they were sent.
+            // Mark the offsets before `first` as replicated. Otherwise they would count as messages that were deleted
+            // before they were sent.
             self.note_replicated(log.id, first);
             let log = Arc::clone(log);
             self.node
@@ -176,7 +180,8 @@ impl Gossip {
             let is_outdated = continuity.check(&own).is_err();
             let answers = self.pull_from_hubs(topic, log, is_outdated).await;
 
-            // A drain may have given up the records before this offset.
+            // The records before the saved end offset may have been dropped on purpose during a drain, so do not warn
+            // about those.
             let saved_end = topic.gossip.own_log_progress.lock().saved_end;
             let ahead = answers.furthest.filter(|(end, _)| *end > saved_end);
             if let Some((end, node)) = ahead {
@@ -198,8 +203,8 @@ impl Gossip {
         })
     }
 
-    /// Pulls the rest of the log from the hub that has the most of it. Keeps trying while a live hub may have more, because
-    /// records that are not recovered before the jump can never be stored.
+    /// Pulls the rest of the log from the hub that has the most records of it. Keeps trying while a live hub may have
+    /// more, because records that are not recovered before the log's offsets jump can never be stored afterwards.
     async fn pull_from_hubs(
         &self,
         topic: &GossipTopic,
@@ -257,7 +262,8 @@ impl Gossip {
         answers
     }
 
-    /// Asks a node for its end of the log, if that is beyond the local one. Returns `None` if it does not answer.
+    /// Asks a node for its end offset of the log, which it reports only if that exceeds the local one. Returns `None`
+    /// if the node does not answer.
     async fn end_at(
         &self,
         node: NodeId,
@@ -283,8 +289,8 @@ impl Gossip {
             let pulled = self.pull(node, log).await;
             // Another node may have pushed the same batches, which may still be on their way to the disk.
             log.until(|| log.is_written()).await;
-            // A hub withholds the records that it is already pushing to an edge node. Wait for them, because they could not be
-            // stored after a jump.
+            // A hub does not answer a pull with records that it is already pushing to the edge node. Wait for that
+            // push, because its records could not be stored after the log's offsets jump.
             let is_withheld = self.is_edge && pulled.as_ref().is_ok_and(|theirs| *theirs > before);
             if is_withheld && log.synced_end() == before {
                 sleep(PUSH_CHECK_INTERVAL).await;
@@ -300,7 +306,8 @@ impl Gossip {
 
     /// Returns a time before which no node can have written to a topic.
     fn earliest_write(&self, topic: &GossipTopic) -> Timestamp {
-        // An earlier directory may have created a provisional topic with the same id.
+        // A provisional topic has no such bound, because an earlier data directory may have created one with the same
+        // id.
         if self.node.provisional.contains(topic.id) {
             return Timestamp::default();
         }

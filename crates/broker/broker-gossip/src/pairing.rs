@@ -1,4 +1,5 @@
-//! Pairs a batch that this node stores with its copies in other origin logs, before readers can see it.
+//! Detects duplicates: before readers can see a batch that this node stores, pairs the batch with its copies in other
+//! origin logs.
 
 use std::sync::Arc;
 
@@ -11,18 +12,19 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 
-/// The locks that keep an append to another origin log from missing the ids of batches that are about to be stored.
+/// The locks held while batches with message ids are stored, so that a concurrent append to another origin log cannot
+/// miss those ids.
 #[derive(Debug, Default)]
 pub(super) struct IdLocks<'a> {
-    /// Held until the log has taken the batches, and so knows their ids.
+    /// Held until the log has accepted the batches, and so has recorded their ids.
     pub(super) until_taken: Option<MutexGuard<'a, ()>>,
     /// Held until the batches are on disk, where a search finds them.
     _until_written: Option<MutexGuard<'a, ()>>,
 }
 
 impl Gossip {
-    /// Pairs the batches of idempotent producers. Call it before and after storing them: whichever copy is stored later then
-    /// finds the earlier one.
+    /// Pairs the batches of idempotent producers with their copies in other origin logs. Call it both before and after
+    /// storing the batches, so that the copy that is stored last always finds the earlier one.
     pub async fn note_duplicates(&self, id: PartitionId, batches: &[BatchHeader]) {
         let Some(topic) = self.topics.gossip_by_id(id.topic) else {
             return;
@@ -49,7 +51,8 @@ impl Gossip {
         let _ = found.await;
     }
 
-    /// Pairs the messages with ids among the batches that `log` is about to take.
+    /// Pairs the messages that have ids with their copies in other origin logs, for batches that are about to be
+    /// appended to `log`.
     pub(super) async fn pair_ids<'a>(
         &self,
         topic: &'a GossipTopic,

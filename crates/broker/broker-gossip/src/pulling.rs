@@ -19,12 +19,12 @@ use crate::fragments::ReassemblyOutcome;
 use crate::rpc::{Request, Response};
 
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The longest pause between the pushes of a backlog.
+/// The longest expected gap between two consecutive pushes of a backlog.
 const PUSH_GAP_MAX: Duration = Duration::from_secs(3);
 const WITHHELD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WITHHELD_ATTEMPTS_MAX: usize = 10;
 
-/// The right to pull over a slow link, where only one pull at a time runs.
+/// The lock guard that permits a pull over a slow link, on which only one pull runs at a time.
 type PullTurn = Option<OwnedMutexGuard<()>>;
 
 impl Gossip {
@@ -64,7 +64,8 @@ impl Gossip {
             let mut other = self.other_ahead(source, topic, log).await;
             if other.is_none() {
                 sleep(WITHHELD_RETRY_INTERVAL).await;
-                // If the transfer has ended during the sleep, the source would send the same records again.
+                // Look for another node again. If the source's transfer to that node has ended during the sleep,
+                // pulling from the source would make it send the same records a second time.
                 other = self.other_ahead(source, topic, log).await;
             }
             if let Some(other) = other {
@@ -95,7 +96,8 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, Result<Offset, String>> {
         Box::pin(async move {
-            // Hold the turn until the batches are stored. Otherwise the next pull of this log would fetch them again.
+            // Hold the pull lock until the batches are stored. Otherwise the next pull of this log would fetch them
+            // again.
             let Some((part, _turn)) = self.fetch_next(node, log).await? else {
                 return Ok(log.synced_end());
             };
@@ -108,8 +110,8 @@ impl Gossip {
         })
     }
 
-    /// Fetches the next batches. A large one comes in fragments, and the pulls of other logs take turns with them.
-    /// Returns `None` if a push has brought them instead.
+    /// Fetches the next batches. A large batch arrives in fragments, and pulls of other logs may run between the
+    /// fragments. Returns `None` if a push has delivered the batches instead.
     async fn fetch_next(
         &self,
         node: NodeId,
@@ -150,7 +152,8 @@ impl Gossip {
         }
     }
 
-    /// Notes a push that has crossed a slow link, which a pull from another node would probably cross too.
+    /// Records that a push of a log has arrived over a slow link. A pull of that log from another node would probably
+    /// cross the same link.
     pub(crate) fn note_push(&self, from: NodeId, log: PartitionId) {
         if self.is_slow(from) {
             let now = self.node.now();
@@ -199,7 +202,7 @@ impl Gossip {
                     .await;
                 let may_withhold = self.is_slow(from) || self.node.is_edge_link(from);
                 if pulled.is_ok() && log.synced_end() == before && may_withhold {
-                    // The other node withholds records that it is pushing.
+                    // The other node does not return records that it is already pushing, so wait for that push.
                     sleep(PUSH_CHECK_INTERVAL).await;
                     continue;
                 }
@@ -213,7 +216,8 @@ impl Gossip {
     }
 }
 
-/// With a `position`, a large batch comes as the fragment that starts there.
+/// Builds a pull request. If `position` is given and the next batch is large, the response is the fragment that starts
+/// at that position.
 fn pull_request(log: PartitionId, from: Offset, position: Option<u32>, bytes: usize) -> Request {
     let max_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
     match position {

@@ -29,7 +29,8 @@ impl LargeBatch {
 }
 
 impl Gossip {
-    /// Returns a reply for each part, or `None` if the call failed. `unavailable` replies to a part that cannot be read.
+    /// Sends a push, and returns a reply for each part, or `None` if the call failed. `unavailable` supplies the reply
+    /// for a part that cannot be read.
     pub(crate) async fn push(
         &self,
         node: NodeId,
@@ -37,7 +38,7 @@ impl Gossip {
         speed: LinkSpeed,
         unavailable: impl Fn(&PushedRange) -> PushReply,
     ) -> Option<Vec<PushReply>> {
-        // Large batches go one after another, and those that wait are not read.
+        // Large batches are sent one at a time. Do not read the logs whose large batch is still waiting to be sent.
         let mut large = self.large_batches.lock().remove(&node).unwrap_or_default();
         large.retain(|batch| parts.iter().any(|part| batch.is_next_of(part)));
         let waits = |part: &PushedRange| large.iter().skip(1).any(|it| it.is_next_of(part));
@@ -92,8 +93,8 @@ impl Gossip {
         Some(replies)
     }
 
-    /// Returns a part that only carries the log's start, if all records that an edge node lacks were deleted. An edge node does
-    /// not pull, so its readers would otherwise keep waiting for those records.
+    /// If all records that an edge node lacks were deleted, returns a part that carries only the log's start offset. An
+    /// edge node does not pull, so its readers would otherwise keep waiting for those records.
     fn start_for_edge(&self, node: NodeId, part: &PushedRange) -> Option<PushedBatches> {
         let log = self.topics.replica(part.log)?;
         let is_deleted = part.from < log.start() && log.start() == log.synced_end();

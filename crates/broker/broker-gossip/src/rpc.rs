@@ -1,4 +1,4 @@
-//! The messages that gossip origin logs between nodes, and change the subscriptions of nodes.
+//! The RPC messages that replicate origin logs between nodes by gossip, and that change the subscriptions of nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub enum Request {
         from: Offset,
         max_bytes: u32,
     },
-    /// Waits until the receiver has an origin log up to `end`.
+    /// Waits until the receiver has stored an origin log up to the offset `end`.
     AwaitOffset {
         log: PartitionId,
         end: Offset,
@@ -55,7 +55,8 @@ pub enum Request {
     Logs {
         topic: TopicId,
     },
-    /// Changes the receiver's own subscriptions, or those that it holds as pending for another `node`.
+    /// Changes the subscriptions of `node`. If `node` is not the receiver, changes the pending subscriptions that the
+    /// receiver holds for it.
     ChangeSubscriptions {
         node: NodeId,
         topics: Vec<TopicName>,
@@ -74,14 +75,15 @@ pub enum Request {
         part: PushedBatches,
         fragment: BatchFragment,
     },
-    /// Pulls like `Pull`, but gets the fragment at `position` if the next batch exceeds `max_bytes`.
+    /// Like `Pull`, but if the next batch exceeds `max_bytes`, the response is that batch's fragment at `position`.
     PullFragment {
         log: PartitionId,
         from: Offset,
         max_bytes: u32,
         position: u32,
     },
-    /// Asks for the logs that reach beyond the caller's. Lists all of the caller's end offsets in each topic.
+    /// Asks for the logs in which the receiver is ahead of the caller. The request lists all of the caller's end
+    /// offsets in each topic.
     CompareEnds {
         topics: Vec<(TopicId, OriginEnds)>,
     },
@@ -95,7 +97,8 @@ pub enum Request {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EdgeTopicAttachment {
     pub topic: TopicId,
-    /// The end offsets of all the edge node's logs, or `None` if it wants no records.
+    /// The end offsets of all the edge node's logs of the topic, or `None` if the edge node does not want to receive
+    /// records.
     pub heads: Option<OriginEnds>,
 }
 
@@ -198,7 +201,8 @@ impl RpcHandler for Gossip {
     type Request = Request;
 
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
-        // A push or an attachment has many topics, so its handler checks each.
+        // Topics are not checked here. A push or an attachment covers many topics, so its handler checks each one
+        // separately.
         let check_own = |part: &PushedBatches| {
             if edge.is_own_log(part.log.index) {
                 Ok(())
@@ -218,7 +222,8 @@ impl RpcHandler for Gossip {
             | Request::Logs { .. }
             | Request::ReportUnsent { .. } => Ok(()),
             Request::CompareEnds { .. } | Request::TopicsBehind { .. } => Err(EdgeRefusal::HubOnly),
-            // The hub cancels the subscriptions that it holds for the edge node.
+            // An edge node may send this only for itself, to make the hub cancel the pending subscriptions that it
+            // holds for that node.
             Request::ChangeSubscriptions { node, .. } => edge.check_own(*node),
         }
     }
@@ -341,7 +346,7 @@ pub fn logs(
     })
 }
 
-/// Returns true if `node` has a log up to `end` before the deadline.
+/// Returns true if `node` has stored a log up to `end` before the deadline.
 pub(crate) async fn await_offset(
     remote: &RpcClient,
     node: NodeId,

@@ -26,8 +26,9 @@ impl Gossip {
                 let speed = self.report_link_speed(node);
                 let number = self.number_push(node);
                 match self.push(node, parts, speed, |_| PushReply::Refuses).await {
-                    // The state machine has timed out this push and sent another. It would mistake this result for that of the
-                    // newer push, and from then on keep two pushes in flight.
+                    // Ignore the result of an outdated push: the state machine has timed it out and sent another. The
+                    // machine would mistake this result for that of the newer push, and from then on keep two pushes in
+                    // flight.
                     _ if self.last_pushes.lock().get(&node) != Some(&number) => return,
                     Some(answers) => Input::Acknowledged { by: peer, answers },
                     None => Input::Silent(peer),
@@ -67,7 +68,8 @@ impl Gossip {
         MESSAGE_BYTES.min(self.node.rebuild.transfer_bytes_max())
     }
 
-    /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
+    /// Returns the newest catalog revision that changed any of these topics. The receiver of a request waits until it
+    /// has applied that revision.
     pub(crate) fn revision_of(&self, topics: impl IntoIterator<Item = TopicId>) -> u64 {
         let topics = topics
             .into_iter()

@@ -40,13 +40,13 @@ impl Gossip {
                 Ok(end) if is_edge_link => {
                     let from = from.into();
                     let log = id;
-                    // The local log may be longer than the sender's.
+                    // Report the sender's end offset and not the local one, because the local log may be longer.
                     self.update_feeds(feeds::Input::Received {
                         from,
                         log,
                         end: sent_end,
                     });
-                    // A parent spreads the records of an edge node as if they were its own.
+                    // A parent hub spreads an edge node's records as if it had written them itself.
                     self.report_stored(id, end, RecordSource::Written);
                     Some(end)
                 }
@@ -143,7 +143,7 @@ impl Gossip {
         self.pair_and_write(log, start, batches).await
     }
 
-    /// Writes batches to the disk, once their copies in other logs are known.
+    /// Pairs batches with their copies in other origin logs, and then writes them to disk.
     async fn pair_and_write(
         &self,
         log: &Arc<Replica>,
@@ -194,9 +194,9 @@ impl Gossip {
         Ok(())
     }
 
-    /// Fails if another hub may have the records between the local end and `start`. An edge node deletes records that only one
-    /// hub may have received. A hub that lags must get those from the other hub, because restarting its log after them would
-    /// also drop all earlier records.
+    /// Fails if another hub may have the records between the local end offset and `start`. An edge node may delete
+    /// records after only one hub has received them. A lagging hub must get those records from that other hub, because
+    /// restarting its log at `start` would also drop all its earlier records.
     async fn check_no_hub_has_next(&self, log: &Replica, start: Offset) -> Result<(), String> {
         let next = self.next_offset_of(log);
         let topic = self.topics.gossip_by_id(log.id.topic);
@@ -218,13 +218,15 @@ impl Gossip {
         Ok(())
     }
 
-    /// Returns the first offset that a replica lacks. Those before a log's first one belong to the topic's predecessors.
+    /// Returns the first offset that a replica lacks. Offsets before the log's first offset do not count, because they
+    /// belong to the topic's predecessors.
     fn next_offset_of(&self, log: &Replica) -> Offset {
         self.node.catalog().span(log.id).raise(log.synced_end())
     }
 
-    /// Returns the offset from which received records are dropped, because their origin republishes them to the topic's
-    /// successor. The origin itself still accepts them until its log is closed, in order to recover them.
+    /// Returns the offset from which received records of a log are dropped, because their origin node republishes them
+    /// to the topic's successor. The origin node itself has no such limit until its log is closed, so that it can
+    /// recover those records.
     fn accept_limit(&self, log: PartitionId) -> Offset {
         let span = self.node.catalog().span(log);
         if !span.is_final() && self.node.own_slot() == Some(log.index) {
@@ -234,7 +236,8 @@ impl Gossip {
         }
     }
 
-    /// Limits the rate at which a substitute takes old records. Fails if its disk has no room to spare.
+    /// Limits the rate at which a substitute replica receives old records during a rebuild. Fails if its disk has no
+    /// room to spare.
     async fn pace_rebuild(&self, log: &Replica, batches: &[Batch]) -> Result<(), String> {
         let topic = self.topics.gossip_by_id(log.id.topic);
         if self.node.own_slot() == Some(log.id.index)
@@ -245,7 +248,8 @@ impl Gossip {
         if self.node.rebuild.room() != RebuildSpace::Ample {
             return Err("the disk has no room for the replica of a lost node".to_owned());
         }
-        // Later records are not paced, so that a substitute catches up with a topic that is faster than the limit.
+        // Do not throttle records that were written after the rebuild began. Otherwise a substitute could never catch
+        // up with a topic that grows faster than the rate limit.
         let began = self.node.time().before(self.node.rebuild.running_for());
         let is_old = |it: &&Batch| it.header().max_timestamp < began;
         let bytes = batches.iter().filter(is_old).map(|it| it.bytes().len());
@@ -318,7 +322,8 @@ impl Gossip {
         Response::Fetched(vec![part])
     }
 
-    /// Returns false if the records would cross a slow link twice, because they are being pushed.
+    /// Returns false if the requested records are already being pushed, so that the pull would send them over a slow
+    /// link a second time.
     fn admit_pull(&self, log: PartitionId, caller: NodeId) -> bool {
         if self.node.is_edge_link(caller) {
             return !self.edges.feeds.lock().is_sending(log, caller.into());

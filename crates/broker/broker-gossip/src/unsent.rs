@@ -1,4 +1,4 @@
-//! Accounts for the acknowledged messages that only this node has, so that none is deleted unnoticed.
+//! Tracks the acknowledged messages that only this node has, so that the deletion of any of them is reported.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ impl Gossip {
         let mut unsaved = Vec::new();
         for topic in self.topics.gossip_topics() {
             let Some(log) = self.log_to_replicate(&topic) else {
-                // Records that were written while no other replica existed must not count as lost once there is one.
+                // The topic has no other replica. Mark the deleted records as replicated, so that they are not reported
+                // as lost if the topic gets another replica later.
                 if let Some(log) = self.own_replica(&topic) {
                     self.note_replicated(log.id, log.start());
                 }

@@ -21,7 +21,7 @@ use super::Groups;
 use crate::message::{ActivityReport, GroupRequest};
 use crate::rpc;
 
-/// The worst-case memory of one consumer: it has the longest names, and is the only one in its group.
+/// The worst-case memory of one consumer, which assumes the longest names and a group with no other consumer.
 const CONSUMER_BYTES_MAX: usize = 1536;
 const CLIENT_ID_BYTES_MAX: usize = 128;
 
@@ -32,8 +32,8 @@ struct ConsumerState {
     has_records: bool,
     /// True if the consumer has asked to leave since its last poll began.
     is_leaving: bool,
-    /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
-    /// coordinator learns of the topic before it learns of the consumer.
+    /// The topics that did not exist at the consumer's first poll. The consumer reads them from their first record,
+    /// even if the coordinator learns of the topic before it learns of the consumer.
     subscribed_early: SortedMap<TopicName, Arc<()>>,
 }
 
@@ -44,8 +44,8 @@ pub struct ConsumerActivity {
     /// The number of consumers in `groups`. Changed only while `groups` is locked.
     count: AtomicUsize,
     count_max: usize,
-    /// A reference counter, cloned for each topic that a consumer has subscribed to before it existed. The number of such
-    /// subscriptions is also limited to `count_max`.
+    /// An `Arc` that serves as a counter. It is cloned for each subscription to a topic that did not exist yet. The
+    /// number of such subscriptions is also limited to `count_max`.
     early_topics: Arc<()>,
 }
 
@@ -146,8 +146,8 @@ impl Groups {
         let auto_commit = poll.auto_commit;
         let begun = self.node.time();
 
-        // Record the commit now, because it happens before a possibly long wait. Create no entry yet: the names may be
-        // invalid.
+        // Record the commit now, because the poll commits before a possibly long wait. Do not create an entry for the
+        // consumer yet, because its names may be invalid.
         let mut before = None;
         self.visits.update(&group, &consumer, false, |activity| {
             if activity.subscribed_early.contains_key(&topic) {
@@ -164,8 +164,9 @@ impl Groups {
         let polled = self.call_group(request).await.and_then(|it| it.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.update(&group, &consumer, false, |activity| {
-                // Undo the recorded commit, with two exceptions. If the consumer is leaving, its waiting poll failed only
-                // after the commit. If a later commit has been recorded since, that one must stay.
+                // Undo the recorded commit, with two exceptions. Keep it if the consumer is leaving, because its
+                // waiting poll then failed only after the commit. Also keep a later commit that has been recorded
+                // since.
                 let may_have_failed =
                     !activity.is_leaving && activity.visit.committed == Some(begun);
                 if let Some(before) = before.filter(|_| may_have_failed) {
@@ -313,7 +314,7 @@ impl Groups {
 
         let mut shared = HashSet::new();
         for visits in &reports {
-            // A node lists a consumer twice to report that two clients use its name.
+            // A node reports that two clients share a consumer name by listing that consumer twice.
             let mut named = HashSet::new();
             let again = visits.iter().filter(|visit| !named.insert(&visit.consumer));
             shared.extend(again.map(|visit| visit.consumer.clone()));

@@ -52,8 +52,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Returns one page of the groups that this node coordinates: sorted by name, starting after `after`, and about
-    /// `bytes_max` large. The flag says whether more pages follow.
+    /// Returns one page of the groups that this node coordinates, sorted by name. The page starts after `after`, and is
+    /// limited to about `bytes_max` bytes. The returned flag is true if more pages follow.
     pub async fn local_groups(
         &self,
         after: Option<&str>,
@@ -125,8 +125,8 @@ impl Groups {
         Ok(described)
     }
 
-    /// Returns one position for each partition, however many of its logs have a commit. They are sorted by
-    /// topic and partition.
+    /// Returns one position per partition, even if the group has commits in several of the partition's logs. The
+    /// positions are sorted by topic and partition.
     pub(crate) fn positions_of(
         &self,
         commits: impl IntoIterator<Item = (PartitionId, Offset)>,
@@ -164,7 +164,7 @@ impl Groups {
             held.retain(|(_, indexes)| !indexes.is_empty());
         }
 
-        // While the group still reads closed logs, list the topic's name without partitions.
+        // While the group still reads the closed logs of a predecessor, list the topic's name without partitions.
         let topics = partitions.into_iter().flat_map(|it| it.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
         for topic in topics.filter(|topic| topic.is_closed()) {

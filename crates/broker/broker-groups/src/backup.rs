@@ -1,4 +1,4 @@
-//! Saves commits and queues for a backup, and restores them, at their coordinator.
+//! Saves commits and queues for a backup, and restores them. Runs on their coordinator.
 
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use broker_api::error::GroupError;
@@ -12,7 +12,8 @@ use super::error::{refused, stopping};
 use super::member::name;
 use super::{GROUPS, Groups};
 
-/// The target size of a page, in commits and open messages. A page ends with the group that reaches this number.
+/// The target size of a page, counted in commits and open messages. A page ends after the group that reaches this
+/// number.
 const PAGE_ENTRIES: usize = 20_000;
 
 impl Groups {
@@ -29,7 +30,7 @@ impl Groups {
         let coordinator = self.local_coordinator(index).await?;
         let catalog = self.node.catalog();
 
-        // A group that began at a fallback coordinator appears only in the gossiped progress.
+        // A group that was created at a fallback coordinator appears only in the gossiped progress.
         let mut names = SortedSet::from_iter(self.progress.names());
         names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
         names.extend(coordinator.names());

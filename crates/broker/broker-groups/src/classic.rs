@@ -1,8 +1,9 @@
-//! Serves *classic* members: clients that join, sync and send heartbeats in separate requests, and read by themselves.
-//! *Reconciling* members, which have only a heartbeat, commit and fetch offsets in the same way.
+//! Serves *classic* members: clients that join, sync and send heartbeats in separate requests, and fetch records
+//! directly instead of through the coordinator. *Reconciling* members (KIP-848) manage their membership with heartbeats
+//! alone, but commit and fetch offsets in the same way.
 //!
-//! Their requests reach the state machine almost unchanged. They get no fallback coordinator: without the regular one
-//! they can neither join nor commit.
+//! The requests of these members reach the state machine almost unchanged. They never use a fallback coordinator, so
+//! without the regular coordinator they can neither join nor commit.
 
 mod holds;
 mod offsets;
@@ -31,11 +32,11 @@ use super::member::new_name;
 use crate::message::classic::{ClassicRequest, ClassicResponse};
 use crate::message::{GroupRequest, GroupResponse};
 
-/// The time that a sync waits for other members to commit the records that they hold. It is below the usual session and
-/// request timeouts of clients. After it, the member joins again.
+/// The maximum time that a sync request waits for other members to commit the records that they hold. It is below the
+/// usual session and request timeouts of clients. On timeout, the member joins again.
 const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(3);
 const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The assignor that a description names if the group has no classic member.
+/// The assignor name that a group's description reports if the group has no classic member.
 const SERVER_ASSIGNOR: &str = "sticky";
 
 type ClassicResult = Result<ClassicResponse, ClassicError>;
@@ -96,8 +97,8 @@ impl Groups {
                 offsets.map(ClassicResponse::Offsets)
             }
             ClassicRequest::FetchStableOffsets { group, partitions } => {
-                // Look up the unstable partitions before the offsets, so that a transaction which ends in between is not
-                // missed.
+                // Look up the unstable partitions (those with staged offsets) before the offsets, so that a transaction
+                // which ends between the two lookups is not missed.
                 let unstable = self.unstable_partitions(coordinator, &group);
                 let offsets = self.fetch_offsets(coordinator, &group, partitions);
                 offsets.map(|offsets| ClassicResponse::StableOffsets { offsets, unstable })
@@ -155,15 +156,16 @@ impl Groups {
         }))
     }
 
-    /// Encodes each member's subscription and assignment in Kafka's consumer protocol, where the coordinator holds them in
-    /// its own representation.
+    /// Encodes subscriptions and assignments in Kafka's consumer protocol, for the members for which the coordinator
+    /// holds them in its own representation.
     fn encoded(&self, mut group: Description) -> Description {
         for member in &mut group.members {
             let mut topics = std::mem::take(&mut member.topics);
             if let Some(partitions) = member.assignment.partitions()
                 && member.metadata.is_empty()
             {
-                // A member that reads a predecessor subscribes to its internal name.
+                // A member that reads a predecessor is subscribed to the predecessor's internal name. Replace such
+                // names with those that clients know.
                 topics.retain(|name| !name.is_internal());
                 topics.extend(self.in_chains(partitions).into_keys());
                 member.metadata = encode_subscription(&topics);
@@ -181,7 +183,8 @@ impl Groups {
         }
     }
 
-    /// Groups sorted partitions by the name that a topic shares with its predecessors.
+    /// Groups sorted partitions by topic name. The partitions of a predecessor are listed under the name of the current
+    /// topic.
     fn in_chains(&self, partitions: &[PartitionId]) -> TopicPartitions {
         let mut all = TopicPartitions::new();
         for share in partitions.chunk_by(|a, b| a.topic == b.topic) {
@@ -208,7 +211,7 @@ impl Coordinator {
         self.slots.notify(&group);
         match answer.await.map_err(|_| stopping())?? {
             GroupReply::Joined(mut joined) => {
-                // A classic member gets its partitions when it syncs.
+                // Omit the partitions from the join response. A classic member gets them in its sync response.
                 joined.partitions = None;
                 Ok(ClassicResponse::Joined(joined))
             }

@@ -1,7 +1,8 @@
-//! The clock of a coordinator's state machines, which stands still while the coordinator stalls.
+//! The clock of a coordinator's state machines. It stops while the coordinator is stalled.
 //!
 //! Workers and members cannot renew a lease or a session while the process is paused, or while their requests wait for
-//! a write that does not finish. If that time counted, a stall that is too short for a failover would repeat their work.
+//! a write that does not finish. If that time counted, their leases and sessions would expire, and their work would be
+//! repeated, even in a stall that is too short to cause a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use parking_lot::Mutex;
 
 /// The time for which the clock keeps running while writes are pending and none finishes.
 ///
-/// A worker has two thirds of its lease left when it extends the lease. Like the tolerance of the [`PauseMeter`], this value
-/// is below two thirds of the shortest lease.
+/// Like the tolerance of the [`PauseMeter`], this value is below two thirds of the shortest lease. That is how much of
+/// its lease a worker has left when it extends the lease.
 const WRITE_TOLERANCE: Duration = Duration::from_millis(500);
 /// The shortest sleep while a write is overdue, so that a timer that is almost due does not spin.
 const STALLED_SLEEP_MIN: Duration = Duration::from_millis(50);
@@ -36,7 +37,7 @@ struct State {
     waited: Duration,
 }
 
-/// Counts a write as pending until it is dropped.
+/// A guard that counts a write as pending until the guard is dropped.
 pub(super) struct PendingWrite<'a>(&'a CoordinatorClock);
 
 impl CoordinatorClock {
@@ -52,7 +53,7 @@ impl CoordinatorClock {
         self.update(|state| state.now)
     }
 
-    /// Returns the time to sleep before `deadline` can be due.
+    /// Returns how long to sleep before this clock can have reached `deadline`.
     pub(super) fn until(&self, deadline: Instant) -> Duration {
         self.update(|state| {
             if state.waited >= WRITE_TOLERANCE {

@@ -76,7 +76,8 @@ impl Coordinator {
         Ok(stored.collect())
     }
 
-    /// Returns a consumer's cached membership, or looks it up by consumer name, as after a restart.
+    /// Returns a consumer's cached membership. If none is cached, as after a restart, looks it up by the consumer's
+    /// name.
     pub(super) fn known_membership(
         &self,
         slot: &ConsumerSlot,

@@ -69,7 +69,8 @@ impl Groups {
             }
         }
 
-        // This node has such a topic under another id, so it cannot tell who reads the topic.
+        // A topic that was not found exists on this node under another id, so its readers are unknown. Report that
+        // nothing is finished.
         let unknown = || ConsumptionProgress {
             finished: Some(Vec::new()),
             is_failed_topic: false,
@@ -109,8 +110,8 @@ impl Groups {
         }
     }
 
-    /// Drops the records of a topic that this node's queues have cached, so that they deliver no record that has been
-    /// deleted.
+    /// Drops the records of a topic from the caches of this node's queues, so that the queues do not deliver deleted
+    /// records.
     pub fn drop_cached_records(&self, topic: &TopicName) {
         for coordinator in self.coordinators.all() {
             coordinator.queues.drop_cached_records(topic);
@@ -138,8 +139,8 @@ impl Groups {
         SortedMap::from_iter(catalog.topics_with(RETENTION_POLICY).filter_map(named))
     }
 
-    /// Adds a commit at offset 0 to the description for each topic that retains records for the group, but is not listed
-    /// yet.
+    /// Adds the topics that retain records for the group, but that its description does not list yet. Each is listed
+    /// with a commit at offset 0.
     pub(super) fn add_waiting_topics(
         &self,
         coordinator: &Coordinator,

@@ -36,7 +36,8 @@ use crate::message::GroupRequest;
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) machine: Mutex<CoordinatorState>,
-    /// False while no transaction has staged a commit here, so that polls need not lock the machine to find out.
+    /// False as long as no transaction has staged a commit at this coordinator. It lets polls skip locking the state
+    /// machine to check for staged commits.
     pub(super) may_have_staged: AtomicBool,
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
@@ -78,7 +79,7 @@ pub(super) struct CoordinatorState {
 #[derive(Debug)]
 struct PendingRequest {
     answer: oneshot::Sender<MachineResponse>,
-    /// Released with the response, even if the caller was cancelled.
+    /// The in-flight permit. It is released when the response is sent, even if the caller was cancelled.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -151,7 +152,7 @@ impl Coordinator {
         self.slots.notify_all();
     }
 
-    /// Runs `work` under the lock of the state machine. It must produce no output.
+    /// Runs `work` under the lock of the state machine. `work` must not make the machine produce outputs.
     pub(crate) fn with_machine<T>(&self, work: impl FnOnce(&mut groups::Coordinator) -> T) -> T {
         work(&mut self.machine.lock().coordinator)
     }
@@ -189,8 +190,8 @@ impl Coordinator {
         let catalog = self.node.catalog();
         self.ledgers
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
-        // Keep the slot of every consumer that a ledger knows. Evicting a slot also removes its consumer from the ledger, so
-        // eviction bounds the memory of both.
+        // Keep the slot of every consumer that a delivery ledger still tracks. Evicting a slot also removes its
+        // consumer from the ledger, so eviction bounds the memory of both.
         self.slots
             .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
         self.slots.request_eviction();
@@ -208,7 +209,8 @@ impl Coordinator {
         self.request(request).try_recv().ok()
     }
 
-    /// Submits a request that stores `offsets`. `kind` chooses among a commit, a late commit, initial and staged offsets.
+    /// Submits a request that stores `offsets`. `kind` selects a regular commit, a late commit, initial offsets or
+    /// staged offsets.
     pub(crate) async fn call_commit(
         &self,
         kind: impl FnOnce(CommitRequest) -> Request,

@@ -40,7 +40,8 @@ impl CoordinatedService<Coordinator> for Groups {
             );
             let replayed = replayed.await?;
             let index = log.index();
-            // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
+            // Hold the lock so that no topic is created or deleted before the coordinator can receive notifications
+            // about topics.
             let inventory = self.topics.applied.inventory.lock().await;
             let log = Log::new(Some(log), replayed.bytes, self.new_clock());
             let coordinator = self.restored(replayed.state.0, &inventory, log);
@@ -126,7 +127,8 @@ impl Groups {
         Ok(coordinators)
     }
 
-    /// Returns an entry that reports this node as unresponsive, if some of its coordinators have not started.
+    /// If some of this node's coordinators have not started yet, returns an entry that reports the node as
+    /// unresponsive.
     pub(crate) fn late_coordinators(&self) -> Option<UnreachableCoordinator> {
         let mut led = self.coordinators.led_partitions().into_iter();
         let is_any_late = led.any(|index| self.coordinators.get(index).is_none());

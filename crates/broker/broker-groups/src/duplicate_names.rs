@@ -1,8 +1,8 @@
 //! Detects two clients that use the same consumer name. The group treats them as one member, so both get the same
 //! messages.
 //!
-//! A client has at most one poll per topic in flight, and a poll that it abandons is cancelled here too. So polls that
-//! overlap for long, or repeatedly, come from different clients.
+//! A client has at most one poll per topic in flight, and when it abandons a poll, this node cancels the poll too. So
+//! polls that overlap for long, or repeatedly, must come from different clients.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -22,10 +22,11 @@ use crate::message::ActivityReport;
 
 /// Two polls that overlap for this long come from different clients.
 const OVERLAP_DURATION: Duration = Duration::from_millis(1500);
-/// The number of polls that must complete during an overlap to indicate two clients. Each must follow the previous one
-/// within [`FLAG_DURATION`].
+/// The number of polls that must complete while another poll is open before two clients are assumed. Each must follow
+/// the previous one within [`FLAG_DURATION`].
 const OVERLAP_COUNT: u32 = 10;
-/// The time for which a name stays flagged after a detection. The warning repeats only after a longer gap.
+/// The time for which a name stays flagged after a detection. The warning is logged again only if the name has gone
+/// undetected for longer than this.
 const FLAG_DURATION: Duration = Duration::from_secs(60);
 
 type PollKey = (GroupName, InstanceId, TopicName);
@@ -175,8 +176,8 @@ impl Drop for PollGuard<'_> {
 }
 
 impl Coordinator {
-    /// Runs a poll while watching for another client with the same consumer name. The future is borrowed, because each
-    /// async function that owned it would store another copy.
+    /// Runs a poll while watching for another client with the same consumer name. The poll's future is borrowed to save
+    /// memory: each async function that took it by value would store another copy.
     pub(crate) async fn watch_poll<T>(
         &self,
         group: &str,

@@ -1,4 +1,5 @@
-//! The requests that coordinators accept from an edge node: those of consumers and workers in its topics, and queries.
+//! The requests that coordinators accept from an edge node: queries, and the requests of consumers and workers in the
+//! topics that the node may use.
 
 use broker_api::{NewQueue, TransactInput};
 use broker_remote::{EdgeRefusal, EdgeRights};
@@ -62,7 +63,8 @@ fn check_group(edge: EdgeRights<'_>, request: &GroupRequest) -> Verdict {
             TransactionRequest::Stage(_, TransactInput::Ack { .. }) => Ok(()),
             TransactionRequest::End(..) => Err(EdgeRefusal::HubOnly),
         },
-        // The first and the last member of a shared MQTT subscription delete its queue.
+        // An edge node may delete only the queue of a shared MQTT subscription, which the subscription's first and last
+        // member need to do.
         GroupRequest::Delete { group } => {
             edge.check_topic(&topic_of_share(group).ok_or(EdgeRefusal::HubOnly)?)
         }
@@ -72,7 +74,8 @@ fn check_group(edge: EdgeRights<'_>, request: &GroupRequest) -> Verdict {
 
 fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
     match request {
-        // These requests return no records. Members read those with separate requests.
+        // These requests need no topic check, because they return no records. Members read records with separate
+        // requests.
         ClassicRequest::Join(_)
         | ClassicRequest::Sync(_)
         | ClassicRequest::Heartbeat { .. }
@@ -97,7 +100,7 @@ fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
 fn check_queue(edge: EdgeRights<'_>, request: &QueueRequest) -> Verdict {
     match request {
         QueueRequest::Take(take, _) => edge.check_topic(&take.topic),
-        // A lease contains the queue's random id, which only the queue's workers know.
+        // An answer needs no check: its lease contains the queue's random id, which only the queue's workers know.
         QueueRequest::Answer(_) => Ok(()),
         QueueRequest::Create(NewQueue {
             topic, settings, ..

@@ -38,7 +38,8 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
     }
 }
 
-/// Returns true if the coordinator could not serve or persist a request, so that the next one may succeed.
+/// Returns true if the error means that the coordinator could not serve or persist the request, so that a retry at the
+/// next coordinator may succeed.
 pub(super) const fn is_failover(error: &GroupError) -> bool {
     use GroupError::{CoordinatorUnavailable, NotDurable, Queue};
     matches!(

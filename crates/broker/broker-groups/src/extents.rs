@@ -47,7 +47,7 @@ impl Groups {
     }
 
     fn remote_sources(&self, topic: &Arc<Topic>) -> SortedSet<NodeId> {
-        // All logs of a gossip topic have the same source.
+        // All logs of a gossip topic are queried on the same node, so looking at one log is enough.
         let count = if topic.needs_leaders() { usize::MAX } else { 1 };
         let indexes = topic.indexes().take(count);
         let sources = indexes.filter_map(|index| self.source_of(topic, index));
@@ -81,7 +81,7 @@ impl Groups {
             None => self.local_extents(&topic),
         };
         logs.extend(reported.into_iter().flatten().cloned());
-        // The longest replica of a log comes last, and replaces the others.
+        // Sort by end offset, so that the longest replica of a log comes last and replaces the others.
         logs.order_by(|a, b| a.extent.end.cmp(&b.extent.end));
         let mut partitions = SortedMap::from_iter(logs.into_iter().map(|log| (log.index, Ok(log))));
         if topic.needs_leaders() {

@@ -1,9 +1,10 @@
 //! The fallback coordinator, which keeps groups reading gossip topics while their regular coordinator is unreachable or
 //! has too few replicas to commit.
 //!
-//! The reachable hub with the lowest id takes this role, or an edge node that reaches no hub. It resumes from the offsets
-//! in [`super::progress`], and keeps members in memory only. Once the regular coordinator works again, it
-//! rejects requests so that members return there.
+//! The fallback coordinator is the reachable hub with the lowest id. An edge node that reaches no hub takes the role
+//! itself. The fallback coordinator resumes from the offsets in [`super::progress`], and keeps members in memory only.
+//! Once the regular coordinator works again, the fallback coordinator rejects requests, so that members return to the
+//! regular one.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -95,7 +96,8 @@ impl Groups {
         hubs.find(|id| self.node.is_up(*id)).or(Some(me))
     }
 
-    /// Waits until the request must switch to the fallback coordinator. Never completes if it already uses that one.
+    /// Waits until the request must switch to the fallback coordinator. Never completes if the request already uses the
+    /// fallback coordinator.
     pub(crate) async fn until_fallback_needed(&self, request: &GroupRequest) {
         if !self.is_about_gossip(request) || self.fallback_for(request).is_some() {
             pending::<()>().await;

@@ -26,19 +26,21 @@ pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<GroupDeliverySta
 pub(super) struct GroupDeliveryState {
     /// Locked before the coordinator's machine, never after it.
     deliveries: Mutex<DeliveryTracker>,
-    /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
-    /// differ. Late commits and resets take it exclusively, so that no commit undoes another.
+    /// Orders commits, which are invisible to each other until they are stored. Partition owners take the lock in
+    /// shared mode, because they commit different partitions. Late commits and resets take it exclusively, so that no
+    /// commit undoes another.
     pub(super) commits: RwLock<()>,
 }
 
 /// The records of one topic in a response to a member.
 pub(super) struct MemberBatch<'a> {
     pub(super) records: &'a [Delivered],
-    /// The number of records in the whole response, by which the member's pace is measured.
+    /// The number of records in the whole response. It is used to measure the member's processing rate.
     pub(super) count: usize,
     /// True if the member holds the records until it commits them.
     pub(super) will_commit: bool,
-    /// True if any commit ends the batch, because the response has no single cursor whose commit would end it.
+    /// True if any commit marks the batch as finished. This is for responses that have no single cursor whose commit
+    /// could do that.
     pub(super) ends_with_any_commit: bool,
 }
 
@@ -66,7 +68,8 @@ impl DeliveryStates {
             .is_known(&slot.consumer)
     }
 
-    /// Forgets a consumer, which can no longer commit late, and its group if it was the last.
+    /// Forgets a consumer, which then can no longer commit late. Also forgets its group if it was the group's last
+    /// consumer.
     pub(super) fn forget(&self, slot: &ConsumerSlot) {
         let mut ledgers = self.0.lock();
         let is_unused = ledgers.get(&slot.group).is_some_and(|ledger| {
@@ -132,7 +135,7 @@ impl Coordinator {
         slot: &ConsumerSlot,
         claim: &DeliveryRequest<'_>,
     ) -> DeliveryAllowance {
-        // The clone keeps a new ledger from being pruned before it has its first consumer.
+        // Hold a clone of the ledger, so that a new ledger is not pruned before it has its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
         let view = GroupView {
             coordinator: self,
@@ -141,13 +144,15 @@ impl Coordinator {
         };
         let mut grant =
             self.with_deliveries(slot, |deliveries, now| deliveries.claim(now, claim, &view));
-        // The previous owner's open transaction may still commit these records.
+        // Withhold the partitions that have staged offsets: the previous owner's open transaction may still commit
+        // their records.
         let unstable = self.unstable_partitions(&slot.group);
         grant.partitions.retain(|id| !unstable.contains(id));
         grant
     }
 
-    /// Makes a classic member the reader of partitions. Returns false while another member holds any of them.
+    /// Makes a classic member the reader of these partitions. Returns false while another member holds uncommitted
+    /// records in any of them.
     pub(super) fn hand_over(
         &self,
         group: &GroupName,
@@ -166,8 +171,8 @@ impl Coordinator {
 
     /// Records the delivery of a batch. Returns false if the response must not be sent.
     ///
-    /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished them, so that a commit
-    /// of any later cursor completes their handover.
+    /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished their records.
+    /// Committing any later cursor therefore completes the handover of those partitions.
     pub(super) fn deliver(
         &self,
         slot: &ConsumerSlot,

@@ -34,7 +34,7 @@ impl Groups {
         names.iter().cloned().collect()
     }
 
-    /// Removes the members of deleted users from this node's groups, and gives their leases back.
+    /// Removes the members of deleted users from this node's groups, and returns their leases to the queues.
     pub fn release_users(&self, users: &SortedSet<String>) {
         if !self.holders().iter().any(|it| users.contains(&**it)) {
             return;
@@ -61,7 +61,7 @@ impl HolderNames {
         current_tenant().name().map(|it| self.shared(it))
     }
 
-    /// Returns the users that [`with_holders`] has named in a record.
+    /// Returns the users that [`with_holders`] has stored in a record's header.
     pub(crate) fn of_record(
         &self,
         record: &Record,

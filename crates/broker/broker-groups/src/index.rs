@@ -1,4 +1,4 @@
-//! Lists groups in two steps, so that only those on a page are described: first all names, then the descriptions.
+//! Lists groups in two steps: first the names of all groups, then the descriptions of only those on the requested page.
 
 use broker_api::error::Outage;
 use broker_api::{GroupDescription, GroupFilter, UnreachableCoordinator};
@@ -48,8 +48,8 @@ impl Groups {
         index
     }
 
-    /// Describes the matching groups of an index, with lags, sorted by name. Skips those that were deleted or have moved
-    /// since. `matches` sees no lags yet.
+    /// Describes the matching groups of an index, with lags, sorted by name. Skips groups that were deleted or have
+    /// moved since the index was built. `matches` is called before the lags are added.
     pub async fn describe(
         &self,
         index: &mut GroupIndex,

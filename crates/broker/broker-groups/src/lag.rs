@@ -11,7 +11,7 @@ impl Groups {
         self.measure_lags(groups, false).await;
     }
 
-    /// Adds only the lags of commits, for a remote caller that adds the rest itself.
+    /// Adds only the lags of existing commits. This is for a remote caller, which adds the other details itself.
     pub async fn add_lags(&self, groups: &mut [GroupDescription]) {
         self.measure_lags(groups, true).await;
     }

@@ -25,7 +25,7 @@ use super::queues::{QueueLoaders, is_queue_record};
 pub(super) struct StateLoaders {
     pub(super) groups: CoordinatorLoader,
     pub(super) queues: QueueLoaders,
-    /// The tenant that the last record of each group names.
+    /// The tenant named in the last record of each group.
     pub(super) tenants: SortedMap<GroupName, Tenant>,
     /// The users of members, including departed ones.
     pub(super) users: SortedMap<(GroupName, MemberId), Arc<str>>,
@@ -72,7 +72,7 @@ pub(super) struct Log {
     stored: Option<StateLog>,
     pub(super) clock: CoordinatorClock,
     pub(super) growth: LogGrowth,
-    /// Wakes the coordinator's task when the writes of queues have made a rewrite due.
+    /// Wakes the coordinator's task when writes by queues have grown the log enough to need a rewrite.
     pub(super) rewrite_due: Notify,
     is_failing: AtomicBool,
 }

@@ -25,8 +25,8 @@ use super::slot::{ConsumerSlot, Membership};
 use crate::message::GroupResponse;
 use crate::message::multi_topic::Patterns;
 
-/// The part of the groups' memory budget that allows a coordinator to remember one ended session. A session takes up to 5
-/// KiB, and each of a node's 32 coordinators has this allowance.
+/// A coordinator may remember one ended session for each this many bytes of the groups' memory budget. A session takes
+/// up to 5 KiB, and each of a node's 32 coordinators has this allowance.
 const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
@@ -45,7 +45,8 @@ impl Coordinator {
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
-    /// Returns the slot to join with, for a request that began with the slot `known`.
+    /// Returns the consumer's stored slot, and creates it if necessary. `known` is the slot that the request began
+    /// with.
     pub(super) fn stored_slot(
         &self,
         known: &Arc<ConsumerSlot>,
@@ -86,15 +87,16 @@ impl Coordinator {
         }
     }
 
-    /// Joins the group for `topics`, unless the consumer is already such a member. The caller must hold
-    /// [`ConsumerSlot::joining`].
+    /// Joins the group with a subscription to `topics`, unless the consumer is already a member with that subscription.
+    /// The caller must hold [`ConsumerSlot::joining`].
     async fn join(
         &self,
         slot: &ConsumerSlot,
         topics: SortedSet<TopicName>,
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
-        // The heartbeat comes first, because it forgets a member id that has expired.
+        // Send the heartbeat before comparing the subscription, because the heartbeat also discards an expired member
+        // id.
         if let Some(membership) = &slot.membership()
             && let Some(alive) = self.heartbeat(slot, membership).await?
             && membership.topics == topics
@@ -146,7 +148,7 @@ impl Coordinator {
 
     pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
         let slot = &self.known_slot(group, consumer)?;
-        // Retire the slot first: earlier requests then cannot rejoin, and later ones join as a new member.
+        // Retire the slot first, so that earlier requests cannot rejoin, and later requests join as a new member.
         self.retire(slot);
         let answer = self.call(leave_request(slot)).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
@@ -184,8 +186,9 @@ impl Coordinator {
             .transpose()
     }
 
-    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer wait here,
-    /// where they can still be cancelled. When their turn comes, they find that the consumer has already joined.
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer wait
+    /// before that task is spawned, so they can still be cancelled. Once they get the lock, they find that the consumer
+    /// has already joined.
     async fn join_group(
         self: &Arc<Self>,
         slot: &Arc<ConsumerSlot>,

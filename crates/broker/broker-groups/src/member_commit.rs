@@ -1,7 +1,8 @@
 //! Commits by consumers: regular commits in partitions that they own, and late commits in those they used to own.
 //!
-//! A cursor says that its consumer has processed all records from an earlier commit up to the cursor. That stays true
-//! after a rebalance or a timeout, so a late commit is safe if it moves forward and the group has not been reset.
+//! A cursor states that its consumer has processed all records from an earlier commit up to the cursor. That stays true
+//! after a rebalance or a timeout. So a late commit is safe, provided that it moves the offset forward and the group
+//! has not been reset.
 
 use broker_api::error::GroupError;
 use groups::Request;
@@ -33,8 +34,9 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Handles a commit request, which may rewind owned partitions. Rejects a late commit that another member has
-    /// overtaken. Ends the consumer's batch if that was recorded with `cursor`.
+    /// Handles an explicit commit request. It may move the offsets of owned partitions backwards. A late commit is
+    /// rejected if another member has already committed further. Marks the consumer's batch as finished if the batch
+    /// was delivered with `cursor`.
     pub(super) async fn commit_explicitly(
         &self,
         coordinator: &Coordinator,
@@ -60,7 +62,8 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Commits the positions in the member's own partitions. Returns whether that covered all positions.
+    /// Commits the positions in the partitions that the member owns. Returns true if it owns the partitions of all
+    /// positions.
     async fn commit_owned(
         &self,
         coordinator: &Coordinator,
@@ -102,8 +105,8 @@ impl Groups {
         }
     }
 
-    /// Commits the positions that advance the group, whichever member owns them. Returns whether there were any, or
-    /// `None` if the consumer may not commit late.
+    /// Commits the positions that are ahead of the group's commits, regardless of which member owns their partitions.
+    /// Returns whether there were any such positions, or `None` if the consumer may not commit late.
     async fn commit_late(
         &self,
         coordinator: &Coordinator,
@@ -128,8 +131,8 @@ impl Groups {
         Ok(Some(true))
     }
 
-    /// Releases the records that a commit covers. In a gossip topic this happens even if the commit was refused, because the
-    /// consumer may have been a member on the other side of a network partition.
+    /// Releases the records that a commit covers. In a gossip topic, they are released even if the commit was refused,
+    /// because the consumer may have been a member on the other side of a network partition.
     fn finish_commit(
         &self,
         coordinator: &Coordinator,
@@ -149,7 +152,7 @@ impl Groups {
     }
 }
 
-/// Returns whether a commit of owned partitions has left positions for a late commit.
+/// Returns whether a commit of owned partitions has left positions uncommitted, which then need a late commit.
 fn is_incomplete(owned: &Result<bool, GroupError>) -> bool {
     owned.as_ref().map_or_else(is_fenced, |is_all| !is_all)
 }

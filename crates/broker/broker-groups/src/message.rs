@@ -57,10 +57,10 @@ pub enum GroupRequest {
     Delete {
         group: String,
     },
-    /// A poll that continues after this cursor instead of the group's commits, in the partitions that the member still
-    /// owns.
+    /// A poll that continues after the given cursor instead of after the group's commits. The cursor applies only to
+    /// the partitions that the member still owns.
     PollAfter(GroupPollRequest, Cursor),
-    /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
+    /// A poll with options that the other two poll variants cannot carry. Supported from version 10 on.
     PollWith(GroupPollRequest, MemberOptions),
     /// This variant and the next are supported from version 14 on.
     PollTopics(Box<TopicsPollRequest>),
@@ -130,10 +130,10 @@ impl GroupRequest {
     pub fn may_create_group(&self) -> bool {
         match self {
             Self::Subscribe(_) | Self::Poll(_) | Self::PollAfter(..) | Self::PollWith(..) => true,
-            // These requests need a coordinator even if the group does not exist, because only it returns their precise
-            // errors.
+            // These requests need a coordinator even if the group does not exist, because only a coordinator can return
+            // their precise errors.
             Self::Classic(_) | Self::Transaction(_) => true,
-            // A fallback coordinator may have issued the leases of an answer.
+            // `Answer` is included because a fallback coordinator may have issued its leases.
             Self::Queue(request) => matches!(
                 **request,
                 QueueRequest::Take(..) | QueueRequest::Create(_) | QueueRequest::Answer(_)
@@ -152,10 +152,12 @@ impl GroupRequest {
         matches!(self, Self::Unsubscribe { .. } | Self::Delete { .. })
     }
 
-    /// Returns false for a request whose sender must learn that a response may have been lost.
+    /// Returns false if the request must not be retried transparently, because its sender has to learn that a response
+    /// may have been lost.
     pub fn may_be_retried(&self) -> bool {
-        // A reconciling member reports all its partitions after a failed heartbeat. With a hidden retry, it would never give
-        // up a partition whose assignment it did not receive.
+        // A reconciling member reports all its partitions after a failed heartbeat. If the heartbeat were retried
+        // transparently, the member would not see the failure, and would never give up a partition whose assignment it
+        // did not receive.
         !matches!(self, Self::Classic(request) if matches!(**request, ClassicRequest::Reconcile(_)))
     }
 
@@ -179,7 +181,7 @@ impl GroupRequest {
         }
     }
 
-    /// Turns the request into its retry, after an attempt that took `waited`.
+    /// Adjusts the request for a retry, after an attempt that took `waited`.
     pub fn prepare_retry(&mut self, waited: Duration) {
         match self {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {

@@ -1,8 +1,9 @@
 //! Polls and commits of group members that follow several topics, on the node that the client connects to.
 //!
-//! This node knows the client's rights, so it matches the patterns, and the coordinator gets a list of names. When other
-//! topics match, the waiting poll is cancelled and sent again. That loses nothing, because the coordinator never commits
-//! the records that it returns: for `auto_commit`, this node commits them before it responds.
+//! This node matches the patterns, because it knows the client's rights, and sends the coordinator a list of topic
+//! names. When the set of matching topics changes, the waiting poll is cancelled and sent again. No records are lost by
+//! that, because the coordinator never commits the records that it returns. With `auto_commit`, this node commits them
+//! before it responds.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -95,8 +96,8 @@ impl Groups {
         Ok(response(read, &matched, poll.after))
     }
 
-    /// Commits the positions in the topics that the client may read. If the cursor also has other topics, fails after that
-    /// commit.
+    /// Commits the positions in the topics that the client may read. If the cursor also has other topics, still commits
+    /// the permitted ones, and then fails.
     pub async fn commit_topics_for_client(
         &self,
         commit: MultiCommit,
@@ -119,7 +120,7 @@ impl Groups {
         }
     }
 
-    /// Joins a group for the topics that `set` names or matches now, which replace those of `subscribe`.
+    /// Joins a group for the topics that `set` currently names or matches. They replace the topics in `subscribe`.
     pub async fn subscribe_for_client(
         &self,
         mut subscribe: GroupJoinRequest,
@@ -235,7 +236,7 @@ fn response(
     let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
-    // A topic has no cursor if the member has no partitions in it. The group reads such a topic under its current id.
+    // A topic has no cursor if the member has no partitions in it. For such a topic, use its current id.
     let mut ids = SortedMap::from_iter(matched.iter().map(|it| (it.name.clone(), it.id)));
     for (name, _) in &read.unavailable {
         ids.remove(name);

@@ -5,7 +5,7 @@
 //!                   ▲──────────────────── a rebalance or a handover ──────────┘
 //! ```
 //!
-//! After a rebalance or a handover the poll does not wait again, but returns at once with the new assignment.
+//! After a rebalance or a handover, the poll stops waiting for records, and returns at once with the new assignment.
 
 mod join;
 mod missed_end;
@@ -51,8 +51,8 @@ struct MemberPoll<'a> {
     session: Duration,
     auto_commit: bool,
     deadline: Instant,
-    /// `None` in a poll of one topic. Such a poll fails if its topic does, whereas a poll of several topics reports the
-    /// failed ones as unavailable.
+    /// The extra state of a poll of several topics; `None` in a poll of one topic. A poll of one topic fails if reading
+    /// that topic fails, whereas a poll of several topics reports the failed ones as unavailable.
     several: Option<MultiTopicPoll<'a>>,
 }
 
@@ -79,7 +79,8 @@ struct MemberRead {
 }
 
 impl Groups {
-    /// Answers a poll of one topic. Borrows the request, because a future would store an owned one twice while it waits.
+    /// Answers a poll of one topic. Borrows the request, because the future would store an owned request twice while it
+    /// waits.
     pub(crate) async fn answer_poll(
         &self,
         coordinator: &Arc<Coordinator>,
@@ -105,7 +106,7 @@ impl Groups {
                 Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
                     if self.topics.would_create(&request.topic) && is_gone() =>
                 {
-                    // The topic was deleted, so its cursors are void.
+                    // The topic was deleted, so discard the request's cursors.
                     request.done = None;
                     options.after = None;
                     request.start = ReadStart::Earliest;
@@ -114,7 +115,8 @@ impl Groups {
                     let confirmed = self.read.confirm_range(&catalog, &request.topic, error);
                     return Err(Box::pin(confirmed).await.into());
                 }
-                // A member that never commits has finished closed logs, and continues in the next ones.
+                // A member that never commits has finished the closed logs of a predecessor. Poll again, in the
+                // successor's logs.
                 Ok((GroupPollResponse { polled, .. }, true)) => {
                     request.done = None;
                     options.after = Some(polled.cursor);
@@ -165,7 +167,7 @@ impl Groups {
         }
 
         let poll = MemberPoll {
-            // Created only now, so that an invalid poll leaves no state behind.
+            // Store the slot only now, so that an invalid poll leaves no state behind.
             slot: coordinator.stored_slot(&slot)?,
             names: std::slice::from_ref(&request.topic),
             after: options.after.as_slice(),
@@ -339,7 +341,8 @@ impl Groups {
 }
 
 impl Coordinator {
-    /// Ends the consumer's previous batch. Returns its slot, which may be temporary, and the session timeout to join with.
+    /// Marks the consumer's previous batch as finished. Returns the consumer's slot, which may be temporary, and the
+    /// session timeout to join with.
     fn begin_poll(
         &self,
         group: &str,

@@ -2,7 +2,8 @@
 //!
 //! A coordinator writes such commits to its origin log of `__progress`, an internal gossip topic that every node
 //! stores. So a node that is partitioned from the coordinator can resume the group at its last known offsets. When the
-//! partition heals, the higher commit wins: one side or the other has processed all records before it.
+//! network partition heals, the higher commit wins, because every record before it has been processed on one side or
+//! the other.
 
 mod budget;
 mod catch_up;
@@ -77,7 +78,7 @@ pub(crate) struct Progress {
     /// The approximate memory of `groups` and `queues`.
     bytes: AtomicUsize,
     has_refused: AtomicBool,
-    /// The revision of the catalog whose deleted topics were last removed.
+    /// The catalog revision at which the offsets of deleted topics were last removed.
     pruned_at: AtomicU64,
 }
 
@@ -198,8 +199,8 @@ impl Progress {
         self.changed.notify_one();
     }
 
-    /// Merges the progress records of another node. If that is a `confined` edge node, only the records for its topics
-    /// count.
+    /// Merges the progress records of another node. If that node is a `confined` edge node, only the records for its
+    /// permitted topics are accepted.
     fn learn(&self, batch: &Batch, confined: Option<EdgeRights<'_>>) {
         let records = compress::records(batch)
             .into_iter()
@@ -242,8 +243,8 @@ impl Groups {
         self.exchange.run(stopped).await;
     }
 
-    /// Writes the latest progress before a shutdown, so that a node which restarts without its peers delivers no record
-    /// again.
+    /// Writes the latest progress before a shutdown, so that the node does not redeliver records if it restarts without
+    /// its peers.
     pub async fn share_last_progress(&self) {
         self.coordinators
             .all()
@@ -259,7 +260,7 @@ impl Groups {
     }
 }
 
-/// Writes this node's [`Progress`] to `__progress`, and reads that of the other nodes.
+/// Writes this node's [`Progress`] to `__progress`, and reads the progress of the other nodes from there.
 #[derive(Debug)]
 pub(crate) struct ProgressExchange {
     pub(crate) node: Arc<Node>,
@@ -290,8 +291,8 @@ impl ProgressExchange {
         }
     }
 
-    /// Creates `__progress` ahead of need, because creating it requires a majority. Without the topic, a node that is cut
-    /// off would forget its groups' commits at a restart.
+    /// Creates `__progress` before it is needed, because creating it requires a majority. Without the topic, a node
+    /// that is cut off would forget its groups' commits at a restart.
     async fn prepare_to_work_alone(&self) {
         let catalog = self.node.catalog();
         // `__subscriptions` is created with the first gossip topic. If gossip is the default mode, a gossip topic may appear

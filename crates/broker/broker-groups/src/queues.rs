@@ -1,7 +1,7 @@
 //! Work queues: the driver of the state machine in the `queue` crate.
 //!
 //! A queue is a kind of group. It runs at the group's coordinator, and stores its state in the same partition of
-//! `__groups`, so one line of waiting workers covers all partitions of its topic.
+//! `__groups`. So all partitions of the queue's topic share one list of waiting workers.
 //!
 //! ```text
 //! topic ─► reader ─► machine ─► take ─► records, from the cache or the log ─► worker
@@ -69,7 +69,7 @@ use super::log::Log;
 use super::progress::ProgressExchange;
 use super::usage::NodeUsage;
 
-/// Serves requests for queues at their coordinator, and holds what all queues of a node share.
+/// Serves queue requests at the coordinator, and holds the state that all queues of a node share.
 #[derive(Debug)]
 pub(super) struct QueueService {
     pub(super) node: Arc<Node>,
@@ -80,9 +80,9 @@ pub(super) struct QueueService {
     pub(super) progress: Arc<Progress>,
     pub(super) exchange: Arc<ProgressExchange>,
     pub(super) usage: Arc<NodeUsage>,
-    /// Limits the bytes of the large lookups of records that are in progress.
+    /// Limits the total bytes of the large record lookups that are in progress.
     pub(super) lookups: Semaphore,
-    /// The readers whose last read had no message for their queue.
+    /// Per-tenant queues in which readers take turns after a read that found no message for their queue.
     pub(super) idle_readers: TenantQueues,
 }
 
@@ -199,7 +199,7 @@ impl QueueTable {
         written.into_iter().try_for_each(|it| it.map(drop))
     }
 
-    /// Adds `queue` unless a queue with this name exists, and returns the one that has the name. Returns `None` if the
+    /// Adds `queue` unless a queue with this name exists. Returns the new or the existing queue, or `None` if the
     /// coordinator has stopped.
     fn add(&self, name: GroupName, queue: Queue, tenant: Tenant) -> Option<Arc<QueueHost>> {
         let mut hosts = self.hosts.write();

@@ -30,7 +30,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
-    /// replaced, retries with the next one; group requests are idempotent.
+    /// replaced, retries with the next coordinator. That is safe because group requests are idempotent.
     pub fn call_group(
         &self,
         mut request: GroupRequest,
@@ -125,7 +125,7 @@ impl Groups {
         }
         let location = self.regular_coordinator(group).unwrap_or(Err(no_leader()));
         let node = location.map_err(unavailable)?.node;
-        // Clients of an edge node know no other node, so it forwards their requests.
+        // The clients of an edge node know no other node, so the edge node names itself and forwards their requests.
         Ok(if self.node.cluster.is_edge() {
             self.node.id()
         } else {
@@ -239,7 +239,8 @@ impl Groups {
         Ok(groups)
     }
 
-    /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.
+    /// Creates `__groups` if it does not exist. If this node has groups from an earlier release, it becomes the leader
+    /// of all partitions.
     pub fn create_groups_topic(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             let cluster = &self.node.cluster;

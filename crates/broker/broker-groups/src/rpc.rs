@@ -1,4 +1,5 @@
-//! The messages for coordinators of groups and queues. [`message`](crate::message) has their operations.
+//! The RPC messages for the coordinators of groups and queues. The operations that they carry are defined in
+//! [`message`](crate::message).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +79,8 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// The caller retries a group's request itself, at the current coordinator.
+    /// A group request is not repeated by the RPC layer. The caller retries it, at whichever node is the coordinator by
+    /// then.
     fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Group { .. } | Self::GroupFor { .. })
     }
@@ -104,7 +106,8 @@ impl RpcHandler for Groups {
         Some(Response::GroupFailed(FetchError::Denied(why).into()))
     }
 
-    /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.
+    /// Boxes the future of each match arm separately. Otherwise every waiting poll would take as much memory as the
+    /// largest arm.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         match request {
             Request::GroupFor {

@@ -69,7 +69,7 @@ impl Groups {
         }
     }
 
-    /// Returns the share groups that this node coordinates. Every queue is one, or belongs to one.
+    /// Returns the share groups that this node coordinates. Every queue either is a share group or belongs to one.
     pub async fn local_share_groups(&self) -> Result<Vec<ShareGroupSummary>, GroupError> {
         let coordinators = self.loaded_coordinators().await?;
         let queues = coordinators.iter().flat_map(|it| it.queues.all());

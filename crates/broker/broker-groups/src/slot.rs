@@ -1,7 +1,7 @@
 //! Per-consumer state that is kept between requests.
 //!
 //! A slot caches the consumer's last known membership. The state machine is authoritative, so a lost or stale slot only
-//! costs an extra request to it.
+//! costs an extra request to the machine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 
 use super::error::refused;
 
-/// The memory of a slot with few topics, including its deliveries. This is the unit of a slot's *weight*: the weight starts
-/// at 1, and rises by 1 for each further such amount that its topics and partitions take.
+/// The memory of a slot with few topics, including its deliveries. It is also the unit of a slot's *weight*: a slot
+/// weighs 1, plus 1 for each further `SLOT_BYTES` that its topics and partitions take.
 const SLOT_BYTES: usize = 5 << 10;
-/// The least memory that the groups' budget counts for a member, for each unit of its slot's weight.
+/// A lower bound on the memory that the groups' budget charges for a member, per unit of its slot's weight.
 const COUNTED_BYTES_PER_WEIGHT: usize = 1 << 10;
 /// The memory of a topic in a set, besides its name.
 const TOPIC_BYTES: usize = 56;
@@ -29,7 +29,8 @@ const TOPIC_BYTES: usize = 56;
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
     groups: Mutex<SortedMap<GroupName, GroupSlots>>,
-    /// The slot weight that may still be added, or whose sessions may end, before the next eviction scan.
+    /// A countdown to the next eviction scan, in units of slot weight. It decreases when slots are added or grow, and
+    /// when sessions may have ended.
     until_eviction: AtomicUsize,
 }
 
@@ -84,8 +85,9 @@ struct State {
     subscribed_early: SortedSet<TopicName>,
 }
 
-/// Changes when a consumer gives up topics by subscribing to others. A poll from an older epoch must not rejoin: it may
-/// belong to a crashed process, and would restore topics that the new process never reads.
+/// A counter that changes when a consumer replaces its subscription and thereby drops topics. A poll from an older
+/// epoch must not rejoin: it may belong to a crashed process, and would restore topics that the new process never
+/// reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SubscriptionEpoch(u32);
 
@@ -138,20 +140,20 @@ impl ConsumerSlots {
         Arc::clone(slot)
     }
 
-    /// Brings the next eviction closer by the weight of the topics that a consumer has joined with.
+    /// Reduces the countdown to the next eviction scan by the weight of the topics that a consumer has joined with.
     pub(super) fn note_join(&self, topics: &SortedSet<TopicName>) {
-        // Count the topics twice, because the slot may also list them among those subscribed to early.
+        // Count the topics twice, because the slot may also list them in `subscribed_early`.
         self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
     }
 
-    /// Makes the next eviction due. This covers sessions that end without freeing memory, because their groups keep them for
-    /// late commits.
+    /// Forces the next eviction scan. This is needed for sessions that end without freeing memory, because their groups
+    /// keep them for late commits.
     pub(super) fn request_eviction(&self) {
         self.until_eviction.store(0, Relaxed);
     }
 
-    /// Brings the next eviction closer when the groups have freed memory. Sessions may have ended, and the budget no longer
-    /// bounds their slots.
+    /// Reduces the countdown to the next eviction scan after the groups have freed memory. Freed memory means that
+    /// sessions may have ended, and the budget no longer bounds the slots of ended sessions.
     pub(super) fn note_freed(&self, bytes: usize) {
         if bytes >= COUNTED_BYTES_PER_WEIGHT {
             self.note_growth(bytes / COUNTED_BYTES_PER_WEIGHT);
@@ -204,8 +206,8 @@ impl ConsumerSlots {
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Removes and returns the slots whose sessions have ended. Keeps the most recently active of them, up to a total weight
-    /// of `kept`. Does nothing until enough slots were added or have ended to justify the scan.
+    /// Removes and returns the slots whose sessions have ended, except the most recently active ones up to a total
+    /// weight of `kept`. Does nothing until enough slots were added or have ended to justify a scan.
     pub(super) fn evict(&self, now: Instant, kept: usize) -> Vec<Arc<ConsumerSlot>> {
         if self.until_eviction.load(Relaxed) > 0 {
             return Vec::new();
@@ -306,7 +308,7 @@ impl ConsumerSlot {
         }
     }
 
-    /// Records that the consumer subscribed before the topic existed.
+    /// Records that the consumer subscribed to a topic before that topic existed.
     pub(super) fn mark_subscribed_early(&self, topic: &TopicName) {
         let early = &mut self.state.lock().subscribed_early;
         if early.len() < GROUP_TOPICS_PER_MEMBER_MAX {

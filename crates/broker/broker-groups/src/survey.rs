@@ -1,4 +1,4 @@
-//! Sends and serves the queries that lists and diagnoses make about many groups or partitions at once.
+//! Sends and serves the bulk queries about many groups or partitions, which listings and diagnoses use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,8 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of group names in one response. They take at most 2.5 MB.
 const NAMES_PER_RESPONSE_MAX: usize = 10_000;
 const STALLS_PER_GROUP_MAX: usize = 1_000;
-/// The age from which a batch counts as stalled. A healthy consumer may take this long for a batch, even while another
-/// member waits for its partition.
+/// The age from which an uncommitted batch counts as stalled. A healthy consumer may take this long to process a batch,
+/// even while another member waits for its partition.
 const STALL_AGE_MIN: Duration = Duration::from_secs(5);
 
 impl Groups {

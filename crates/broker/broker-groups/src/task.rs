@@ -93,8 +93,8 @@ impl Coordinator {
         }
     }
 
-    /// Appends the live state, then the held writes. Returns the committed end before the state, up to which
-    /// the log can be deleted.
+    /// Appends the live state, and then the writes that were held back. Returns the log's committed end from before the
+    /// append; the records before that offset can be deleted.
     fn write_all(&self) -> (Offset, Vec<PendingBatch>) {
         let mut machine = self.machine.lock();
         let first = self.log.end();

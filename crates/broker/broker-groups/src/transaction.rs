@@ -1,4 +1,5 @@
-//! Takes part in transactions: stages a cursor or acks, and applies or drops them when the marker arrives.
+//! The groups' part in transactions: stages a cursor or acks, and applies or drops them when the transaction's marker
+//! arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,8 +25,8 @@ use crate::member::name;
 use crate::message::GroupRequest;
 use crate::message::staged::TransactionRequest;
 
-/// The number of superseded records that one continuity check skips. Each needs a search of the topic for its key. Beyond
-/// this limit, the client gets a conflict and polls again.
+/// The maximum number of superseded records that one continuity check skips. Each one needs a search of the topic for
+/// its key. Beyond this limit, the client gets a conflict and polls again.
 const SUPERSEDED_CHECKS_MAX: usize = 32;
 
 impl Groups {
@@ -85,7 +86,8 @@ impl Groups {
                 Err(QueueError::IsQueue.into())
             }
             TransactInput::Commit { from, cursor, .. } => {
-                // The group may exist only at a fallback coordinator so far. The member's next poll creates it here.
+                // So far the group may exist only at a fallback coordinator. Report a conflict, so that the member
+                // polls again, which creates the group here.
                 let is_gossip = self.topics.is_or_became_gossip(cursor.topic());
                 match coordinator.check_group_exists(&group) {
                     Err(GroupError::Unknown { .. }) if is_gossip => Err(GroupError::CommitConflict),
@@ -141,7 +143,7 @@ impl Groups {
         }
     }
 
-    /// Returns true if a group whose commit is `stored` has finished exactly the messages before `from`.
+    /// Returns true if a group whose commit is `stored` has finished all messages before `from`, and none after it.
     pub(crate) async fn continues(
         &self,
         topic: &Arc<Topic>,
@@ -237,7 +239,8 @@ impl Groups {
             Err(error) => return Err(not_stored(error)),
         }
 
-        // Without a write, a deposed coordinator would not notice that its successor has the offsets.
+        // There is nothing to write, so confirm leadership explicitly. Otherwise a deposed coordinator would not notice
+        // that the new coordinator has the staged offsets.
         if staged.is_empty() && !coordinator.log.is_confirmed().await {
             return Err(GroupError::CoordinatorUnavailable(Outage::EpochUnconfirmed));
         }

@@ -17,7 +17,8 @@ use crate::holders::HolderNames;
 pub(crate) struct NodeUsage {
     groups: AtomicUsize,
     pub(crate) queues: AtomicUsize,
-    /// Held from checking a count limit until the group or queue is created. Must be locked after a state machine's lock.
+    /// Held from the check of a count limit until the group or queue is created. Lock order: take a state machine's
+    /// lock first, then this one.
     pub(crate) creation: Mutex<()>,
     pub(crate) holders: HolderNames,
 }

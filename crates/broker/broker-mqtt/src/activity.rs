@@ -1,6 +1,7 @@
 //! Counts and logs the connects, disconnects and refusals on this node. The counts are exact, and the log has a rate limit.
 //!
-//! Each line has the address first, so that a client id cannot pose as one for tools such as fail2ban.
+//! Each log line has the client's address first, so that tools such as fail2ban cannot be fooled by a client id that
+//! looks like an address.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -39,7 +40,8 @@ pub struct MqttActivityStats {
     pub refusals: Vec<(RefusedPacket, Reason, u64)>,
 }
 
-/// Each kind has its own limit, so that a flood of failed logins hides nothing about the clients that have logged in.
+/// The kind of a log line. Each kind has its own rate limit, so that a flood of failed logins does not suppress the
+/// lines about clients that have logged in.
 #[derive(Debug, Clone, Copy)]
 enum LogLineKind {
     Connect,
@@ -99,7 +101,7 @@ impl Activity {
         }
     }
 
-    /// Reports the end of a connection that its own node cannot report, because that node is lost.
+    /// Reports the end of a connection on behalf of the connection's node, which is lost and cannot report it.
     pub(crate) fn report_lost(&self, event: &Event, now: Instant) {
         count(&self.disconnects, Reason::NodeLost);
         if self.admit(LogLineKind::Disconnect, &event.client, now) {
@@ -161,7 +163,8 @@ impl Activity {
 impl Mqtt {
     pub fn report_refusal(&self, refusal: RefusalEvent<'_>) {
         let refusal = RefusalEvent {
-            // A shutdown or a takeover can interrupt a request.
+            // A shutdown or a takeover can interrupt a request. Those reasons are not refusals, so report them as
+            // `Unavailable`.
             reason: if refusal.reason.is_refusal() {
                 refusal.reason
             } else {

@@ -1,4 +1,5 @@
-//! Shows sessions and retained messages to operators, and deletes them. Only `names` and `follow` create a log or a topic.
+//! Lets operators list and delete sessions and retained messages. Only the modules `names` and `follow` may create a
+//! log or a topic.
 //!
 //! In gossip mode a session has two copies: one in the local log of its node, and one at its coordinator in the cluster.
 
@@ -34,7 +35,7 @@ use crate::{Mqtt, MqttActivityStats};
 
 /// The time that an operator's request waits for a coordinator or a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-/// The same on a node without a majority, which rarely gets a reply.
+/// The request timeout on a node without a majority. It is shorter because such a node rarely gets a reply.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A session as it was last stored. A connected client may have advanced since.
@@ -43,13 +44,13 @@ pub struct MqttSession {
     pub summary: SessionSummary,
     pub info: ConnectionInfo,
     pub will_name: Option<ByteString>,
-    /// The first subscriptions by filter, within the limits of a list.
+    /// The session's subscriptions, sorted by filter and truncated to the limits of a list.
     pub subscriptions: Vec<Arc<Subscription>>,
     /// The open publishes towards the client.
     pub outgoing: usize,
     /// The client's QoS 2 messages that wait for PUBREL.
     pub incoming: usize,
-    /// The offsets after the session's cursor in each topic, if they are known.
+    /// For each topic, the number of offsets after the session's cursor, if known.
     pub lags: Vec<(TopicName, Option<u64>)>,
 }
 
@@ -139,7 +140,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns the copies in this node's local log and in the cluster, and the reason if one of them did not respond.
+    /// Returns the session's copies from this node's local log and from the cluster. If either did not respond, also
+    /// returns the reason.
     async fn copies_of(&self, client: &ClientId) -> (Vec<SessionCopy>, Option<Outage>) {
         let mut copies = Vec::new();
         let mut outage = None;
@@ -165,13 +167,14 @@ impl Mqtt {
         (copies, outage)
     }
 
-    /// Ranks the copies of a session. The latest connection wins, and its own node knows it best.
+    /// Ranks the copies of a session. The copy with the latest connection wins. In a tie, the local copy wins if that
+    /// connection is to this node, and the cluster's copy wins otherwise.
     fn precedence(&self, summary: &SessionSummary, is_local: bool) -> (Timestamp, bool) {
         let is_own = summary.node == self.node.id();
         (summary.connected_at, is_local == is_own)
     }
 
-    /// Calls a coordinator with a short timeout. A log that does not exist replies `Missing`.
+    /// Calls a coordinator with a short timeout. The reply is `Missing` if the coordinator's log does not exist.
     async fn call_if_exists(
         &self,
         index: PartitionIndex,
@@ -189,7 +192,8 @@ impl Mqtt {
         replied.map_err(|_| why)?
     }
 
-    /// Returns `None` for a gossip topic, whose offsets may jump, and for a cursor in a predecessor.
+    /// Returns the number of offsets after a cursor. Returns `None` for a gossip topic, whose offsets may jump, and for
+    /// a cursor in a predecessor.
     async fn lag_of(&self, topic: &TopicName, cursor: &Cursor) -> Option<u64> {
         if self.topics.by_name(topic)?.mode() != Mode::Leader {
             return None;
@@ -216,7 +220,7 @@ fn first_subscriptions(session: &StoredSession) -> Vec<Arc<Subscription>> {
     first.take(LIST_MAX).cloned().collect()
 }
 
-/// Refuses a text that no MQTT packet can carry, before it is copied for each coordinator.
+/// Rejects a text that is too long for any MQTT packet, before the text is copied for each coordinator.
 fn check_length(text: &str) -> Result<(), MqttError> {
     u16::try_from(text.len())
         .map(drop)

@@ -1,4 +1,5 @@
-//! Runs the audits of a feed, which let the subscribers of a gossip topic end with the retained value of each name.
+//! Runs the audits of a feed. In a gossip topic, an audit ensures that the last message a subscriber receives for each
+//! name is that name's retained value.
 
 use std::task::Waker;
 

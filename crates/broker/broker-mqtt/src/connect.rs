@@ -1,4 +1,4 @@
-//! Opens a connection's session, and takes it from an earlier connection (MQTT 5, section 3.1.4).
+//! Opens a connection's session, and takes it over from an earlier connection (MQTT 5, section 3.1.4).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -25,15 +25,15 @@ use crate::registry::{ConnectionHandle, Eviction, Registration, canonical};
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavailable};
 
-/// The first pause while the previous connection's will is published.
+/// The initial retry delay while a connect waits for the previous connection's will to be published.
 const WILL_PAUSE: Duration = Duration::from_millis(2);
 /// The time after which a will that cannot be stored is cancelled, so that its client is not locked out.
 const WILL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a resumed session waits for the end offsets of its topics. After a timeout, it also gets the QoS 0 messages
-/// that were published while it was offline.
+/// The maximum time that a resumed session waits for the end offsets of its topics. On timeout, the session also
+/// receives the QoS 0 messages that were published while it was offline.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a session from another node waits for its open messages to be replicated here. After a timeout, the client may
-/// get some of them twice.
+/// The maximum time that a session which moved from another node waits for its open messages to be replicated to this
+/// node. On timeout, the client may receive some of them twice.
 const OPEN_MESSAGES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The contents of a CONNECT packet.
@@ -44,14 +44,15 @@ pub struct MqttConnect {
     pub is_clean: bool,
     pub protocol: Protocol,
     pub keep_alive_seconds: u16,
-    /// `None` for a persistent session of MQTT 3, which expires like a group's commits.
+    /// The session's expiry. `None` for a persistent MQTT 3 session, which expires after the same time as a group's
+    /// commits.
     pub expiry: Option<SessionExpiry>,
     pub will: Option<Will>,
     pub options: Options,
-    /// True if the protocol version cannot refuse a single publish. The publishes after a refused one are then not stored,
-    /// because the client will repeat them.
+    /// True if the client's protocol version has no way to refuse a single publish. The publishes after a refused one
+    /// are then not stored, because the client will resend them.
     pub stops_at_refusal: bool,
-    /// Set by the door once the client has gone without another packet.
+    /// Set by the door when the client disconnects without having sent another packet.
     pub is_abandoned: Arc<AtomicBool>,
 }
 
@@ -142,8 +143,9 @@ impl Mqtt {
 
     /// Takes the session for a new connection, and evicts its previous connection.
     ///
-    /// Each connection id is sent to one coordinator only, so a failover needs a new id. The next coordinator does not know which
-    /// connections have ended. It could otherwise readmit one whose will has already been published under that id.
+    /// Each connection id is sent to only one coordinator, so a failover needs a new id. The next coordinator does not
+    /// know which connections have ended. If the id were reused, it could readmit a connection whose will has already
+    /// been published under that id.
     async fn take_session(
         &self,
         registration: &mut Registration,
@@ -158,7 +160,8 @@ impl Mqtt {
 
         loop {
             let handle = &*registration.handle;
-            // A later connection has the session already, and must not be evicted in turn.
+            // Stop if this connection has been evicted. A later connection then already has the session, and must not
+            // be evicted in turn.
             handle.eviction().map_or(Ok(()), |it| Err(it.refusal()))?;
 
             let epoch = self.epoch_of(home);
@@ -207,7 +210,7 @@ impl Mqtt {
         }
     }
 
-    /// Returns the session if an earlier coordinator has admitted the connection, and it is still open.
+    /// Returns the session if an earlier coordinator has admitted the connection, and the connection is still open.
     async fn find_admission(
         &self,
         handle: &ConnectionHandle,
@@ -219,8 +222,8 @@ impl Mqtt {
         })
     }
 
-    /// Limits the open publishes of a session to those that this node can resend. After a hand-over, it first waits briefly
-    /// for the missing records, which are about to arrive.
+    /// Limits a session's open publishes to those whose records this node has, and can therefore resend. After a
+    /// hand-over, first waits briefly for the missing records, which are about to arrive.
     async fn adopt(&self, progress: &mut SessionProgress) {
         let began = Instant::now();
         for cursor in Vec::from_iter(progress.cursors.iter().map(|it| it.1.clone())) {
@@ -237,12 +240,13 @@ impl Mqtt {
         }
     }
 
-    /// Returns the end of the records that this node can read in a cursor's link, if the link may have more.
+    /// Returns this node's end of the records in a cursor's link, if other nodes may have more of that link. Otherwise
+    /// returns `None`.
     fn resendable_end(&self, cursor: &Cursor) -> Option<Cursor> {
         match self.topics.by_id(cursor.topic()) {
             Some(topic) => (topic.mode() == Mode::Gossip).then(|| local_end(&topic)),
             None if self.topics.has_no_topic(cursor) => None,
-            // The topic has changed, and this node has yet to learn of that.
+            // The cursor is in a successor topic that this node does not know yet.
             None => Some(Cursor::new(cursor.topic(), [])),
         }
     }
@@ -265,7 +269,8 @@ impl Mqtt {
         sleep(WILL_PAUSE).await;
     }
 
-    /// Returns the ends of the topics that a session reads. After the end of a claim, those include the default topic.
+    /// Returns the end offsets of the topics that a session reads. If a topic's claim on MQTT names has ended, they
+    /// include the default topic.
     async fn ends_of_session(&self, stored: &StoredSession) -> StartCursors {
         let cursors = &stored.progress.cursors;
         let routes = self.routes();
@@ -282,7 +287,7 @@ impl Mqtt {
         ends
     }
 
-    /// Returns 23 letters and digits, which every client accepts.
+    /// Generates a client id of 23 letters and digits, a form that every client accepts.
     fn new_client_id(&self) -> ClientId {
         let random = u128::from_ne_bytes(self.node.random_bytes());
         format!("hark{:019x}", random >> 52).into()
@@ -294,7 +299,8 @@ impl Mqtt {
     }
 }
 
-/// Fails if the client has gone. Its connect must then not take the session, because the client may have connected again.
+/// Fails if the client has disconnected. Its pending connect must then not take over the session, because the client
+/// may already have connected again.
 pub(crate) fn check_awaited(is_abandoned: &AtomicBool) -> Result<(), Refusal> {
     if is_abandoned.load(SeqCst) {
         Err(unavailable(

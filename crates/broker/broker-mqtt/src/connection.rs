@@ -37,7 +37,7 @@ use crate::store::Publisher;
 use crate::{Mqtt, MqttCaller, MqttTraffic};
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(300);
-/// The size up to which a connection keeps its retained will. No budget counts this copy.
+/// The maximum size of a retained will of which a connection keeps a copy. No memory budget counts this copy.
 pub(crate) const RESTORABLE_WILL_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -50,20 +50,23 @@ pub struct MqttConnection {
     budget: ConnectionBudget,
     caller: MqttCaller,
     publisher: Publisher,
-    /// The session's header, if the cluster may publish its retained will before this connection's last value is stored.
+    /// The session's header, kept so that its retained will can be restored. Set if the cluster may publish that will
+    /// before this connection's last retained value is stored.
     restorable_will: Option<Box<SessionHeader>>,
     login_expires: Option<Instant>,
-    /// The time from which an evicted connection must not publish, because its successor may.
+    /// The time from which an evicted connection must stop publishing, because the connection that replaced it may
+    /// start to publish then.
     gives_up_at: Option<Instant>,
     /// The time at which the session's cursors are next moved past the records that it does not subscribe to.
     next_survey: Instant,
-    /// The topic whose retained index a replay last updated, and when. A new subscription or a live message outdates it.
+    /// The topic whose retained index a replay last updated, and the time of that update. A new subscription or a live
+    /// message invalidates this.
     index_updated: Option<(TopicName, Instant)>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     connected_at: Timestamp,
     is_resumed: bool,
     state: State,
-    /// Dropped last, because it shows that the connection has ended.
+    /// Must be dropped last, because dropping it signals that the connection has ended.
     registration: Registration,
 }
 
@@ -148,7 +151,7 @@ impl MqttConnection {
         self.is_resumed
     }
 
-    /// Returns the size of the largest message that any topic takes.
+    /// Returns the largest message size that any topic accepts.
     pub fn message_bytes_max(&self) -> usize {
         self.service().message_bytes_max()
     }
@@ -158,7 +161,8 @@ impl MqttConnection {
         self.service().node.time()
     }
 
-    /// Returns true if a client that does not read must give up the message that it is being sent.
+    /// Returns true if memory is so short that a client which is not reading must give up the message that is being
+    /// sent to it.
     pub fn is_memory_short(&self) -> bool {
         self.service().shed_if_short()
     }
@@ -196,7 +200,7 @@ impl MqttConnection {
         driven
     }
 
-    /// Returns the next packet to send. [`Self::drive`] takes more messages once all have been returned.
+    /// Returns the next packet to send. Once all packets have been returned, [`Self::drive`] fetches more messages.
     pub fn next_packet(&mut self) -> Option<OutboundPacket> {
         let packet = self.session.poll_packet()?;
         let service = self.service();
@@ -222,7 +226,8 @@ impl MqttConnection {
         self.service().system.sent.add(traffic);
     }
 
-    /// Logs and counts the end of the connection. Without a call before [`Self::close`], the end counts as normal.
+    /// Logs and counts the end of the connection. If this is not called before [`Self::close`], the disconnect counts
+    /// as normal.
     pub fn report_end(&self, reason: Reason, why: Option<&str>) {
         self.service().report_disconnect(self.handle(), reason, why);
     }
@@ -241,7 +246,8 @@ impl MqttConnection {
         self.state == State::Failed || self.session.is_settled()
     }
 
-    /// Finishes the received packets, and stores the session. After a failure the coordinator learns of the end from a heartbeat.
+    /// Finishes handling the received packets, and stores the session. If that fails, the coordinator learns from a
+    /// heartbeat that the connection has ended.
     pub fn close(mut self, mut disconnection: Disconnection) -> BoxFuture<'static, ()> {
         if self.handle().end.get().is_none() {
             self.report_end(Reason::Normal, None);
@@ -339,7 +345,8 @@ impl MqttConnection {
             Output::Detach(subscription) => self.detach(&subscription),
             Output::Settle(lease) => self.memberships.settle(lease),
             job => {
-                // A revoked right must apply to the very next packet. Idle connections learn of the change only a moment later.
+                // Check the rights here, because a revoked right must apply to the very next packet. The notification
+                // that idle connections rely on arrives slightly later.
                 if matches!(job, Output::Store(_) | Output::Locate(_)) {
                     self.check_rights()?;
                 }
@@ -361,7 +368,7 @@ impl MqttConnection {
         Ok(())
     }
 
-    /// Fails if the login has ended, or if a subscription that was allowed no longer is.
+    /// Fails if the login is no longer valid, or if the client has lost the right to one of its subscriptions.
     fn check_rights(&mut self) -> Result<(), Refusal> {
         let known = &self.publisher.rights;
         let changed = (self.service()).changed_rights(&self.caller, self.client_id(), known);

@@ -37,10 +37,10 @@ use crate::tracker::PresenceTracker;
 /// The longest sleep until a deadline. It is limited because the wall clock may be changed in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const CONCURRENT_WILLS_MAX: usize = 256;
-/// Tombstones take at most this fraction of the memory for sessions in the local log, and as much in all logs of the cluster. No
-/// quota counts them.
+/// Tombstones may use this fraction (1/n) of the memory for sessions in the local log, and the same amount across all
+/// cluster logs together. No quota counts them.
 const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
-/// The header that holds a [`StateRecord::Parts`], where release 0.4.0 ignores it.
+/// The header that holds a [`StateRecord::Parts`]. A header is used because release 0.4.0 ignores it.
 const PARTS_HEADER: &[u8] = b"hark-parts";
 
 #[derive(Debug)]
@@ -228,12 +228,13 @@ impl Coordinator {
         self.machine.lock().header_of(client).cloned()
     }
 
-    /// Returns true if the cluster has accepted the will of a client's latest connection.
+    /// Returns true if the cluster has accepted a copy of the will of a client's latest connection.
     pub(crate) fn is_will_copied(&self, client: &str) -> bool {
         self.machine.lock().tracker.presence.is_will_copied(client)
     }
 
-    /// Writes to the log that the cluster has accepted a connection's will, unless it is due. Returns true after a write.
+    /// Records in the log that the cluster has accepted a copy of a connection's will. Does nothing if the will is
+    /// already due. Returns true if it wrote to the log.
     pub(crate) fn note_will_copied(&self, client: &ClientId, connection: ConnectionId) -> bool {
         let machine = &mut *self.machine.lock();
         let is_waiting = machine.header_of(client).is_some_and(|it| {
@@ -247,7 +248,8 @@ impl Coordinator {
         is_new
     }
 
-    /// Returns a client's tombstone, unless the session that it ends is still waiting for its will.
+    /// Returns a client's tombstone. Returns `None` while the session that the tombstone ends still has a will to
+    /// publish.
     pub(crate) fn tombstone_of(&self, client: &str) -> Option<Tombstone> {
         let machine = self.machine.lock();
         let tombstone = machine.coordinator.table().tombstone(client)?;
@@ -338,7 +340,8 @@ impl Coordinator {
             match output {
                 Output::Persist(write, records) => {
                     let observe = |it| self.encode(it, machine.tracker.observe(it, cause, write));
-                    // The tracker must see all records, also if the log refuses the first.
+                    // Collect the values eagerly: the tracker must see all records, even if the log refuses the first
+                    // one.
                     let values = Vec::from_iter(records.iter().map(observe));
                     self.log.write(write.0, &mut values.into_iter());
                 }

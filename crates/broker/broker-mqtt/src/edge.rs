@@ -1,4 +1,4 @@
-//! The requests that hubs accept from an edge node: those that its own MQTT clients cause.
+//! The requests that hubs accept from an edge node, which are those that it sends for its own MQTT clients.
 
 use broker_remote::{EdgeRefusal, EdgeRights};
 use mqtt::coordinator::Request;
@@ -30,7 +30,7 @@ impl Mqtt {
         }
     }
 
-    /// Refuses a client of this node whose session the hubs would refuse.
+    /// Refuses a client of this edge node if the hubs would refuse the client's session.
     pub(crate) fn check_own_confinement(&self, will: Option<&Will>) -> Result<(), Refusal> {
         let catalog = self.node.catalog();
         let edge = catalog.edge_rights(self.node.id());
@@ -57,7 +57,8 @@ impl Mqtt {
             Request::Heartbeat { owner, .. } | Request::Reconcile { owner, .. } => {
                 edge.check_own(owner.node)
             }
-            // A client that moves to the edge node takes over its session, or ends it with a clean start.
+            // These requests are needed when a client moves to the edge node, and takes over its session or ends it
+            // with a clean start.
             Request::Export(_)
             | Request::Disconnect { .. }
             | Request::Delete { .. }

@@ -1,6 +1,7 @@
-//! Publishes events in the topic that claims `$SYS/events/#`, and creates that topic. No client waits for any of it.
+//! Creates the topic that claims `$SYS/events/#`, and publishes events to it. All of this runs in the background, so no
+//! client waits for it.
 //!
-//! A coordinator publishes the connects and disconnects of its sessions, and each node its own refusals.
+//! A coordinator publishes the connects and disconnects of its sessions. Each node publishes its own refusals.
 
 mod repeats;
 
@@ -43,13 +44,13 @@ pub(crate) struct Events {
     unconfirmed: UnconfirmedClients,
 }
 
-/// Returns true if the topic for events exists, or is about to.
+/// Returns true if the topic for events exists, or is about to be created.
 pub(crate) fn are_wanted(node: &Node) -> bool {
     node.options.mqtt_events || events_topic(node).is_some()
 }
 
 impl Mqtt {
-    /// Runs the background work for events, apart from that of each coordinator.
+    /// Runs the node-wide background work for events. Each coordinator has its own background work in addition.
     pub(crate) async fn maintain_events(&self) {
         tokio::join!(
             self.activity.report_omissions(),
@@ -107,7 +108,7 @@ impl Mqtt {
         }
     }
 
-    /// Returns once the records are stored, or are refused for good.
+    /// Appends event records, and retries until they are stored or permanently refused.
     async fn append_events(&self, mut records: Vec<Record>) {
         while !records.is_empty() && are_wanted(&self.node) {
             let Some(topic) = events_topic(&self.node) else {
@@ -139,8 +140,8 @@ impl Mqtt {
 
     /// Creates the topic for events once it is needed, and keeps its mode up to date.
     ///
-    /// A hub waits for the first client, so that all nodes of a new cluster have joined and can hold the topic's replicas.
-    /// An edge node does not wait, because it may be offline by then.
+    /// A hub creates it only when the first client connects, so that all nodes of a new cluster have joined and can
+    /// hold the topic's replicas. An edge node does not wait for a client, because it may be offline by then.
     async fn provide_events_topic(&self) {
         if !self.node.options.mqtt_events {
             return;
@@ -163,7 +164,8 @@ impl Mqtt {
         }
     }
 
-    /// Creates the topic. Makes it a gossip topic if `mqtt` is one, so that an isolated node can publish in it.
+    /// Creates the topic for events. It becomes a gossip topic if `mqtt` is one, so that an isolated node can publish
+    /// to it.
     async fn align_events_topic(&self) -> Result<(), TopicError> {
         let mode = if self.works_alone() {
             Mode::Gossip

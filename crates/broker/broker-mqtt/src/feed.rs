@@ -28,16 +28,19 @@ use crate::route::RETRY_INTERVAL;
 const LIVE_WAIT: Duration = Duration::from_secs(30);
 /// The age from which a record of a gossip topic counts as part of a backlog.
 const LATE_AFTER: Duration = Duration::from_secs(1);
-/// The time for which the first record of such a backlog waits for the others.
+/// The time for which the first record of such a backlog is held, so that the rest of the backlog can arrive.
 const LATE_PAUSE: Duration = Duration::from_millis(500);
-/// A catch-up read waits only while the live read is ahead in a partition that it cannot reach.
+/// The wait of a catch-up read. It waits only when the live read is ahead in a partition that the catch-up read cannot
+/// reach.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
 /// The time for which a catch-up read collects messages before it wakes their subscribers.
 const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
-/// Subscribers that join far behind are admitted once no other has joined for this long, or after the maximum wait.
+/// Subscribers that join far behind are admitted as a group, once no other has joined for this long or the maximum wait
+/// has passed.
 const ARRIVAL_GAP: Duration = Duration::from_millis(25);
 const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Each read visits all subscribers that lag, so it should have at least as many records.
+/// The maximum number of records per read. Each read visits all lagging subscribers, so it should return at least as
+/// many records as there are such subscribers.
 const CHUNK_RECORDS_MAX: usize = 4_000;
 
 /// A topic, and the names that it claims.
@@ -90,7 +93,7 @@ impl Feed {
 }
 
 impl Mqtt {
-    /// Adds a subscriber to a topic's feed, and starts the feed for the first one.
+    /// Adds a subscriber to a topic's feed. Starts the feed if this is its first subscriber.
     pub(crate) fn join_feed(
         self: &Arc<Self>,
         source: Source,
@@ -125,7 +128,7 @@ impl Mqtt {
         }
     }
 
-    /// Empties the inboxes of slow subscribers if memory is short. Returns true if it still is.
+    /// Empties the inboxes of slow subscribers if memory is short. Returns true if memory is still short afterwards.
     pub(crate) fn shed_if_short(&self) -> bool {
         if self.meter.is_short() {
             self.retained_cache.clear();
@@ -144,7 +147,8 @@ impl Mqtt {
         }
     }
 
-    /// Waits until the memory is used up, and the user may [exceed it](MemoryMeter::overdraw).
+    /// Waits until the memory for deliveries is used up and the user is allowed to [exceed the
+    /// limit](MemoryMeter::overdraw).
     pub(crate) async fn until_overdraft(&self, tenant: &Tenant) -> MemoryMeter {
         while tenant.name().is_some() {
             if self.meter.is_full()
@@ -224,7 +228,8 @@ impl Mqtt {
         }
     }
 
-    /// Keeps reading while the subscribers have room, so that each gets its scattered messages together. Returns their wakers.
+    /// Keeps reading while the subscribers have room, so that each receives its messages together although they are
+    /// scattered over the log. Returns the subscribers' wakers.
     async fn read_ahead(&self, feed: &Feed, kind: CatchUpStrategy, mut from: Cursor) -> Vec<Waker> {
         let until = Instant::now() + READ_AHEAD_MAX;
         let mut wakers = Vec::new();
@@ -285,15 +290,16 @@ impl Mqtt {
         Some(polled)
     }
 
-    /// Reads from a cursor that may be older than the topic. Such a reader gets all messages that were published to it, but not
-    /// those that a restore has put there.
+    /// Reads from a cursor that may predate the topic. Such a reader receives all messages that were published to the
+    /// topic, but not those that a restore has put there.
     async fn poll_any_link(
         &self,
         topic: &TopicName,
         from: &Cursor,
         wait: Duration,
     ) -> Result<PollResponse, FetchError> {
-        // A client may have published through several nodes. A read can pass from a predecessor into its successor.
+        // Merge the origin logs if there are several, because a client may have published through several nodes. Check
+        // the cursor's link and the current topic, because a read can pass from a predecessor into its successor.
         let is_merged = self.topics.by_name(topic).is_some_and(|current| {
             let predecessor = (current.id != from.topic()).then(|| self.topics.by_id(from.topic()));
             has_several_origins(&current)

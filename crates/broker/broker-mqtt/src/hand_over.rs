@@ -1,4 +1,5 @@
-//! Gives the sessions of the local log to the cluster: one whose client moves to another node, and all of them at shutdown.
+//! Hands sessions over from the local log to the cluster: a single session when its client moves to another node, and
+//! all sessions at shutdown.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -15,18 +16,21 @@ use tokio::time::{sleep, timeout};
 use crate::registry::Eviction;
 use crate::{Mqtt, rpc};
 
-/// The time for which wills that are due may delay a move, and a shutdown.
+/// The maximum time for which wills that are due may delay a client's move to another node. `SHUTDOWN_TIMEOUT` is the
+/// same limit for a shutdown.
 const MOVE_WILL_TIMEOUT: Duration = Duration::from_secs(1);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for which the events of the closed connections may delay a shutdown.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(2);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(20);
-/// A copy that the cluster returns for a merge needs a second upload.
+/// The maximum number of uploads per hand-over. More than one may be needed: if the cluster returns a copy to be
+/// merged, the result must be uploaded again.
 const UPLOADS_MAX: usize = 3;
 
 impl Mqtt {
-    /// Asks a node that has served a client to upload its session, and to drop its own copy. Returns false after a failure.
+    /// Asks a node that has served a client to upload the client's session, and to drop its local copy. Returns false
+    /// on failure.
     pub(crate) async fn request_hand_over(
         &self,
         node: NodeId,
@@ -74,7 +78,8 @@ impl Mqtt {
         Err(Outage::NoLeader)
     }
 
-    /// Publishes the wills that are due, and uploads the local sessions with those that are not. Call it after the doors have closed.
+    /// Publishes the wills that are due, and uploads the local sessions together with the wills that are not due yet.
+    /// Call this after the doors have closed.
     pub fn finish(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let has_due_will = |table: &SessionTable| {

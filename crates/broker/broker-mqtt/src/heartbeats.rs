@@ -1,4 +1,5 @@
-//! Shows the coordinators that this node's connections are alive, and settles differences about which are open.
+//! Sends heartbeats that keep this node's connections alive at their coordinators, and reconciles disagreements about
+//! which connections are open.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -14,7 +15,8 @@ use crate::registry::{ConnectionHandle, Eviction};
 use crate::route::all_logs;
 use crate::{Mqtt, SESSIONS};
 
-/// One mismatch is normal while a client connects or disconnects.
+/// The number of mismatches before this node reconciles its connections with a coordinator. A single mismatch is normal
+/// while a client connects or disconnects.
 const MISMATCHES_BEFORE_RECONCILING: u32 = 2;
 /// The time without a majority after which clients are sent to other nodes. Their wills are due by then.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +39,8 @@ impl Mqtt {
         SESSIONS.exists_in(&self.node.catalog()) || self.coordinators.has_local_log()
     }
 
-    /// Sends at least one heartbeat, which shows that the node has restarted. A node without connections then falls silent.
+    /// Sends heartbeats to one coordinator. At least one is sent, so that the coordinator learns that the node has
+    /// restarted. After that, a node without connections sends no more.
     async fn send_heartbeats_to(&self, index: PartitionIndex, idle_at: Instant) {
         let mut is_known_idle = index == LOCAL_PARTITION;
         let mut mismatches = 0;
@@ -67,7 +70,7 @@ impl Mqtt {
                 if reply.is_ok()
                     && std::mem::replace(&mut heard_at, Instant::now()).elapsed() >= SILENCE_MAX
                 {
-                    // Clients may have connected since the heartbeat was sent.
+                    // List the connections again, because clients may have connected since the heartbeat was sent.
                     let (open, _) = self.connections.known_to(index);
                     let local = open.iter().filter(|it| it.is_local());
                     local.for_each(|it| self.schedule_repeat(&it.client));
@@ -93,8 +96,8 @@ impl Mqtt {
     async fn reconcile(&self, index: PartitionIndex) {
         let (handles, below) = self.connections.known_to(index);
         let mut open = Vec::from_iter(handles.iter().map(|it| it.id.number));
-        // Also list the closed local connections whose end is not uploaded yet. Otherwise the cluster would publish their wills,
-        // even if they ended properly.
+        // Also list the closed local connections whose disconnect has not been uploaded yet. Otherwise the cluster
+        // would publish their wills, even if they disconnected cleanly.
         open.extend(self.mirror.closed_numbers());
         let is_established = |it: &Arc<ConnectionHandle>| it.is_established.load(SeqCst);
         let established = Vec::from_iter(handles.into_iter().filter(is_established));

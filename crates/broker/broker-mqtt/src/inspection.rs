@@ -1,5 +1,5 @@
-//! Carries the details of a connection to its coordinator, and back to operators. A node of release 0.3.0 neither receives nor
-//! reports them.
+//! Sends the details of a connection to its coordinator, and fetches them from there for operators. A node that runs
+//! release 0.3.0 neither receives nor reports these details.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Lets the sessions that look up the same large message share one copy, as those of a feed do.
+//! Lets sessions that look up the same large message share one copy of it, as the sessions of a feed do.
 
 use std::sync::{Arc, Weak};
 
@@ -23,7 +23,7 @@ impl LargeMessages {
             return message;
         }
         let mut all = self.0.lock();
-        // The memory for deliveries bounds the number of entries.
+        // The number of live entries is bounded by the memory for deliveries.
         all.retain(|_, it| it.strong_count() > 0);
         let known = all.get(&message.position).and_then(Weak::upgrade);
         known.unwrap_or_else(|| {

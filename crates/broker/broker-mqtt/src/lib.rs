@@ -14,8 +14,9 @@
 //! 2. A publish goes through `store.rs` and `retaining.rs`. `retained.rs` has the table of names.
 //! 3. `feed.rs` runs the read loop once for each topic, and the `fanout` machine fills the subscribers' inboxes.
 //!
-//! In gossip mode, `audit.rs` repeats a retained value that a late message has hidden, and `hand_over.rs` gives up a
-//! session whose client has moved. `mqtt/merge.rs` decides what becomes of diverging copies of a session.
+//! In gossip mode, `audit.rs` redelivers a retained value if a late message that lost against it was delivered
+//! afterwards. `hand_over.rs` gives up a session whose client has moved. `mqtt/merge.rs` resolves diverging copies of a
+//! session.
 //!
 //! `activity.rs` logs and counts connections and refusals, and `system.rs` samples the `$SYS` values. `tracker.rs`
 //! derives events from a coordinator's records, which `events.rs` publishes; see
@@ -118,7 +119,8 @@ pub struct Mqtt {
     read: Arc<ReadService>,
     groups: Arc<Groups>,
     queues: QueueClient,
-    /// Drawn at its first use, so that a node without MQTT clients takes no randomness from a simulation.
+    /// A random id of this boot. It is generated on first use, so that a node without MQTT clients consumes no random
+    /// numbers in a simulation.
     boot: OnceLock<u64>,
     coordinators: Arc<CoordinatorHost<Coordinator>>,
     connections: Registry,
@@ -129,9 +131,10 @@ pub struct Mqtt {
     linger: PublishLinger,
     mirror: UploadQueue,
     meter: MemoryMeter,
-    /// The subscriptions and aliases of connected clients. A pool of their own, so that they cannot keep other clients from connecting.
+    /// The memory for the subscriptions and aliases of connected clients. It is a separate pool, so that they cannot
+    /// keep other clients from connecting.
     attachments: Arc<FairPool>,
-    /// Limits the reads of single records, so that they cannot overdraw the meter together.
+    /// Limits concurrent reads of single records, so that together they cannot exceed the meter's memory limit.
     lookups: Semaphore,
     /// A separate limit for small reads, so that a small retained message does not wait behind large ones.
     small_lookups: Semaphore,
@@ -140,7 +143,8 @@ pub struct Mqtt {
     activity: Arc<Activity>,
     events: Arc<Events>,
     system: SystemValues,
-    /// Held while a topic is created, so that only one connection does so when a whole fleet connects.
+    /// Held while a topic is created, so that only one connection creates it when a whole fleet of devices connects at
+    /// once.
     creating: tokio::sync::Mutex<()>,
     will_checks: will_checks::WillChecks,
 }
@@ -149,7 +153,7 @@ pub struct Mqtt {
 struct Counts {
     received: AtomicU64,
     sent: AtomicU64,
-    /// Records that were read, and have no valid name as their key.
+    /// The number of records that were read and whose key is not a valid MQTT name.
     unnamed: AtomicU64,
     /// Offsets that were deleted before a session had read them.
     missed: AtomicU64,

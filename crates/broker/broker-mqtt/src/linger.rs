@@ -1,10 +1,11 @@
-//! Lets the QoS 0 publishes of all connections wait for a common sync (`--mqtt-linger`).
+//! Delays the QoS 0 publishes of all connections, so that they share one sync (`--mqtt-linger`).
 //!
-//! The publishes wait in their sessions until the end of the node's current period. The rounds that begin then are merged
-//! into one publish for each topic, so that its leader and its followers sync once.
+//! The publishes wait in their sessions until the node's current linger period ends. Each session then stores its
+//! waiting messages as one *round*. These rounds are merged into one publish per topic, so that the topic's leader and
+//! followers sync only once.
 //!
-//! A waiting retained message *holds* its name. Another client's message to that name waits behind it, because the older value
-//! would otherwise be stored last and win.
+//! A waiting retained message *holds* its name. Another client's message to that name must wait behind it. Otherwise
+//! the older value would be stored last, and win.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,16 +26,18 @@ use wire::murmur2;
 
 use crate::{Mqtt, refusal};
 
-/// The memory of the publishes that wait in one period. Later ones do not wait, so that no connection has to stop reading.
+/// The maximum memory of the publishes that wait in one period. Beyond it, publishes are not delayed, so that no
+/// connection has to stop reading.
 const PERIOD_BYTES_MAX: usize = 512 << 10;
 /// The memory of a waiting publish besides its message and client id.
 const OVERHEAD_BYTES: usize = 384;
-/// The time in which the rounds of all connections arrive.
+/// The time allowed for the rounds of all connections to arrive before they are merged.
 const MERGE_DELAY: Duration = Duration::from_millis(10);
-/// Rounds are merged for this fraction (1/n) of a period after its end, because retained messages need a second publish.
+/// Rounds are still merged for this fraction (1/n) of a period after the period has ended, because retained messages
+/// need a second publish.
 const MERGING_SHARE: u32 = 4;
-/// The time after its period within which storing a retained message must begin, or its hold on the name ends. Its connection
-/// may have failed, or may itself be waiting for a name.
+/// A retained message loses its hold on the name if storing it has not begun within this time after its period. Its
+/// connection may have failed, or may itself be waiting for a name.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
 type PublishResult = Result<PublishOutcome, PublishError>;
@@ -43,7 +46,7 @@ type PublishResult = Result<PublishOutcome, PublishError>;
 pub(crate) struct PublishLinger {
     period: Mutex<LingerPeriod>,
     merging: Arc<Mutex<SortedMap<TopicName, MergedPublish>>>,
-    /// The names of the retained messages that wait, by their hashes.
+    /// The holds of the waiting retained messages, keyed by the hash of their name.
     held: Mutex<SortedMap<i32, NameHold>>,
 }
 
@@ -51,11 +54,11 @@ pub(crate) struct PublishLinger {
 struct NameHold {
     client_hash: i32,
     until: Instant,
-    /// True while the message is being stored. It then keeps its name however long that takes.
+    /// True while the message is being stored. The hold then does not expire, however long storing takes.
     is_storing: bool,
 }
 
-/// Releases the names that a round's client holds when it is dropped.
+/// A guard that, when dropped, releases the names that a round's client holds.
 #[derive(Debug)]
 pub(crate) struct NameHoldGuard<'a> {
     linger: &'a PublishLinger,
@@ -63,7 +66,7 @@ pub(crate) struct NameHoldGuard<'a> {
     round: &'a [Publication],
 }
 
-/// Begins with the first publish after the end of the previous one.
+/// One linger period. It begins with the first publish after the previous period has ended.
 #[derive(Debug, Default)]
 struct LingerPeriod {
     end: Option<Instant>,
@@ -74,7 +77,8 @@ struct LingerPeriod {
 #[derive(Debug, Default)]
 struct MergedPublish {
     records: Vec<Record>,
-    /// The number of records of each round, and the channel for their outcome. It is dropped if they must be published alone.
+    /// For each round, its number of records and the channel for its outcome. The channel is dropped if the round must
+    /// be published on its own.
     rounds: Vec<(usize, oneshot::Sender<PublishResult>)>,
 }
 
@@ -112,7 +116,8 @@ impl Mqtt {
         };
         if let Some(first) = turn.foreign_hold() {
             sleep(first.until.since(self.node.now())).await;
-            // Adds up the pauses instead of reading the clock, so that a stall of the whole node does not count.
+            // Add up the sleeps instead of reading the clock, so that a stall of the whole node does not count towards
+            // the timeout.
             let mut waited = Duration::ZERO;
             // A hold with a later end belongs to a later message, which this round need not wait for.
             while let Some(hold) = turn.foreign_hold().filter(|it| it.until == first.until)
@@ -204,7 +209,7 @@ impl NameHoldGuard<'_> {
         (self.round.iter()).map(|it| murmur2(it.message.name.as_bytes()))
     }
 
-    /// Returns the last of the other clients' holds on the names of the round.
+    /// Returns the latest-ending hold that another client has on any of the round's names.
     fn foreign_hold(&self) -> Option<NameHold> {
         let held = self.linger.held.lock();
         let holds = self.names().filter_map(|it| held.get(&it));
@@ -284,8 +289,8 @@ impl MergedPublish {
         for (count, reply) in rounds {
             let receipts = Vec::from_iter((0..count).map(|_| all.next().flatten()));
             let stored = receipts.iter().flatten().count();
-            // A permanent refusal may have been caused by another client's message. Dropping the reply makes the round
-            // retry alone.
+            // A permanent refusal may have been caused by another client's message. In that case drop the reply, which
+            // makes the round retry on its own.
             if stored > 0 || !error.as_ref().is_some_and(is_lasting) {
                 let refusal = error.clone().filter(|_| stored < count);
                 drop(reply.send(Ok(PublishOutcome { receipts, refusal })));

@@ -25,17 +25,18 @@ use crate::{Mqtt, refusal, unavailable};
 const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
-/// The assumed size of a record, which turns a range of offsets into the size of a read of batches.
+/// The assumed size of a record, used to estimate how many bytes of batches to read for a range of offsets.
 const RECORD_BYTES_GUESS: usize = 1 << 10;
 const BATCHES_BYTES_MIN: usize = 16 << 10;
 /// Wanted records that are at most this far apart share a read.
 const SKIPPED_RECORDS_MAX: u64 = 64;
-/// The size at which a lookup of records returns those that it has.
+/// A lookup of records stops once it has read this many bytes, and returns the records that it has found so far.
 const LOOKUP_BYTES_MAX: usize = 256 << 10;
-/// The size up to which a lookup does not wait for memory that slow subscribers hold.
+/// A lookup of up to this size does not wait for the memory that slow subscribers hold.
 const SMALL_LOOKUP_BYTES: usize = 2 << 10;
 
-/// Returns a read that the broker makes for its sessions, which count their deliveries themselves.
+/// Builds a read request on behalf of sessions. The read does not count as a delivery, because sessions count their own
+/// deliveries.
 pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadRequest {
     ReadRequest {
         max_records: READ_RECORDS_MAX,
@@ -88,7 +89,8 @@ impl Mqtt {
         }
     }
 
-    /// Reads without waiting for new records. An empty result means that there are none, not that a leader is missing.
+    /// Reads without waiting for new records. An empty result means that there are no records; it is never caused by a
+    /// missing leader.
     pub(crate) fn read_stored(
         &self,
         request: ReadRequest,
@@ -99,8 +101,8 @@ impl Mqtt {
         })
     }
 
-    /// Reads records by position, at least the first. A record that is deleted or compacted has `None`.
-    /// `bytes` is the size of all of them, if it is known.
+    /// Reads records by position. Always reads the first, and may stop before the others. The entry of a deleted or
+    /// compacted record is `None`. `bytes` is the total size of the records, if known.
     pub(crate) async fn read_at(
         &self,
         tenant: &Tenant,
@@ -165,7 +167,8 @@ impl Mqtt {
                 let at = Position::of(first.link, record);
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
                     let entry = SharedMessage::of(first.link, record, &meter);
-                    // Do not share a message that uses this user's overdraft. Another user's subscriber could keep it occupied.
+                    // Do not share a message that is charged to this user's overdraft. Another user's subscriber could
+                    // hold the message, and so keep the overdraft in use.
                     let entry = if meter.is_overdraft() {
                         entry
                     } else {
@@ -179,8 +182,8 @@ impl Mqtt {
         Ok(found)
     }
 
-    /// Reads the batches with the first of the sorted positions, and with those near it. Also returns the number of positions that
-    /// need no further read, at least one.
+    /// Reads the batches that contain the first of the sorted positions and the positions near it. Also returns the
+    /// number of positions that need no further read, which is at least one.
     pub(crate) async fn read_batches(
         &self,
         sorted: &[Position],
@@ -233,7 +236,8 @@ impl Mqtt {
             found.extend(id_of(&record).and_then(|it| wanted.remove(it)));
             !wanted.is_empty()
         };
-        // A message that waits behind an open transaction is stored too. The topic remembers the ids of newer records itself.
+        // Read uncommitted records too, because a message behind an open transaction is also stored. For records newer
+        // than this scan, the topic's own deduplication applies.
         self.scan(topic, from, Isolation::Uncommitted, &mut visit)
             .await?;
         Ok(found)
@@ -279,8 +283,9 @@ impl Mqtt {
         }
     }
 
-    /// Fails unless a record that a read did not return is gone. A new leader's high watermark may not have reached it yet,
-    /// and this node may lack the end of a predecessor in gossip mode.
+    /// Checks that a record which a read did not return has really been deleted, and fails otherwise. The record may
+    /// still exist: a new leader's high watermark may not have reached it yet, or this node may lack the end of a
+    /// predecessor in gossip mode.
     pub(crate) async fn check_gone(&self, at: Position) -> Result<(), Refusal> {
         let topic = self.topics.by_id(at.link);
         if let Some(link) = topic.as_ref().filter(|it| !it.needs_leaders()) {
@@ -315,8 +320,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Removes the publisher's name from records for subscribers, unless their topic stamps it. A subscriber cannot see which
-    /// topic a message comes from.
+    /// Removes the publisher header from records for subscribers, unless their topic stamps that header itself. A
+    /// subscriber cannot see which topic a message comes from, so it could not tell a verified name from a forged one.
     pub(crate) fn drop_unverified_publishers<'a>(
         &self,
         topic: Option<Arc<Topic>>,
@@ -329,7 +334,7 @@ impl Mqtt {
         }
     }
 
-    /// Returns the read of a range of one partition, or `None` if its topic is deleted.
+    /// Builds the read request for a range of one partition. Returns `None` if the topic is deleted.
     fn request_for(&self, first: &Position, last: &Position) -> Option<ReadRequest> {
         let catalog = self.node.catalog();
         let topic = catalog.public_name(catalog.topic_by_id(first.link)?);

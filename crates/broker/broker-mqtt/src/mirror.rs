@@ -1,8 +1,8 @@
 //! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
 //!
-//! The cluster keeps a copy of each will until this node has published it. It publishes the will itself if this node is lost or
-//! late. The local log records that the cluster has the will. If the cluster's copy of the session later lacks it, this node
-//! therefore knows, even after a restart, that the cluster has published it.
+//! The cluster keeps a copy of each will until this node has published the will. If this node is lost or late, the
+//! cluster publishes the will itself. The local log records that the cluster has the will. So if the cluster's copy of
+//! the session later lacks the will, this node knows that the cluster has published it, even after a restart.
 
 mod download;
 mod marks;
@@ -30,14 +30,17 @@ use crate::route::{RETRY_INTERVAL, deletion, partition_of};
 
 const CONCURRENT_UPLOADS_MAX: usize = 64;
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a client or a will waits for an upload. A copy that arrives later is merged.
+/// The maximum time that a client or a will waits for an upload to the cluster. A copy that arrives at the cluster
+/// later is merged there.
 pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for which a connect waits for the cluster's copy. It covers a failover, because the client would otherwise hear that
-/// its session is gone.
+/// The maximum time that a connect waits for the cluster's copy of its session. It is long enough for a failover,
+/// because the client would otherwise be told that its session is gone.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of subscriptions up to which a change of subscriptions waits for its upload. Each upload contains all of them.
+/// A change of subscriptions waits for its upload only if the session has at most this many subscriptions. Each upload
+/// contains all of them.
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
-/// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
+/// The time that a node gets to publish a delayed will and withdraw the cluster's copy, before the cluster publishes
+/// the will itself.
 const WILL_GRACE_SECONDS: u32 = 5;
 
 /// The facts about a copy of a session that are needed after it has been sent to the cluster.
@@ -46,7 +49,7 @@ struct OfferedCopy {
     handle: Option<Arc<ConnectionHandle>>,
     /// True if the connection had closed in the local log.
     is_closed: bool,
-    /// True if the copy says so too, after [`defer_will`].
+    /// True if the copy that was sent is also marked as offline, after [`defer_will`] has adjusted it.
     is_offline: bool,
     has_will: bool,
     /// The tombstone that the copy implies.
@@ -66,7 +69,8 @@ impl Mqtt {
         }
     }
 
-    /// Offers the offline sessions to the cluster whenever this node rejoins it. Their clients may have ended them meanwhile.
+    /// Offers the offline sessions to the cluster whenever this node rejoins it, because their clients may have ended
+    /// them in the meantime.
     pub(crate) async fn upload_after_outages(&self) {
         let mut had_majority = true;
         loop {
@@ -84,7 +88,8 @@ impl Mqtt {
         }
     }
 
-    /// Offers local sessions to the cluster, and returns those that are gone afterwards, because it has ended them.
+    /// Offers local sessions to the cluster. Returns those that were deleted as a result, because the cluster had
+    /// already ended them.
     pub(crate) async fn discard_ended(&self, mut clients: Vec<ClientId>) -> Vec<ClientId> {
         for client in &clients {
             self.mirror.mark(client, None);
@@ -112,7 +117,8 @@ impl Mqtt {
         let Some(mark) = self.mirror.mark_of(client) else {
             return Ok(());
         };
-        // Until the will is published, the mark keeps the cluster from counting its connection as lost.
+        // Keep the session marked until its will is published. The mark keeps the cluster from counting the connection
+        // as lost.
         if self.has_due_will(client) && !self.mirror.is_final.load(SeqCst) {
             return Ok(());
         }
@@ -121,8 +127,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Uploads a session for a caller that has waited for the cluster since `began`. Returns false if the upload is left to the
-    /// background, at once on an isolated node.
+    /// Uploads a session for a caller that has been waiting for the cluster since `began`. Returns false if the upload
+    /// is left to the background task. On an isolated node, that happens immediately.
     pub(crate) async fn upload_soon(&self, client: &ClientId, began: Instant) -> bool {
         let upload = timeout_at(began + CLUSTER_TIMEOUT, Box::pin(self.upload(client, None)));
         let is_uploaded = matches!(upload.await, Ok(Ok(())));
@@ -132,8 +138,8 @@ impl Mqtt {
         is_uploaded
     }
 
-    /// Uploads the session of a connect that `began` at this time. The connect waits if the session, its will, or the end of an
-    /// earlier session must outlive this node.
+    /// Uploads the session of a connect that started at `began`. Waits for the upload only if something must survive
+    /// the loss of this node: a persistent session, a will, or the end of an earlier session.
     pub(crate) async fn announce(&self, client: &ClientId, header: &SessionHeader, began: Instant) {
         let local = self.coordinators.get(LOCAL_PARTITION);
         let tombstone = local.and_then(|it| it.tombstone_of(client));
@@ -145,7 +151,8 @@ impl Mqtt {
         }
     }
 
-    /// Uploads a session that was saved. Waits if the subscriptions of a persistent one have changed.
+    /// Uploads a session that was saved. Waits for the upload if the session is persistent and its subscriptions have
+    /// changed.
     pub(crate) async fn copy_save(&self, client: &ClientId, has_edits: bool) {
         let is_awaited = |it: &StoredSession| {
             it.header.expiry.is_persistent() && it.subscriptions.len() <= AWAITED_SUBSCRIPTIONS_MAX
@@ -160,7 +167,8 @@ impl Mqtt {
         }
     }
 
-    /// Asks the cluster for its copy of a session. Waits for a failover of the coordinator, but not on an isolated node.
+    /// Asks the cluster for its copy of a session. Waits through a failover of the coordinator, unless this node is
+    /// isolated.
     pub(crate) async fn export_from_cluster(&self, client: &ClientId) -> Option<Reply> {
         let index = partition_of(client);
         if !self.node.cluster.has_majority() || !self.has_log(index) {
@@ -184,7 +192,8 @@ impl Mqtt {
         client: &ClientId,
         closed: Option<ConnectionId>,
     ) -> Result<(), Outage> {
-        // The cluster must drop an ended session before it gets the client's next one, or it merges the two.
+        // The cluster must drop an ended session before it receives the client's next session. Otherwise it would merge
+        // the two.
         let mut local = self.export_own(client).await?;
         while let Some(tombstone) = self.tombstone_of(client).await? {
             let implied = local
@@ -197,8 +206,8 @@ impl Mqtt {
             local = self.export_own(client).await?;
         }
 
-        // Read the mark again. A hand-over may have removed it, and then the local session, since the caller read it. A session
-        // that is missing for that reason has not ended.
+        // Read the mark again. Since the caller read it, a hand-over may have removed first the mark and then the local
+        // session. A session that is missing for that reason has not ended.
         let marked = self.mirror.mark_of(client).and_then(|it| it.closed);
         match (local, closed.filter(|it| marked == Some(*it))) {
             (Some(session), _) => self.offer(client, session).await,
@@ -223,7 +232,7 @@ impl Mqtt {
         })
     }
 
-    /// Returns the partition with the cluster's copy. Fails at once on an isolated node.
+    /// Returns the partition that holds the cluster's copy of a client's session. Fails at once on an isolated node.
     async fn prepare_upload(&self, client: &ClientId) -> Result<PartitionIndex, Outage> {
         if !self.node.cluster.has_majority() {
             return Err(Outage::NoMajority);
@@ -232,7 +241,7 @@ impl Mqtt {
         self.prepare(index).await.map(|()| index)
     }
 
-    /// Sends a copy to the cluster, and acts on its verdict.
+    /// Sends a copy of a session to the cluster, and acts on the cluster's reply.
     async fn offer(
         &self,
         client: &ClientId,
@@ -243,7 +252,8 @@ impl Mqtt {
         let handle = self.connections.get(id);
         match &handle {
             Some(handle) => handle.is_offered.store(true, SeqCst),
-            // The connection has closed since the export, and has marked the session for another upload.
+            // Skip this outdated copy. The connection has closed since the export, and has marked the session for
+            // another upload.
             None if session.header.is_online() => return Ok(()),
             None => {}
         }
@@ -252,7 +262,8 @@ impl Mqtt {
             .coordinators
             .get(LOCAL_PARTITION)
             .ok_or(Outage::NoLeader)?;
-        // In this order, because a will that is due cannot become a copied one.
+        // Read the time before checking whether the will is copied. In this order the two are consistent, because a
+        // will that is already due can no longer become copied.
         let time = self.node.time();
         let is_will_copied = local.is_will_copied(client);
         let is_closed = !session.header.is_online();
@@ -298,9 +309,10 @@ impl Mqtt {
             Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
-                // The client's next connect downloads a merged session. Imported now, it would return to the cluster as one copy, of
-                // which a late tombstone could remove no part. Only release 0.4.0 leaves the merge to this node, or refuses an
-                // offline copy until that is merged.
+                // Normally do not import the merged session now: the client's next connect downloads it. If it were
+                // imported, it would be uploaded again as a single copy, and a late tombstone could no longer remove a
+                // part of it. The exceptions are for release 0.4.0, which leaves the merge to this node, and refuses an
+                // offline copy until it has been merged.
                 if copy.is_offline || earlier.header.connection != id {
                     self.import_locally(client, *earlier).await?;
                 }
@@ -347,7 +359,7 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns once the local log shows that the cluster has a connection's will.
+    /// Records in the local log that the cluster has a copy of a connection's will, and waits for that write.
     async fn record_will_copied(
         &self,
         local: &Coordinator,
@@ -366,8 +378,8 @@ impl Mqtt {
         self.call_once(LOCAL_PARTITION, export).await.map(drop)
     }
 
-    /// Drops the will of a closed connection, because the cluster has published it. Keeps the will if it still has to
-    /// replace a later retained value on this node.
+    /// Drops the will of a closed connection, because the cluster has already published it. Keeps the will if this node
+    /// has a later retained value that the will must still replace.
     async fn drop_will(&self, client: &ClientId, id: ConnectionId) -> Result<(), Outage> {
         self.mirror.forget_closed(client);
         if Box::pin(self.outlasts_will(client)).await {
@@ -418,8 +430,8 @@ fn on_uploaded(handle: &ConnectionHandle, has_will: bool) {
     }
 }
 
-/// Sets whether the next node may keep the packet ids of a copy's open publishes. It may only if the connection is closed, and
-/// so can no longer change them.
+/// Sets whether the next node may keep the packet ids of a copy's open publishes. That is allowed only if the
+/// connection is closed, because it can then no longer change them.
 fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
     *state = if is_closed && *state != PacketIdState::Unknown {
         PacketIdState::Inherited
@@ -428,7 +440,8 @@ fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
     };
 }
 
-/// Changes the copy of an offline session so that the cluster leaves its will to this node, unless this node fails to publish it.
+/// Adjusts the copy of an offline session so that the cluster does not publish its will, unless this node fails to do
+/// so.
 fn defer_will(header: &mut SessionHeader, is_copied: bool, time: Timestamp) {
     if header.is_will_due(time) {
         if is_copied {

@@ -1,4 +1,4 @@
-//! This node's connections, as other tasks see them: they can be woken and evicted.
+//! The registry of this node's connections, through which other tasks can wake and evict them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -19,7 +19,8 @@ use tokio::time::timeout;
 use crate::route::partition_of;
 use crate::{Mqtt, rpc};
 
-/// The time that a connection has to finish its publishes and store its session before another one takes it.
+/// The time that an evicted connection gets to finish its publishes and store its session, before another connection
+/// takes over the session.
 pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<ConnectionHandle>>)>);
 pub(crate) struct ConnectionHandle {
     pub(crate) client: ClientId,
     pub(crate) id: ConnectionId,
-    /// `None` without a login, and for a node's owner.
+    /// The user who logged in. `None` if there was no login, and for the node's owner.
     pub(crate) user: Option<Box<str>>,
     pub(crate) endpoint: Endpoint,
     /// Set before the session is given up.
@@ -38,9 +39,10 @@ pub(crate) struct ConnectionHandle {
     /// The log that stores the session first: the client's partition, or the local log.
     pub(crate) home: PartitionIndex,
     pub(crate) partition: PartitionIndex,
-    /// Set if the node was cut off before its cluster had a copy of this connection.
+    /// Set if the node was cut off from its cluster before the cluster had received a copy of this connection's
+    /// session.
     pub(crate) began_alone: AtomicBool,
-    /// Set once the session's home has accepted the connection.
+    /// Set once the coordinator of the `home` log has accepted the connection.
     pub(crate) is_established: AtomicBool,
     /// Set once a copy of a local session was sent to the cluster. `is_uploaded` is set once the cluster has accepted one.
     pub(crate) is_offered: AtomicBool,
@@ -64,7 +66,8 @@ pub(crate) struct Registration {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Eviction {
     TakenOver,
-    /// A later connection to another node was admitted without closing this one. Its will would come too late.
+    /// A later connection to another node was admitted without closing this one. This connection's will must not be
+    /// published, because it would come too late.
     Superseded,
     /// The coordinator has expired this connection, or holds an older session for it. The client must reconnect.
     Outdated,
@@ -92,7 +95,8 @@ impl Registry {
         all.get(&id.number).filter(|it| it.id == id).cloned()
     }
 
-    /// Returns the connections that a log knows, and a number above those of all present connections.
+    /// Returns this node's connections that the log `index` knows, and a connection number that is higher than that of
+    /// any current connection.
     pub(crate) fn known_to(&self, index: PartitionIndex) -> (Vec<Arc<ConnectionHandle>>, u64) {
         let (last, all) = &*self.0.lock();
         let known = all
@@ -252,7 +256,8 @@ impl Mqtt {
     }
 }
 
-/// Returns an address as operators know it. A socket for both IP versions gives IPv4 clients a mapped IPv6 address.
+/// Converts an IPv4-mapped IPv6 address to the IPv4 address that operators expect. A dual-stack socket reports IPv4
+/// clients with mapped addresses.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

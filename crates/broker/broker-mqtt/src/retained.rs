@@ -1,6 +1,7 @@
 //! Keeps a [key index](KeyIndex) of each companion topic, whose table has the names in order.
 //!
-//! A publish writes the companion first, and a subscription joins the feed first. So a value may arrive twice, but none is missed.
+//! A publish writes to the companion topic before the main topic. A subscription joins the feed before it reads the
+//! retained messages. So a value may arrive twice, but none is missed.
 
 mod cache;
 mod replay;
@@ -34,7 +35,7 @@ use crate::system::is_reserved;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
-/// More memory than the names of one read can need.
+/// An upper bound on the memory that the names from one read can need.
 const ROOM_BYTES_MIN: usize = 2 << 20;
 
 /// By the name of the companion.
@@ -46,7 +47,8 @@ type LockedIndex = OwnedMutexGuard<IndexState<RetainedTable>>;
 #[derive(Debug)]
 struct SharedIndex {
     index: KeyIndex<RetainedTable>,
-    /// The size of the index after its last update, for metrics, which must not wait for the lock.
+    /// The number of messages in the index after its last update. It is kept separately for metrics, which must not
+    /// wait for the lock.
     messages: AtomicUsize,
 }
 
@@ -54,10 +56,10 @@ struct SharedIndex {
 pub(crate) struct RetainedTable {
     pub(crate) index: RetainedIndex,
     pub(crate) memory: PoolShare,
-    /// The start of the companion, and the time at which it was looked up.
+    /// The start position of the companion topic, and the time at which it was looked up.
     start: Option<(Cursor, Instant)>,
     expired_at: Option<Instant>,
-    /// The memory that the names would need which were left out because memory was short.
+    /// The memory that would be needed for the names that were left out of the index because memory was short.
     lacking_bytes: usize,
 }
 
@@ -131,7 +133,7 @@ impl RetainedTable {
 }
 
 impl Mqtt {
-    /// Locks the index of a companion, which then has all records that were stored before the call.
+    /// Locks the index of a companion topic, and updates it with all records that were stored before the call.
     pub(crate) async fn retained_index(
         &self,
         companion: &Arc<Topic>,
@@ -139,7 +141,7 @@ impl Mqtt {
         self.lock_index(companion, IndexFreshness::Current).await
     }
 
-    /// Looks at the current retained messages of a topic, as far as `rights` allow.
+    /// Runs a callback on a topic's current retained messages, restricted to those that `rights` allow.
     pub(crate) async fn view_retained<T>(
         &self,
         topic: &TopicName,
@@ -162,7 +164,8 @@ impl Mqtt {
             Some(companion) => self.lock_index(&companion, freshness).await.map(Some),
             None => Ok(None),
         };
-        // Lock the default topic's index last, so that a topic without a leader does not hold it and delay other topics.
+        // Lock the default topic's index last. Otherwise it would stay locked while waiting for a topic without a
+        // leader, and delay all other topics.
         let own = lock(Some(topic)).await?;
         let inherited = lock(Some(&routes.default).filter(|it| *it != topic)).await?;
         Ok(look(RetainedView {

@@ -1,7 +1,8 @@
-//! Stores messages that have the retain flag: first in the companion, and then in their topic.
+//! Stores messages that have the retain flag: first in the companion topic, and then in their main topic.
 //!
-//! In the other order, a subscription that begins between the two writes would get neither. A message is therefore already
-//! retained when its topic refuses it, and the previous value of its name must then be restored.
+//! In the opposite order, a subscription that begins between the two writes would receive the message from neither
+//! topic. The consequence is that a message is already retained when its main topic refuses it, so the previous value
+//! of its name must then be restored.
 
 use broker_api::error::{PublishError, TopicError};
 use broker_partitions::node::tenants::{budget_of, with_tenant};
@@ -21,7 +22,7 @@ use crate::{Mqtt, lacking, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
-/// More than the size of the headers for a message's copy and for its id.
+/// An upper bound on the size of the headers that are added later: the position of the message's copy, and its id.
 const LATE_HEADERS_BYTES: usize = 128;
 
 /// The will of a publisher, if it has the retain flag.
@@ -29,11 +30,12 @@ const LATE_HEADERS_BYTES: usize = 128;
 pub(crate) enum RetainedWill {
     /// Its name, and its connection, which is open.
     Pending(ByteString, WillGuard),
-    /// It is being published. Its value gets this timestamp, unless that is `None`.
+    /// The will is being published. Its retained value gets this timestamp, unless the timestamp is `None`.
     Due(Option<Timestamp>),
 }
 
-/// A message as the companion has it, and the record that held its name's value before the round.
+/// A message in the form that the companion topic stores, and the position of its name's previous value from before the
+/// round.
 #[derive(Debug)]
 struct RetainedReplacement<'a> {
     message: PendingMessage<'a>,
@@ -41,7 +43,8 @@ struct RetainedReplacement<'a> {
 }
 
 impl Mqtt {
-    /// Returns the number of messages that their topic has stored.
+    /// Stores messages in the companion topic and then in their main topic. Returns the number of messages that the
+    /// main topic has stored.
     pub(crate) async fn retain_and_append(
         &self,
         publisher: &Publisher,
@@ -52,7 +55,7 @@ impl Mqtt {
         let companion = self.companion(&topic.name);
         let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
-            // The check of the will has just updated the index.
+            // No update is needed, because the check of the will has just updated the index.
             Some(RetainedWill::Due(_)) => IndexFreshness::Known,
             _ => IndexFreshness::Current,
         };
@@ -79,8 +82,8 @@ impl Mqtt {
 
     fn missing_companion(&self, topic: &Topic) -> Refusal {
         let name = &topic.name;
-        // A deleted topic is not reported as an outage, so that the messages are routed again to the topic that has their
-        // names now.
+        // Report a deleted topic as unknown and not as an outage, so that the messages are routed again, to the topic
+        // that now has their names.
         if self.node.catalog().is_deleted(topic.id) {
             let error = TopicError::Unknown(name.into());
             return refusal(error.code(), error);
@@ -114,7 +117,8 @@ impl Mqtt {
         appended.await.map(drop)
     }
 
-    /// Restores the previous value of each name whose last message was refused, unless another client has replaced that message.
+    /// Restores the previous retained value of each name whose last message was refused. Skips a name if another client
+    /// has since replaced that message.
     async fn revert(
         &self,
         topic: &TopicName,
@@ -168,7 +172,7 @@ impl Mqtt {
     }
 }
 
-/// Returns the messages to retain, and refuses those that exceed the user's memory or the topic's limit.
+/// Returns the messages to retain. Refuses messages that exceed the user's memory or the topic's limit.
 fn admit<'a>(
     index: &RetainedIndex,
     publisher: &Publisher,
@@ -226,8 +230,9 @@ fn admit<'a>(
     admitted
 }
 
-/// Adds a header to each retained message that points to its copy in the companion. A session uses it to tell whether the message
-/// is older than a replayed value. A message that is close to its topic's limits gets no such header.
+/// Adds a header to each retained message that points to its copy in the companion topic. A session uses the header to
+/// determine whether the message is older than a replayed value. A message that is close to its topic's limits gets no
+/// such header.
 fn link_to_copies(messages: &mut [PendingMessage<'_>], copies: Receipts, topic: &Topic) {
     let bytes_max =
         (topic.max_message_bytes()).saturating_sub(BATCH_OVERHEAD_BYTES + LATE_HEADERS_BYTES);

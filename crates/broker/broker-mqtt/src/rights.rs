@@ -16,7 +16,7 @@ use mqtt::{Filter, Message, Refusal, RefusalReason, Routes, SharedSubscription, 
 use crate::Mqtt;
 use crate::system::check_not_reserved;
 
-/// The user of the owner's sessions. No account can have this name.
+/// The user name for the sessions of the node's owner. No account can have this name.
 pub(crate) const OWNER: &str = "";
 
 /// The client behind a connection.
@@ -56,7 +56,7 @@ impl Mqtt {
         }
     }
 
-    /// Like [`Self::rights_of`], but returns `None` if `known` still holds.
+    /// Like [`Self::rights_of`], but returns `None` if the rights in `known` are still current.
     pub(crate) fn changed_rights(
         &self,
         caller: &MqttCaller,
@@ -124,7 +124,7 @@ impl Mqtt {
         })
     }
 
-    /// Checks a will at CONNECT. Returns `None` if there is none, or if it is denied and dropped.
+    /// Checks a will at CONNECT. Returns `None` if there is no will, or if the will is denied and silently dropped.
     pub(crate) fn allowed_will(
         &self,
         rights: &Rights,
@@ -165,7 +165,8 @@ impl Rights {
         self.may_read_names(topic, Names::One(name))
     }
 
-    /// Checks a publish or a will. A bridge needs no rule for its own state, `0` or `1`, which no wildcard covers.
+    /// Checks a publish or a will. As an exception, a bridge needs no explicit rule to publish its own connection state
+    /// (`0` or `1`). No wildcard rule would cover that name.
     pub(crate) fn check_publish(
         &self,
         client: &[u8],
@@ -200,12 +201,14 @@ impl Rights {
         }
     }
 
-    /// Returns true if a denied publish of this name is dropped where its refusal would end the connection.
+    /// Returns true if a denied publish to this name is silently dropped in the cases where refusing it would close the
+    /// connection.
     pub(crate) fn drops_denied(&self, name: &str) -> bool {
         (self.0.as_ref()).is_some_and(|it| it.tolerates(Write, Names::One(name)))
     }
 
-    /// Returns true unless a rule denies creating this topic. As for any publish, no allowance is needed.
+    /// Returns true unless a rule denies creating this topic. As with any publish that creates a topic, no allow rule
+    /// is needed.
     pub(crate) fn may_create(&self, topic: &TopicName) -> bool {
         let is_denied = |it: &UserRights| {
             it.rules()
@@ -214,13 +217,14 @@ impl Rights {
         !self.0.as_deref().is_some_and(is_denied)
     }
 
-    /// Returns true if the client may take all of a filter's messages in this topic. A member of a shared subscription cannot
-    /// skip one, because the other members would miss it.
+    /// Returns true if the client may read all of a filter's messages in this topic. A member of a shared subscription
+    /// cannot skip a forbidden message, because the other members would then miss it.
     pub(crate) fn may_share(&self, topic: &TopicName, filter: &Filter) -> bool {
         self.may_read_names(topic, Names::Each(filter))
     }
 
-    /// Checks a subscription as the client wrote it. Unless it is shared, the rights apply to each delivery too.
+    /// Checks a subscription's filter as the client wrote it. For a subscription that is not shared, the rights are
+    /// also checked on each delivery.
     pub(crate) fn check_subscription(
         &self,
         routes: &Routes,

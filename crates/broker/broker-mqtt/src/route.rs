@@ -1,4 +1,4 @@
-//! Takes a request to the coordinator of its session.
+//! Routes a request to the coordinator of its session.
 
 use std::time::Duration;
 
@@ -16,12 +16,13 @@ use tokio::time::timeout;
 
 use crate::{Mqtt, SESSIONS, rpc};
 
-/// The time for which a client's request waits for a leader, of its session or of its topic.
+/// The maximum time that a client's request waits for a leader, either of the session's log or of the request's topic.
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be given up.
+/// The timeout for a coordinator's reply. The coordinator's write may be waiting for a replica that cannot be removed
+/// from the in-sync set.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the partition of `__hark_mqtt` that stores a client's session.
@@ -36,7 +37,8 @@ pub(crate) fn all_logs() -> impl Iterator<Item = PartitionIndex> {
         .chain([LOCAL_PARTITION])
 }
 
-/// Returns the request that deletes a session, unless a later connection has taken it.
+/// Returns the request that deletes a session. The request has no effect if a later connection has taken over the
+/// session.
 pub(crate) fn deletion(client: &ClientId, connection: ConnectionId) -> Request {
     Request::Delete {
         client: client.clone(),
@@ -75,7 +77,8 @@ impl Mqtt {
             .map_err(|_| Outage::NoMajority)??)
     }
 
-    /// Repeats a request while its coordinator moves. Gives up at once if waiting cannot help.
+    /// Sends a request to a session's coordinator, and retries while the coordinator fails over. Gives up at once if
+    /// waiting cannot help.
     pub(crate) fn call(
         &self,
         index: PartitionIndex,
@@ -92,8 +95,8 @@ impl Mqtt {
         })
     }
 
-    /// Waits after a failed request. Returns false at once on a node that is cut off from the majority, or whose full disk has
-    /// the only replica of the log.
+    /// Waits before the retry of a failed request. Returns false at once if waiting cannot help: this node is cut off
+    /// from the majority, or it has the only replica of the log and its disk is full.
     pub(crate) async fn wait_to_retry(&self, index: PartitionIndex, failover: Failover) -> bool {
         let is_local = index == LOCAL_PARTITION;
         let is_alone = is_local || self.node.catalog().hubs().count() == 1;
@@ -102,7 +105,7 @@ impl Mqtt {
             && failover.wait(&self.node).await
     }
 
-    /// Returns the epoch of a coordinator of the cluster, if it has a leader.
+    /// Returns the leader epoch of a cluster coordinator's partition, if the partition has a leader.
     pub(crate) fn epoch_of(&self, index: PartitionIndex) -> Option<PartitionEpoch> {
         let location = SESSIONS.locate_partition(&self.node.catalog(), index);
         location.map(|it| it.partition)
@@ -160,7 +163,8 @@ impl Mqtt {
         if index != LOCAL_PARTITION {
             self.node.registration.check().map_err(TopicError::from)?;
         }
-        // A coordinator stops at a failed write, so a full disk causes a restart loop.
+        // Report a full disk as the cause. A coordinator stops at a failed write, so a full disk makes it restart in a
+        // loop.
         let not_running = || match self.node.store.health() {
             Health::Full => TopicError::Full.into(),
             _ => Outage::NoLeader,

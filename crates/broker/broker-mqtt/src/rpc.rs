@@ -22,15 +22,16 @@ pub enum Request {
         coordinator: PartitionEpoch,
         request: Bytes,
     },
-    /// Closes one of the receiver's connections, and returns once its session is stored. With `is_deleted` it first ends
-    /// the session, also if the connection has closed and only the local log has it.
+    /// Closes one of the receiver's connections, and returns once its session is stored. With `is_deleted`, first ends
+    /// the session. That also applies if the connection has already closed, and only the local log has the session.
     Evict {
         boot: u64,
         number: u64,
         is_deleted: bool,
     },
-    /// Moves a session from the receiver's local log to the cluster, and closes its connection. With `is_clean` the
-    /// session is about to end, so a delayed will is published first. Refused if the cluster has not stored the session.
+    /// Moves a session from the receiver's local log to the cluster, and closes its connection. With `is_clean`, the
+    /// session is about to end, so a delayed will is published first. The request fails if the cluster has not stored
+    /// the session.
     HandOver { client: ClientId, is_clean: bool },
     /// Like `Coordinator`, with the encoded [`ConnectionInfo`] of the request's connection.
     Annotated {
@@ -46,8 +47,8 @@ pub enum Request {
         boot: u64,
         number: u64,
     },
-    /// Makes a hub send `HandOver` to all nodes except the caller, which has no link to some of them. Refused unless all
-    /// have confirmed.
+    /// Makes a hub send `HandOver` to all nodes except the caller. The caller uses this because it cannot reach some of
+    /// those nodes. The request fails unless all nodes have confirmed.
     Gather { client: ClientId },
 }
 

@@ -1,6 +1,7 @@
 //! Creates and deletes the queues of shared subscriptions. A queue exists while a session, connected or not, is a member.
 //!
-//! The coordinators know their own members, and are asked. The first member replaces a queue that an earlier clean-up has missed.
+//! To find out whether a queue has members, this module asks all coordinators, each of which knows the members among
+//! its own sessions. The first member replaces any queue that an earlier clean-up has left behind.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use wire::Cursor;
 use crate::route::all_logs;
 use crate::{Mqtt, refusal};
 
-/// Lets a member that is joining store its subscription, so that its queue is not deleted under it.
+/// The delay before a clean-up. It gives a joining member time to store its subscription, so that the queue is not
+/// deleted while the member joins.
 const CLEAN_UP_DELAY: Duration = Duration::from_secs(5);
 /// The number of attempts to delete a queue. The delay doubles after each failure, so they span more than an hour.
 const CLEAN_UP_ATTEMPTS: u32 = 10;
@@ -32,8 +34,8 @@ pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
 impl Mqtt {
     /// Creates the queues of a shared subscription. Its first member resets them to `starts`.
     ///
-    /// The caller must read `starts` before this call. If two members both count as the first, neither reset then skips a
-    /// message that was published after the other's SUBACK.
+    /// The caller must read `starts` before this call. Then, if two members both count as the first, neither reset
+    /// skips a message that was published after the other member's SUBACK.
     pub(crate) async fn open_share(
         &self,
         share: &Filter,
@@ -58,7 +60,7 @@ impl Mqtt {
                 Ok(_) | Err(GroupError::Queue(QueueError::Exists)) => {}
                 Err(GroupError::Quota(why)) => return Err(Refusal::new(RefusalReason::Quota, why)),
                 Err(error) if error.code().is_transient() => {
-                    // A node that is cut off can serve only a queue that it knows.
+                    // A node that is cut off from the cluster can serve only a queue that it already knows.
                     let name = queue_name(share, topic);
                     if self.queues.describe(&name).await.is_err() {
                         return Err(Refusal::new(RefusalReason::Rejected, error));
@@ -99,7 +101,8 @@ impl Mqtt {
         are_deleted
     }
 
-    /// Returns whether any session is a member. Returns `None` if no member is known, but a coordinator has not replied.
+    /// Returns whether any session is a member of a shared subscription. Returns `None` if no member was found but some
+    /// coordinator has not replied.
     async fn has_members(&self, share: &Filter) -> Option<bool> {
         let indexes = all_logs().filter(|it| self.has_log(*it));
         let replies =

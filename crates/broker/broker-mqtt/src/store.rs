@@ -1,4 +1,4 @@
-//! Stores a round of messages in their topics, and waits through a failover.
+//! Stores a round of messages in their topics, and retries during a failover.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
 
-/// The most headers that the node adds to a message's user properties.
+/// The maximum number of headers that the node adds to a message, in addition to its user properties.
 const OWN_HEADERS_MAX: usize = 10;
 
 pub(crate) type Outcome = Result<(), Refusal>;
@@ -38,14 +38,14 @@ pub(crate) struct Publisher {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) stops_at_refusal: bool,
     pub(crate) will: Option<RetainedWill>,
-    /// `None` for a will and for a client of another protocol.
+    /// The publishing connection. `None` for a will, and for a client of another protocol.
     pub(crate) connection: Option<Arc<ConnectionHandle>>,
 }
 
-/// The places in the round of the messages that a topic has stored, with their receipts.
+/// The messages that a topic has stored, each as its index in the round and its receipt.
 pub(crate) type Receipts = Vec<(usize, Receipt)>;
 
-/// A message that is not stored yet, with its place in the round.
+/// A message that is not stored yet, with its index in the round.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingMessage<'a> {
     pub(crate) index: usize,
@@ -56,7 +56,7 @@ pub(crate) struct PendingMessage<'a> {
 impl Mqtt {
     /// Returns an outcome for each message. Fails if the outcome of any append is unknown.
     ///
-    /// A message whose topic is deleted meanwhile goes to the topic that has its name now.
+    /// If a message's topic is deleted during the call, the message goes to the topic that now has its MQTT name.
     pub(crate) async fn store(
         &self,
         publisher: &Publisher,
@@ -183,7 +183,8 @@ impl Mqtt {
         self.append_once(name, messages, outcomes).await
     }
 
-    /// Like [`Self::append`], with the ids that keep a topic from storing a message twice. Returns the number of stored messages.
+    /// Like [`Self::append`], but adds message ids, so that the topic does not store a message twice. Returns the
+    /// number of stored messages.
     pub(crate) async fn append_once(
         &self,
         topic: &TopicName,
@@ -200,7 +201,7 @@ impl Mqtt {
         Ok(self.append(topic, messages, outcomes).await?.len())
     }
 
-    /// Removes the messages that an earlier connection has stored.
+    /// Removes from the pending messages those that an earlier connection has already stored.
     async fn drop_stored(
         &self,
         topic: &TopicName,
@@ -255,8 +256,8 @@ impl Mqtt {
                 continue;
             };
 
-            // An earlier attempt has stored these messages. Release 0.4.0 reports that as an error, because it also compares
-            // their expiry times and the positions of their copies.
+            // An earlier attempt has already stored these messages. Release 0.4.0 reports such a duplicate as an error,
+            // because its comparison also includes the messages' expiry times and the positions of their copies.
             if error == PublishError::IdReused {
                 continue;
             }
@@ -294,7 +295,7 @@ impl Mqtt {
     }
 }
 
-/// Removes the messages that a publish has stored. Fails with the reason why the others were not stored.
+/// Removes from the pending messages those that a publish has stored. If any were not stored, fails with the reason.
 pub(crate) fn remove_stored<T>(
     published: Result<PublishOutcome, PublishError>,
     messages: &mut Vec<T>,
@@ -312,8 +313,8 @@ pub(crate) fn remove_stored<T>(
     refusal.map_or(Ok(()), Err)
 }
 
-/// Keeps the messages that may be appended again after a temporary failure. Returns false if one can neither be repeated nor
-/// given up.
+/// Prepares the pending messages for a retry after a temporary failure, by keeping only those that may be appended
+/// again. Returns false if some message can be neither safely retried nor dropped.
 fn prepare_retry(error: &PublishError, messages: &mut Vec<PendingMessage<'_>>) -> bool {
     match error {
         PublishError::OutcomeUnknown(_) => {

@@ -1,4 +1,5 @@
-//! This node's values below `$SYS/broker`, under Mosquitto's names. They exist only in memory, and are sampled on demand.
+//! This node's values under `$SYS/broker`, with the same names as in Mosquitto. They exist only in memory, and are
+//! sampled on demand.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -49,11 +50,11 @@ pub(crate) struct TrafficCounts {
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub(crate) at: Instant,
-    /// At most 32, always in the same order. Each has the time of the sample in which it last changed.
+    /// The values, at most 32 and always in the same order. Each has the time of the sample in which it last changed.
     pub(crate) values: Vec<(Instant, Arc<SharedMessage>)>,
 }
 
-/// Returns true for a name under which only the nodes publish.
+/// Returns true for a name to which only nodes, and not clients, may publish.
 pub(crate) fn is_reserved(name: &str) -> bool {
     let is_event = name.starts_with(MQTT_EVENTS_FILTER.trim_end_matches('#'));
     is_event || name.starts_with(PREFIX) && bridge_of(name).is_none()
@@ -113,7 +114,8 @@ impl Mqtt {
         Arc::clone(latest.insert(Arc::new(Sample { at: now, values })))
     }
 
-    /// Keeps the count of retained messages current while clients read it. An index is otherwise updated only before its use.
+    /// Keeps the count of retained messages current while clients read that count. Otherwise an index is updated only
+    /// when it is about to be used.
     pub(crate) async fn refresh_retained_count(&self) {
         loop {
             self.system.is_read.notified().await;
@@ -163,7 +165,8 @@ impl Mqtt {
         texts
     }
 
-    /// In gossip mode the cluster's coordinators have only copies of the sessions in local logs.
+    /// Counts the offline sessions. In gossip mode only the local log counts, because the cluster's coordinators merely
+    /// hold copies of the sessions in local logs.
     fn offline_sessions(&self) -> usize {
         let is_local = self.works_alone();
         let all = self.coordinators.all();

@@ -1,4 +1,5 @@
-//! The topics behind MQTT names: creates the default one and the companions for retained messages, and follows claims.
+//! The topics behind MQTT names. Creates the default topic and the companion topics for retained messages, and tracks
+//! which topics claim which names.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +21,15 @@ use crate::rights::Rights;
 use crate::route::RETRY_INTERVAL;
 use crate::{Mqtt, refusal};
 
-/// The retention of the default topic on a node without a default of its own.
+/// The retention of the default MQTT topic, unless the node is configured with a default retention.
 pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which a subscription waits until other nodes know that this one stores a gossip topic.
+/// The maximum time that a subscription waits for other nodes to learn that this node stores a gossip topic.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 const ALIGN_INTERVAL: Duration = Duration::from_secs(30);
 const ALIGN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The routes, with the catalog that they are from.
+/// The cached routes, with the catalog from which they were built.
 #[derive(Debug)]
 pub(crate) struct RouteCache(Mutex<(Arc<Catalog>, Arc<Routes>)>);
 
@@ -43,7 +44,8 @@ impl LinkOrder for CatalogOrder {
             return catalog.ids_of(link).len();
         }
 
-        // A reader of a topic that is gone starts at the first record. Any other unknown link is newer than this catalog.
+        // If the link is deleted, the reader starts at the first record. Any other unknown link must be newer than this
+        // catalog.
         let is_gone = catalog.is_deleted(link) || link == Cursor::awaiting().topic();
         if is_gone { 0 } else { usize::MAX }
     }
@@ -79,7 +81,7 @@ impl Mqtt {
         topic.map_or(self.node.options.default_mode, |it| it.mode()) == Mode::Gossip
     }
 
-    /// Returns the size of the largest message that any topic takes.
+    /// Returns the largest message size that any topic accepts.
     pub(crate) fn message_bytes_max(&self) -> usize {
         let routes = self.routes();
         let limit = |name| Some(self.topics.by_name(name)?.max_message_bytes());
@@ -94,7 +96,8 @@ impl Mqtt {
             .fold(default, usize::max)
     }
 
-    /// Returns a topic that a client may use. Creates the default topic, and the companion if the cluster can.
+    /// Returns a topic that a client may use. Creates the default topic if it is missing. Also creates the topic's
+    /// companion, if the cluster can currently commit that change.
     pub(crate) async fn topic_to_use(
         &self,
         name: &TopicName,
@@ -122,14 +125,16 @@ impl Mqtt {
         created.map_err(|error| refusal(error.code(), error))
     }
 
-    /// Returns `None` also on an edge node that is confined to other topics, because the hubs would never answer its reads.
+    /// Returns a topic's companion, if it exists. Also returns `None` on an edge node that is confined to other topics,
+    /// because the hubs would never answer its reads.
     pub(crate) fn companion(&self, topic: &TopicName) -> Option<Arc<Topic>> {
         let name = companion_of(topic)?;
         self.access.check_confinement(&name).ok()?;
         self.topics.by_name(&name)
     }
 
-    /// Subscribes this node to a gossip topic and its companion for good, so that it has their messages when it is cut off.
+    /// Permanently subscribes this node to a gossip topic and its companion, so that the node has their messages when
+    /// it is cut off.
     pub(crate) async fn keep_stored(&self, topic: &Topic) {
         let gossip = &self.read.gossip;
         if topic.mode() == Mode::Gossip {
@@ -145,7 +150,7 @@ impl Mqtt {
         }
     }
 
-    /// Has all connections check their rights and routes after a change.
+    /// Makes all connections recheck their rights and routes whenever those change in the catalog.
     pub(crate) async fn follow_catalog(&self) {
         let mut seen = self.node.catalog();
         let mut applied = self.topics.applied.watcher();
@@ -154,15 +159,15 @@ impl Mqtt {
             let catalog = self.node.catalog();
             if !seen.shares_access_with(&catalog) || !seen.shares_mqtt_claims_with(&catalog) {
                 self.connections.mark_outdated();
-                // A script that adds many users must not keep all connections busy.
+                // Pause between rechecks, so that a script that adds many users does not keep all connections busy.
                 sleep(RETRY_INTERVAL).await;
             }
             seen = catalog;
         }
     }
 
-    /// Gives each companion the mode of its topic, repairs it, and creates the missing ones once a client has connected. The controller
-    /// does it.
+    /// Gives each companion topic the mode of its main topic, repairs it, and creates the missing companions once a
+    /// client has connected. Only the controller does this.
     pub(crate) async fn align_companions(&self) {
         let mut applied = self.topics.applied.watcher();
         let mut pause = ALIGN_INTERVAL;

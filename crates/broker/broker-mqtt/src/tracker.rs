@@ -1,7 +1,8 @@
-//! Follows the records of one coordinator: keeps the details of its connections, and queues their events.
+//! Observes the records that one coordinator writes, in order to keep the details of its connections and to queue their
+//! events.
 //!
-//! This state is stored in a header of the records, which release 0.3.0 ignores. So it needs no new cluster version, and a new
-//! coordinator knows which events its predecessor may not have published.
+//! This state is stored in a record header, which release 0.3.0 ignores, so it needs no new cluster version. From the
+//! stored state, a new coordinator knows which events its predecessor may not have published.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -94,7 +95,7 @@ impl PresenceTracker {
         Some(self.header(record, change.info, self.queue.unpublished()))
     }
 
-    /// Returns the header of a record that replaces the session's earlier ones.
+    /// Returns the header for a record that replaces all earlier records of its session.
     pub(crate) fn restate(&self, record: &StateRecord) -> Option<Header> {
         let StateRecord::Session(client, session) = record else {
             return None;
@@ -114,7 +115,8 @@ impl PresenceTracker {
         self.presence.bytes() + self.queue.bytes()
     }
 
-    /// Converts a tombstone of release 0.4.0. It names no user, so that is taken from the session that it has replaced.
+    /// Converts a tombstone written by release 0.4.0. Such a tombstone names no user, so the user is taken from the
+    /// session that it replaced.
     fn replay_tombstone(
         &mut self,
         record: &StateRecord,
@@ -138,8 +140,8 @@ impl PresenceTracker {
         self.legacy_tombstones.insert(client.clone(), tombstone);
     }
 
-    /// Returns true if this coordinator publishes the event. For a session in a local log, the node publishes the events
-    /// itself, and the cluster reports only the loss of that node.
+    /// Returns true if this coordinator is responsible for publishing the event. For a session in a node's local log,
+    /// that node publishes the events itself, and the cluster reports only the loss of that node.
     fn is_own(&self, event: &Event) -> bool {
         self.is_local
             || event.endpoint.is_none_or(|it| !it.is_local)

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::Mqtt;
 use crate::connection::RESTORABLE_WILL_BYTES_MAX;
 
-/// The time for which a publish may be on its way after its connection has ended.
+/// The maximum time for which a publish may still be in transit after its connection has ended.
 const TRANSIT_TIME_MAX: Duration = Duration::from_secs(10);
 const PENDING_MAX: usize = 1_024;
 
@@ -36,7 +36,7 @@ impl WillChecks {
 }
 
 impl Mqtt {
-    /// Restores the will of a connection that has lost its session, now and once more later.
+    /// Restores the will of a connection that has lost its session. Checks now, and schedules a second check for later.
     pub(crate) async fn guard_will(&self, client: &ClientId, header: SessionHeader) {
         self.restore_will(client, &header).await;
 

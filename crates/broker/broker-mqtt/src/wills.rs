@@ -27,17 +27,20 @@ use crate::store::Publisher;
 use crate::{Mqtt, unavailable};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a restarted node waits for its cluster, to learn which clients moved and which rights changed while it was down.
+/// The maximum time that a restarted node waits to reach its cluster, in order to learn which clients moved and which
+/// rights changed while it was down.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same once it reaches its cluster. The catalog may arrive over a slow link.
+/// The longer timeout that applies once the restarted node has reached its cluster. The catalog may arrive over a slow
+/// link.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time for which a node waits for a will that the cluster has published for it.
+/// The maximum time that a node waits to receive a will that the cluster has published on its behalf.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest time from a node's crash until a coordinator that has taken over from it ends its connections.
+/// The maximum time from a node's crash until the coordinator that has taken over ends that node's connections.
 const DETECTION_TIME_MAX: Duration = Duration::from_secs(120);
 
 impl Mqtt {
-    /// Returns once the will is stored, cancelled, or refused for good. Each attempt takes one of `attempts`.
+    /// Publishes a will, and retries until it is stored, cancelled or permanently refused. Each attempt takes a permit
+    /// from `attempts`.
     pub(crate) async fn publish_will(
         &self,
         coordinator: &Coordinator,
@@ -66,7 +69,8 @@ impl Mqtt {
         };
         loop {
             let attempt = attempts.acquire().await;
-            // The cluster's verdict removes a will that it has published, or whose client has moved.
+            // Upload the session and wait for the cluster's reply. The reply removes the will if the cluster has
+            // already published it, or if its client has moved.
             while is_local
                 && !self.upload_soon(&due.client, Instant::now()).await
                 && coordinator.is_will_copied(&due.client)
@@ -75,7 +79,8 @@ impl Mqtt {
             {
                 sleep(RETRY_INTERVAL).await;
             }
-            // After a restart, this node may coordinate the cluster's copy of a session that it has deleted.
+            // Check for a local tombstone: after a restart, this node may coordinate the cluster's copy of a session
+            // that it has already deleted locally.
             let tombstone = if is_local {
                 None
             } else {
@@ -98,7 +103,7 @@ impl Mqtt {
     }
 
     fn rejoin_timeout(&self, is_local: bool) -> Duration {
-        // A catalog that lists this boot has every change from before it.
+        // A catalog that lists this boot includes every change made before the boot.
         let is_current = self.node.registration.check_boot().is_ok();
         let has_majority = self.node.cluster.has_majority();
         if has_majority && !is_current {
@@ -110,7 +115,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns true if this node may be about to republish messages to the topics of a name, because it has missed a change of mode.
+    /// Returns true if this node has missed a change of mode, and so may be about to republish messages to the topics
+    /// that store an MQTT name.
     fn has_late_messages(&self, name: &str) -> bool {
         let routes = self.routes();
         let topic = routes.topic_of(name);
@@ -123,8 +129,9 @@ impl Mqtt {
             && topics.any(|it| self.publish.may_have_late_messages(&it))
     }
 
-    /// Publishes the retained will of a connection that has lost its session, if its name still has a value from that connection.
-    /// A late publish may have replaced the will that the cluster has published, for this connection or for a later one.
+    /// Publishes the retained will of a connection that has lost its session, if the retained value of the will's name
+    /// still comes from that connection. This is needed because a late publish may have replaced the will that the
+    /// cluster published, for this connection or for a later one.
     pub(crate) async fn restore_will(&self, client: &ClientId, header: &SessionHeader) {
         if let Err(why) = Box::pin(self.try_restore_will(client, header)).await {
             tracing::warn!(%client, %why, "a late message may have replaced a retained MQTT will");
@@ -152,7 +159,8 @@ impl Mqtt {
             return Ok(());
         }
 
-        // The device may be back, or another will may be about to follow. A session that an operator has deleted has no will.
+        // Do not restore the will if the device has reconnected, or if another will is about to follow. A session that
+        // an operator has deleted has no will to restore.
         let is_settled = |it: SessionHeader| match Tombstone::from_header(&it) {
             Some(tombstone) => tombstone.before == Tombstone::of(header).before,
             None => it.is_online() || it.will.is_some(),
@@ -173,8 +181,8 @@ impl Mqtt {
 
     /// Stores a will, unless it would replace a newer retained value.
     ///
-    /// `may_follow_cluster` means that the cluster may already have published this will. It then gets a date, which gives it a
-    /// message id of its own.
+    /// `may_follow_cluster` means that the cluster may already have published this will. The will then gets an explicit
+    /// timestamp, which gives it a different message id from the cluster's will.
     async fn store_will(
         &self,
         due: &DueWill,
@@ -204,7 +212,8 @@ impl Mqtt {
             return Ok(());
         }
 
-        // The will replaces the value that this node has, and not one that is still on its way from another.
+        // Date the will so that it replaces the value that this node has, but not a value that is still on its way from
+        // another node.
         let date = match latest.filter(|_| is_dated || may_follow_cluster) {
             Some(latest) => Some(self.date_after(latest, due, header).await?),
             None => is_dated.then_some(header.connected_at),
@@ -221,8 +230,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns the date for a will that replaces `latest`. If `latest` is the same will, returns its date, so that the
-    /// repeat also gets the same message id.
+    /// Returns the timestamp for a will that replaces `latest`. If `latest` is the same will, returns its timestamp, so
+    /// that the repeated will also gets the same message id.
     async fn date_after(
         &self,
         latest: LatestRecord,
@@ -241,8 +250,8 @@ impl Mqtt {
         Ok(latest.timestamp.after(Duration::from_millis(1)))
     }
 
-    /// Returns true if this node's retained value is still the latest after the cluster has published the client's will. That can
-    /// happen because the cluster dates a will by the last value that has reached it.
+    /// Returns true if this node's retained value is still the latest after the cluster has published the client's
+    /// will. That can happen because the cluster derives the will's timestamp from the last value that it has received.
     pub(crate) async fn outlasts_will(&self, client: &str) -> bool {
         let began = Instant::now();
         while self.has_own_value(client).await == Some(true) {
@@ -254,7 +263,8 @@ impl Mqtt {
         false
     }
 
-    /// Returns whether this node has stored the value of a retained will's name since the client's connect, or may yet republish it.
+    /// Returns whether the retained value under the name of a client's will was stored by this node since the client
+    /// connected. Also returns true if this node may still republish such a value.
     async fn has_own_value(&self, client: &str) -> Option<bool> {
         let header = self.local_header(client)?;
         let will = header.will.as_ref().filter(|it| it.message.retain)?;
@@ -274,7 +284,8 @@ impl Mqtt {
         Some(is_own && latest.timestamp >= header.connected_at)
     }
 
-    /// Appends a will if its user still has the right. Its id keeps readers from getting it again from another coordinator.
+    /// Appends a will if its user still has the right to publish it. The will has a message id, so that readers do not
+    /// receive it again if another coordinator also publishes it.
     async fn append_will(
         &self,
         due: &DueWill,
@@ -311,8 +322,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns true if the latest value of the will's name shows that its device is back, usually with a new client id. Other wills
-    /// do not count, because devices may share a name.
+    /// Returns true if the latest retained value of the will's name shows that the device has reconnected, usually with
+    /// a new client id. A value that is another will does not count, because devices may share a name.
     async fn is_overtaken(
         &self,
         due: &DueWill,
@@ -345,7 +356,8 @@ impl Mqtt {
             None if companion.needs_leaders() => {
                 header.offline_since.map(|it| it.before(DETECTION_TIME_MAX))
             }
-            // A gossip topic accepts messages for however long its coordinators are unavailable.
+            // There is no such bound in a gossip topic, which keeps accepting messages however long its coordinators
+            // are unavailable.
             None => None,
         };
         let is_own = publisher_of(&record) == Some(due.client.as_bytes());
@@ -361,8 +373,8 @@ impl Mqtt {
         })
     }
 
-    /// Publishes a value again if it was stored between the check of a will, at `from`, and the will itself. A late value of
-    /// the will's own device stays replaced.
+    /// Republishes a retained value that the will has wrongly replaced: one that was stored after the will's check (at
+    /// `from`) and before the will itself. A late value from the will's own device is not republished.
     async fn repeat_replaced(
         &self,
         due: &DueWill,
@@ -401,7 +413,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns the position from which an earlier coordinator may have stored a will, if the topic may have forgotten its id.
+    /// Returns the position from which to search for a will that an earlier coordinator may have stored. Returns `None`
+    /// if no search is needed, because the topic would still remember the will's id.
     async fn search_start(&self, due: &DueWill, header: &SessionHeader) -> Option<Arc<Cursor>> {
         let due_at = header
             .will_due_at()

@@ -1,7 +1,8 @@
 //! The names and subscriptions of all nodes.
 //!
-//! Each node is the only writer of its own [`NodeProfile`], so the copy with the highest version is the current one and
-//! no majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
+//! Each node is the only writer of its own [`NodeProfile`], so the copy with the highest version is the current one,
+//! and no majority is needed. Every node stores all profiles in `hark.db`, and so also has the profiles of nodes that
+//! are down.
 
 mod listeners;
 mod messages;
@@ -85,7 +86,7 @@ impl NodeDirectory {
         if own != *before
             && let Err(error) = directory.save(vec![own.clone()]).await
         {
-            // The next boot derives the same profile again, so a full disk need not prevent startup.
+            // Only warn. The next boot derives the same profile again, so a full disk need not prevent startup.
             tracing::warn!(%error, "cannot store the name of this node");
             directory.profiles.lock().insert(me, Arc::new(own));
         }
@@ -216,7 +217,8 @@ fn profile_at_startup(
     own
 }
 
-/// Merges in a remote copy of this node's profile that is not older than the local one, as after a disk replacement.
+/// Merges another node's copy of this node's profile into the local profile. This is for a copy that is at least as new
+/// as the local one, as after a disk replacement.
 fn merge_own_profile(own: &NodeProfile, mut copy: NodeProfile) -> Option<NodeProfile> {
     if copy.version < own.version || copy == *own {
         return None;

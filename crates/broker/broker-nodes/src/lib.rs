@@ -3,8 +3,8 @@
 //! `directory` has the names and subscriptions; see `docs/decisions/2026-12-26-node-profiles.md`. `watchdog` notices
 //! full disks, clock skew and failed nodes.
 //!
-//! Code writes `node 2` in a message. `redact/mentions.rs` adds the node's name where the text leaves the program, from
-//! the table in `directory/messages.rs`.
+//! Code refers to a node only by its id, as in `node 2`. `redact/mentions.rs` adds the node's name at the point where
+//! the text leaves the program, using the table in `directory/messages.rs`.
 
 pub mod directory;
 pub mod watchdog;

@@ -33,8 +33,9 @@ use self::rpc::{HEALTH_TIMEOUT, Request, Response};
 use self::slow_disk::SlowDiskDetector;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time that a controller with a slow disk gets to transfer its partitions, before it hands over control. It cannot store its
-/// vote, so the election that follows ends its participation in Raft.
+/// The time that a controller with a slow disk gets to transfer its partitions, before it hands over the controller
+/// role. The partitions must go first: the node cannot persist its vote, so it can no longer take part in Raft once the
+/// next election starts.
 const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
@@ -52,7 +53,7 @@ pub struct Watchdog {
     disk: Mutex<Option<DiskSpace>>,
     /// The last exchange of health reports with each other node.
     others: Mutex<HashMap<NodeId, HealthExchange>>,
-    /// The silent nodes for which a task waits out the rest of the failure timeout.
+    /// The silent nodes for which a task is waiting until the rest of the failure timeout has passed.
     stalled: Mutex<SortedSet<NodeId>>,
     pub clocks: ClockSkewMonitor,
 }
@@ -95,7 +96,7 @@ impl Watchdog {
 
         loop {
             ticks.tick().await;
-            // A hung disk may hold up the sample, which then continues in the next round.
+            // A hung disk may block the sampling. In that case the same sampling continues in the next round.
             if timeout(CHECK_INTERVAL, &mut sampling).await.is_ok() {
                 sampling.set(self.sample_disk());
             }
@@ -103,7 +104,7 @@ impl Watchdog {
             let is_slow = detector.check(self.node.now(), self.node.write_progress());
             self.on_disk_speed(is_slow, detector.is_stalled());
             let mine = self.own_health();
-            // The other nodes would take a shutdown for a failed store.
+            // Send no report during shutdown, because the other nodes would mistake the closed store for a failed one.
             if self.node.is_closed() {
                 return;
             }
@@ -258,7 +259,8 @@ impl Watchdog {
             .hubs()
             .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
 
-        // An edge node needs only a hub's condition, to choose its parents.
+        // Report to an edge node only when this hub's condition has changed. The edge node needs nothing else to choose
+        // its parents.
         let is_outdated = |edge: &&Arc<catalog::Node>| {
             let reported = others.get(&edge.id).map(|it| it.reported.condition);
             reported.unwrap_or(StoreCondition::Ok) != mine.condition

@@ -1,7 +1,8 @@
 //! Iterates over the batches of a stored log, and decides which of them are visible.
 //!
-//! Everything that interprets a log goes through here. Only the code that copies logs between nodes, and the read loop,
-//! which has caches and budgets of its own, call the store directly; the latter still asks [`BatchVisibility`].
+//! All code that interprets a log reads it through this module. There are two exceptions, which call the store
+//! directly: the code that copies logs between nodes, and the read loop, which has its own caches and budgets. The read
+//! loop still uses [`BatchVisibility`].
 
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use wire::{Batch, BatchHeader};
 
 const READ_BYTES: usize = 1 << 20;
 
-/// The batches of a log that a reader gets.
+/// Selects which batches of a log are visible to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchVisibility {
     /// Every stored batch, including Hark's own markers.
@@ -22,7 +23,7 @@ pub enum BatchVisibility {
 
 /// An iterator over the visible batches that overlap a range of offsets. It blocks on the disk.
 ///
-/// It continues after [`ReadError::Damaged`], and ends after any other error.
+/// Iteration continues after [`ReadError::Damaged`], and ends after any other error.
 #[expect(missing_debug_implementations, reason = "it holds the store")]
 pub struct LogReader<'a> {
     store: &'a dyn Reader,
@@ -62,13 +63,13 @@ impl<'a> LogReader<'a> {
         }
     }
 
-    /// Reads no batch ahead, for a caller that needs only the first few.
+    /// Disables read-ahead, for a caller that needs only the first few batches.
     pub const fn unbuffered(mut self) -> Self {
         self.read_bytes = 1;
         self
     }
 
-    /// Ends after this many reads from the store, of about a megabyte each.
+    /// Makes the iteration end after this many reads from the store, of about a megabyte each.
     pub const fn limit_reads(mut self, reads: usize) -> Self {
         self.reads_left = reads;
         self

@@ -57,7 +57,8 @@ use self::rows::SavedAges;
 use crate::blocking::unblock;
 use crate::writes::WriteCounter;
 
-/// The tables whose rows belong to one replica. Those of `replicated_ends` last as long as their topic.
+/// The tables whose rows belong to one replica. `replicated_ends` is not listed, because its rows are kept as long as
+/// their topic exists.
 const PARTITION_TABLES: [&str; 9] = [
     "held",
     "copies",
@@ -114,8 +115,8 @@ pub struct MetadataDb {
 }
 
 impl MetadataDb {
-    /// Opens `hark.db` in `data`. If it is missing, creates it with `new_identity` as the storage id, or fails without
-    /// one.
+    /// Opens `hark.db` in the directory `data`. If the file is missing, creates it with `new_identity` as the storage
+    /// id, or fails if `new_identity` is `None`.
     pub fn open(data: &Path, new_identity: impl Into<Option<[u8; 16]>>) -> Result<Self, OpenError> {
         let database = schema::open(&data.join("hark.db"), new_identity.into())?;
         Ok(Self {
@@ -164,14 +165,14 @@ impl MetadataDb {
         self.execute(change, ids)
     }
 
-    /// Records that a broker has opened the database, which from then on lists the partitions in the store.
+    /// Records that a broker has opened the database. From then on, the database lists the partitions in the store.
     pub fn set_opened(&self) -> rusqlite::Result<()> {
         let change = "UPDATE node SET opened = 1 WHERE opened = 0";
         self.execute(change, [])
     }
 
-    /// Stores the node's topic defaults. If those that affect the store have changed, marks every topic that inherits
-    /// one of them as not applied.
+    /// Stores the node's topic defaults. If a default that affects the store has changed, marks the settings of every
+    /// topic that inherits it as not yet applied.
     pub fn set_topic_defaults(&self, defaults: &TopicSettings) -> rusqlite::Result<()> {
         let [retention, retention_bytes, segment_bytes, _] = rows::settings(defaults);
         let values = params![retention, retention_bytes, segment_bytes];

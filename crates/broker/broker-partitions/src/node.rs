@@ -269,7 +269,7 @@ impl Node {
         let done = unblock(move || {
             let answer = read(&*store);
             drop(store);
-            // Released last: `close_store` acquires all permits to be sure that no read still uses the store.
+            // Release the permit last. `close_store` acquires all permits to be sure that no read still uses the store.
             drop(permit);
             answer
         });

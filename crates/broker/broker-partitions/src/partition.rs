@@ -62,7 +62,8 @@ impl Partition {
         self.replica().filter(|replica| replica.serves())
     }
 
-    /// Returns the local replica if it has all committed records. A closed partition needs no leader for that.
+    /// Returns the local replica if it has all committed records. For a closed partition, that can be determined
+    /// without a leader.
     pub fn complete_replica(&self) -> Option<Arc<Replica>> {
         self.led().or_else(|| {
             let end = *self.final_end.get()?;
@@ -82,8 +83,8 @@ impl Partition {
         self.replica.read().clone()
     }
 
-    /// Records the final end offset. An in-sync replica has every record before that offset, so it needs no leader to tell it
-    /// that they are committed.
+    /// Records the final end offset of a closed partition. An in-sync replica has every record before that offset, so
+    /// it can treat them as committed without hearing from a leader.
     pub fn close_at(&self, end: Offset) {
         self.final_end.get_or_init(|| end);
         if let Some(replica) = self.replica().filter(|it| it.is_one_of(&self.agreed().isr)) {

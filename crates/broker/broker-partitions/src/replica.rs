@@ -101,7 +101,7 @@ struct Watermarks {
     end: AtomicU64,
     /// One past the last record that is durable on this node.
     synced_end: AtomicU64,
-    /// One past the last record that was offered to followers before it was durable, or zero.
+    /// One past the last record that was offered to followers before it was durable; zero if there is none.
     unsynced_end: AtomicU64,
 }
 
@@ -137,7 +137,7 @@ pub struct ReplicaContext {
     pub counts: Arc<NodeCounters>,
     pub topic_counts: Arc<TopicCounts>,
     pub producer_memory: Arc<memory::PoolAccount>,
-    /// `None` for the internal topics, which may use the headroom.
+    /// The disk headroom that appends must respect. `None` for the internal topics, which may use the headroom.
     pub headroom: Option<Arc<DiskHeadroom>>,
     /// The size from which the partition refuses publishes.
     pub bytes_max: Arc<AtomicU64>,
@@ -152,23 +152,23 @@ pub struct ReplicaContext {
     pub closed: Arc<AtomicBool>,
     /// True if the topic has a predecessor.
     pub follows_others: bool,
-    /// The cluster's rollback, and the topic's time of creation. Set only for user topics in leader mode.
+    /// The time of the cluster's rollback, and the topic's creation time. Set only for user topics in leader mode.
     pub rollback: Option<Box<(Arc<RollbackTime>, Timestamp)>>,
 }
 
-/// The state that an append must lock, which serializes the appends.
+/// The state that each append locks. This lock serializes the appends.
 #[derive(Debug)]
 struct Log {
-    /// A follower accepts only batches replicated from the leader.
+    /// True if this replica is the leader. A follower accepts only batches replicated from the leader.
     leads: bool,
-    /// Set on the leader of a partition in leader mode.
+    /// The arrival times of the records. Set only on the leader of a partition in leader mode.
     arrivals: Option<Box<ArrivalTimes>>,
     last_epoch: Option<LeaderEpoch>,
     next: Offset,
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
     producers: Producers,
-    /// Boxed, which keeps a replica within its size class.
+    /// Boxed, so that a replica stays within its allocator size class.
     ids: Box<MessageIdTable>,
     /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
     attempt: u64,
@@ -236,7 +236,7 @@ impl Replica {
         Offset::new(self.extent.end.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// Returns the end that the log had at an earlier time, if this node leads it.
+    /// Returns the end offset that the log had at an earlier time. Returns `None` unless this node leads the log.
     pub fn past_end(&self, time: tokio::time::Instant) -> Option<HistoricalEnd> {
         let log = self.log.lock();
         Some(log.arrivals.as_ref()?.end_at(time, log.next))
@@ -268,7 +268,7 @@ impl Replica {
         matches!(self.context.mode, Mode::Gossip)
     }
 
-    /// Returns true if the partition has replicas on other nodes, or needs them to commit anything.
+    /// Returns true if the partition has replicas on other nodes, or cannot commit records without such replicas.
     pub fn is_replicated(&self) -> bool {
         self.is_origin_log()
             || self.role.is_replicated.load(Ordering::Relaxed)
@@ -304,7 +304,8 @@ impl Replica {
         if log.leads && !led {
             log.arrivals = (!self.is_origin_log())
                 .then(|| Box::new(ArrivalTimes::new(log.next, tokio::time::Instant::now())));
-            // After an unclean election, the producer table from the old leader may cover batches that this log lacks.
+            // Roll the producer table back to the log's end. After an unclean election, the table from the old leader
+            // may cover batches that this log lacks.
             let end = log.next;
             log.producers.roll_back(end);
         }
@@ -313,8 +314,8 @@ impl Replica {
             self.cache.tail.clear();
         }
 
-        // A resignation applies only to its epoch. Clear it in a new epoch, even if this node never saw the catalog states in
-        // which another node led.
+        // A resignation applies only to the epoch in which it was made. Clear it in any new epoch, even if this node
+        // never saw the catalog states in which another node was the leader.
         if self.leader_epoch() != agreed.leader_epoch {
             self.role.resigns.store(false, Ordering::Release);
         }

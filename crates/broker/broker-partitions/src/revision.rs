@@ -59,7 +59,7 @@ impl RevisionCounter {
         }
     }
 
-    /// Like [`Self::until`], for a condition that also depends on what `other` counts.
+    /// Like [`Self::until`], but also checks the condition after each new revision of `other`.
     pub async fn until_with(&self, other: &Self, condition: impl Fn() -> bool) {
         tokio::select! {
             biased;

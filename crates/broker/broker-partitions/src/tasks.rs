@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use crate::revision::{RevisionCounter, RevisionWatcher};
 
-/// The running tasks. Dropping this signals them to stop.
+/// The running background tasks. Dropping this value signals them to stop.
 #[derive(Debug, Default)]
 pub struct Tasks {
     stop: RevisionCounter,
@@ -24,7 +24,7 @@ impl Tasks {
         self.run_until_stopped(Box::pin(task(Arc::clone(service))));
     }
 
-    /// Spawns a task that has work to finish at shutdown, and passes it the signal.
+    /// Spawns a task that has work to finish at shutdown, and passes it the shutdown signal.
     pub fn spawn_graceful<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>, RevisionWatcher) -> F)
     where
         F: Future<Output = ()> + Send + 'static,

@@ -53,7 +53,7 @@ pub struct TopicState {
     pub closed: Arc<AtomicBool>,
     /// True once this superseded topic is known to have no open transaction.
     pub is_decided: AtomicBool,
-    /// The size from which a partition refuses publishes, instead of deleting records.
+    /// The size at which a partition starts to refuse publishes, instead of deleting old records.
     pub bytes_max: Arc<AtomicU64>,
     /// True once the topic accepts records, which requires its predecessor to be closed.
     is_open: AtomicBool,
@@ -69,7 +69,8 @@ struct Config {
     agreed: RwLock<Arc<catalog::Topic>>,
     copies: RwLock<ReplicationSettings>,
     timestamps: RwLock<TimestampRules>,
-    /// The partition counts before partitions were added in place, each with the time at which this node saw that.
+    /// The topic's earlier partition counts, from before partitions were added in place. Each comes with the time at
+    /// which this node saw the count change.
     former_counts: RwLock<Vec<(u32, Instant)>>,
     /// The node's defaults for unset settings.
     defaults: TopicSettings,
@@ -202,7 +203,7 @@ impl Topic {
             });
     }
 
-    /// Returns the smaller partition counts that this node has seen within a period before `now`.
+    /// Returns the earlier, smaller partition counts that this node has seen within `period` before `now`.
     pub fn former_counts(&self, now: Instant, period: Duration) -> Vec<u32> {
         let counts = self.config.former_counts.read();
         let recent = counts.iter().filter(|(_, at)| now.since(*at) < period);
@@ -221,7 +222,7 @@ impl Topic {
         *self.config.timestamps.write() = rules;
     }
 
-    /// Makes the size limit refuse publishes, or else lets retention enforce it.
+    /// Selects how the size limit is enforced: by refusing publishes if `is_on` is set, and otherwise by retention.
     pub fn set_deletes_consumed(&self, is_on: bool) {
         let limit = self.effective().retention_bytes.filter(|_| is_on);
         self.state
@@ -237,7 +238,7 @@ impl Topic {
         self.state.deleted.load(Ordering::SeqCst)
     }
 
-    /// Returns true if this node holds a replica of a partition that has several.
+    /// Returns true if this node holds a replica of any partition that has more than one replica.
     pub fn is_replicated(&self) -> bool {
         let agreed = self.config.agreed.read();
         let mut states = agreed.partitions.iter();
@@ -256,7 +257,7 @@ impl Topic {
         !self.name.is_internal() && !self.is_closed()
     }
 
-    /// Returns true once these logs accept no more records.
+    /// Returns true once this topic's logs accept no more records.
     pub fn is_closed(&self) -> bool {
         self.state.closed.load(Ordering::SeqCst)
     }
@@ -280,8 +281,8 @@ impl Topic {
         RoundRobinPartitioner::new(self.partition_count(), first)
     }
 
-    /// Returns the index, below `of`, of the partition to read first. Uses no plain rotation, which would give two
-    /// alternating readers the same partitions every time.
+    /// Returns the index, below `of`, of the partition to read first. It is not a plain round robin, because two
+    /// readers that take turns would then each start with the same partitions every time.
     pub fn first_to_read(&self, of: usize) -> usize {
         let count = self.state.reads.fetch_add(1, Ordering::Relaxed);
         // One read may call this several times, so the hash must be uniform for any stride of the counter.
@@ -340,7 +341,8 @@ pub fn led_locally(topic: &Topic, index: PartitionIndex) -> Result<Arc<Replica>,
     partition.led().ok_or_else(|| led_elsewhere(topic, index))
 }
 
-/// Returns a partition's local replica, or an error if only its leader can serve reads.
+/// Returns a partition's local replica if it can serve reads by itself. Fails if the read must go to the leader on
+/// another node.
 pub fn complete_locally(topic: &Topic, index: PartitionIndex) -> Result<Arc<Replica>, FetchError> {
     let partition = partition_in(topic, index)?;
     partition

@@ -25,7 +25,8 @@ pub use self::snapshot::{SavedTransactions, replay};
 const OPEN_BYTES: usize = 256;
 const ABORTING_PRODUCER_BYTES: usize = 80;
 const ABORTED_BYTES: usize = 24;
-/// The memory per run of an open transaction's batches, and the limit on those runs in each snapshot.
+/// The memory per run of an open transaction's batches. `OPEN_RUNS_MAX` limits the number of those runs in each
+/// snapshot.
 const RUN_BYTES: usize = 32;
 const OPEN_RUNS_MAX: usize = 4096;
 
@@ -49,9 +50,10 @@ pub struct TransactionTable {
     pub(crate) settled: Offset,
     /// The aborted ranges before this offset are forgotten.
     pub(crate) start: Offset,
-    /// Compaction has removed the aborted batches before this offset, so their ranges are forgotten too.
+    /// Compaction has removed the aborted batches before this offset, so the table has dropped their aborted ranges
+    /// too.
     compacted: Offset,
-    /// The aborted ranges that `hark.db` lacks, in log order.
+    /// The aborted ranges that are not saved in `hark.db` yet, in log order.
     pub(crate) unsaved: Vec<AbortedRange>,
     /// `hark.db` has the aborted ranges of the markers before this offset.
     pub(crate) saved_until: Offset,
@@ -62,7 +64,7 @@ pub struct TransactionTable {
 pub(crate) struct OpenTransactionState {
     pub(crate) first: Offset,
     pub(crate) epoch: ProducerEpoch,
-    /// Known only to the leader that admitted the transaction.
+    /// The transaction's serial, which only the leader that admitted the transaction knows.
     pub(crate) serial: Option<Serial>,
     batches: OffsetRuns,
 }
@@ -134,7 +136,7 @@ impl TransactionTable {
             self.ending
                 .push_back(UncommittedMarker { at, marker, ended });
         } else if let Some(CompactedRange { offsets, .. }) = CompactedRange::read(batch) {
-            // The store may return a gap that begins before a replay does.
+            // The store may return a gap that starts before the offset at which the replay began, so clamp its start.
             self.gaps
                 .push_back((offsets.start.max(self.settled), offsets.end));
         }
@@ -276,7 +278,8 @@ impl TransactionTable {
         };
         self.insert_aborted(range);
         self.unsaved.push(range);
-        // Earlier batches are those of a committed transaction whose marker was compacted.
+        // Batches before `marker.first` belong to an earlier, committed transaction whose marker was removed by
+        // compaction.
         for (start, end) in batches.0.iter().filter(|(_, end)| *end > marker.first) {
             self.hidden.recent.insert(marker.first.max(*start)..*end);
         }

@@ -15,8 +15,8 @@ use tokio::task::yield_now;
 use crate::node::counts::NodeCounters;
 use crate::revision::RevisionCounter;
 
-/// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
-/// delayed.
+/// The maximum number of waiters that the notifying thread wakes itself. Larger numbers are woken by a task, so that
+/// the store's thread is not delayed.
 const WAKE_INLINE_MAX: usize = 8;
 /// The number of waiters that the task wakes before it yields. Each waiter has a response to write, and a publisher
 /// must not queue behind ten thousand of them.
@@ -45,8 +45,8 @@ pub struct Waiter {
 struct State {
     next_id: u64,
     signals: SortedMap<(Event, u64), Arc<Notify>>,
-    /// The undelivered events. Each is due to the waiters whose id is below the event's value. `None` while no wake-up task
-    /// runs.
+    /// The undelivered events, each mapped to a waiter id. An event must be delivered to the waiters with lower ids.
+    /// `None` while no wake-up task runs.
     due: Option<SortedMap<Event, u64>>,
 }
 
@@ -68,8 +68,8 @@ impl Waiters {
         }
     }
 
-    /// Returns true if no reader waits. If the caller has just made a record visible, this takes into account every waiter that
-    /// has not seen that record.
+    /// Returns true if no reader is waiting. If the caller has just made a record visible, a result of true guarantees
+    /// that no waiter has missed that record.
     pub fn is_empty(&self) -> bool {
         self.waiting.load(Ordering::SeqCst) == 0
     }

@@ -8,7 +8,7 @@ pub(crate) struct WriteCounter {
     finished: AtomicU64,
 }
 
-/// The numbers of writes since the node started. A failed write counts as finished.
+/// The counts of disk writes since the node started. A failed write counts as finished.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WriteProgress {
     pub started: u64,

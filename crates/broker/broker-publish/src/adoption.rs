@@ -170,7 +170,7 @@ impl TopicAdopter {
         topic: &ProvisionalTopic,
         log: PartitionId,
     ) -> Result<bool, PublishError> {
-        // An edge node received this replica from a hub, and the hub is responsible for settling it.
+        // An edge node received this replica from a hub, so it leaves the replica's records for the hub to resolve.
         if self.node.cluster.is_edge() {
             return Ok(true);
         }

@@ -1,7 +1,8 @@
-//! Appends a batch to a partition of a [chain](broker_topics::chain), whose clients know nothing of modes and successors.
+//! Appends a batch to a partition of a [chain](broker_topics::chain), for clients that are unaware of modes and
+//! successors.
 //!
-//! The batch goes to the current topic: in leader mode to its partition modulo the partition count, in gossip mode to this
-//! node's origin log.
+//! The batch goes to the chain's current topic. In leader mode, it goes to the requested partition modulo the partition
+//! count. In gossip mode, it goes to this node's origin log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,9 +95,9 @@ impl PublishService {
         {
             replica.skip_to(producer);
         }
-        // The batch may be a slice of a much larger request, whose buffer no log or queue may keep alive. Setting the offset
-        // copies the batch, because `append` shares its buffer. A local replica sets the offset anyway, so only a batch for a
-        // remote leader is copied here.
+        // The batch may be a slice of a much larger request buffer, which a log or queue must not keep alive. Setting
+        // the offset copies the batch, because `append` still shares that buffer. A local replica sets the offset
+        // anyway, so only a batch for a remote leader needs to be copied here.
         if topic.needs_leaders() && topic.led(index).is_none() {
             let header = batch.header();
             batch = batch.placed_at(header.base_offset, header.leader_epoch);
@@ -106,7 +107,8 @@ impl PublishService {
     }
 }
 
-/// Returns the partition of `link` that takes a batch for a partition of the chain, and the batch as it is stored there.
+/// Maps a batch for a partition of the chain to `link`. Returns the target partition there, and the batch in the form
+/// in which it is stored.
 ///
 /// Sequence numbers count per partition of the chain. If several of those partitions share one log, each gets its own derived
 /// producer id.

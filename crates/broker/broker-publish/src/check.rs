@@ -16,8 +16,8 @@ use wire::{Batch, BatchError, RoundRobinPartitioner};
 
 use super::PublishService;
 
-/// The time that other nodes have to report the outcome of a publish or to confirm replication. Shorter than most
-/// client timeouts, because "outcome unknown" is more informative than a timeout.
+/// The timeout for other nodes to report the outcome of a publish or to confirm replication. It is shorter than most
+/// client timeouts, because an "outcome unknown" error tells the client more than its own timeout would.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attribute bits that only a broker may write.
 const TRANSACTIONAL_BIT: u16 = 1 << 4;
@@ -40,7 +40,7 @@ pub(super) struct CheckedPublish<'a> {
 pub(super) enum PublishRoute {
     /// The leader of each partition.
     Leaders,
-    /// This node's origin log, from which gossip replicates to `disks`.
+    /// Appends to this node's origin log. Gossip must then replicate the records to the required `disks`.
     OwnLog {
         topic: GossipTopic,
         own: PartitionIndex,
@@ -155,7 +155,8 @@ impl<'a> CheckedPublish<'a> {
         })
     }
 
-    /// Chooses a record's partition: the requested one, else by key, else by id, else the next one that has a leader.
+    /// Chooses a record's partition. In order of precedence: the requested partition, the partition for its key, the
+    /// partition for its message id, or the next partition that has a leader.
     pub(super) fn choose(
         &self,
         requested: Option<PartitionIndex>,

@@ -20,7 +20,8 @@ impl PublishService {
     pub fn check_replicas(&self, replica: &Replica, acks: Acks) -> Result<(), PublishError> {
         self.node.registration.check()?;
         if let Some((in_sync, needed)) = replica.isr_shortfall() {
-            // Followers with full disks leave the ISR, and this node could not take the batch either.
+            // Followers may have left the ISR because their disks are full. If this node's disk is full too, report
+            // that as the cause.
             if self.node.headroom.is_reached() && !replica.is_internal() {
                 return Err(PublishError::Full);
             }
@@ -64,8 +65,8 @@ impl PublishService {
         }
     }
 
-    /// Confirms this node's leadership before returning a rejection based on producer state, which is stale on a
-    /// deposed leader. An origin log never has another leader.
+    /// Confirms that this node is still the leader before it returns a rejection based on producer state, because that
+    /// state is stale on a deposed leader. An origin log needs no confirmation, because its leader never changes.
     pub(crate) async fn confirm_refusal(
         &self,
         replica: &Replica,

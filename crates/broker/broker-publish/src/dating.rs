@@ -13,8 +13,8 @@ use wire::{Batch, BatchBuilder};
 
 use crate::PublishService;
 
-/// A publisher's timestamp within this distance of the node's time counts as the publisher's current time, and may be adjusted.
-/// Any other timestamp counts as application data, and is never changed.
+/// A publisher's timestamp that is within this distance of the node's time is treated as a reading of the publisher's
+/// clock, and may be adjusted. Any other timestamp is treated as application data, and is never changed.
 const CLOCK_READING_DISTANCE_MAX: Duration = Duration::from_secs(60);
 
 impl PublishService {

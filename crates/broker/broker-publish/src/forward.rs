@@ -68,8 +68,8 @@ impl PublishService {
         })
     }
 
-    /// Waits for the leader's response. If this node has become the leader during the wait, appends the batch locally,
-    /// where it is deduplicated if the old leader had replicated it.
+    /// Waits for the leader's response. If this node becomes the leader in the meantime, appends the batch locally. The
+    /// local replica deduplicates the batch if the old leader had already replicated it.
     pub(super) async fn forwarded_outcome(
         &self,
         topic: &Topic,
@@ -87,7 +87,8 @@ impl PublishService {
         let can_retry = is_idempotent(&as_sent);
         let id = topic.partition_id(partition.index);
         match error {
-            // An earlier batch with this node's producer id was lost. This one was not written, so resend it.
+            // An earlier batch with this node's producer id was lost, so the leader rejected this batch as out of
+            // order. It was not written, and can be resent.
             PublishError::OutOfOrder { .. } if has_forwarding_id => {
                 let accepted = self.accept(topic, partition, batch, options).await?;
                 accepted.outcome().await
@@ -113,7 +114,8 @@ impl PublishService {
 
                 match retried {
                     Ok(receipt) => Ok(Receipt {
-                        // If this node added the producer id, the publisher sent the batch only once.
+                        // If this node added the producer id, the duplicate comes from this node's retry. The publisher
+                        // sent the batch only once.
                         duplicate: receipt.duplicate && !has_forwarding_id,
                         ..receipt
                     }),
@@ -141,7 +143,7 @@ impl PublishService {
     }
 
     /// Appends batches forwarded by another node, in order. Each succeeds or fails on its own, because they come from
-    /// different publishers. That node has checked their sizes.
+    /// different publishers. The forwarding node has already checked their sizes.
     pub(crate) async fn append_forwarded(
         &self,
         topic: &Topic,

@@ -1,7 +1,7 @@
 //! Forwards appends to remote leaders.
 //!
-//! Each partition has at most one call in flight, which carries the batches queued during the previous call. This
-//! preserves their order, and batches the calls.
+//! Each partition has at most one call in flight. A call carries all batches that were queued during the previous call,
+//! which preserves their order and reduces the number of calls.
 //!
 //! Every batch gets an outcome by its own deadline. A batch that expires in the queue was never sent, and is reported
 //! as not written. A batch that was sent and got no response has an unknown outcome.
@@ -29,7 +29,8 @@ use wire::Batch;
 
 use crate::rpc::{Request, Response};
 
-/// The minimum time until its deadline that a batch needs in order to be sent. With less, the response would come too late.
+/// A batch is sent only if at least this much time remains until its deadline. With less time, the response would
+/// arrive too late.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The time that a deposed leader still has to respond, in addition to one round trip.
@@ -40,7 +41,7 @@ const DEPOSED_GRACE_MIN: Duration = Duration::from_millis(10);
 /// The delay before retrying a leaderless partition, unless the catalog changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The queues of batches for remote leaders. Its tasks do not keep the node's store open.
+/// The queues of batches for remote leaders. The tasks that drain the queues do not keep the node's store open.
 #[derive(Debug, Clone)]
 pub(crate) struct Forwarder {
     remote: RpcClient,
@@ -85,8 +86,8 @@ impl Forwarder {
         }
     }
 
-    /// Queues a batch immediately, so the order of calls is the order in the log. Dropping the receiver does not cancel
-    /// the append. `budget` is dropped once the outcome is known.
+    /// Queues a batch before returning, so batches reach the log in the order of the calls to this function. Dropping
+    /// the receiver does not cancel the append. `budget` is dropped once the outcome is known.
     pub(crate) fn append(
         &self,
         to: PartitionId,
@@ -202,8 +203,8 @@ impl Forwarder {
         if again.is_empty() {
             return;
         }
-        // Only success settles the outcome, because the first attempt may have succeeded. Even a rejection proves
-        // nothing: the leader remembers only a producer's last few batches.
+        // Only a successful retry resolves the unknown outcome. After an error, the first attempt may still have
+        // succeeded. That holds even for a rejection, because the leader remembers only a producer's last few batches.
         let found = self.retry_idempotent(to, &again, until).await;
         for (outcome, found) in unknown.into_iter().zip(found) {
             if found.is_ok() {

@@ -73,7 +73,7 @@ impl PublishService {
         Ok(Some(receipt))
     }
 
-    /// Returns the receipt of a batch that one of this node's copies of the origin logs has already committed.
+    /// Returns the original receipt if a local replica of any origin log has already committed the batch.
     pub(super) fn receipt_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> Option<Receipt> {
         let known = topic.replicas().find_map(|log| log.receipt_of(batch));
         known.map(|receipt| self.with_origin(receipt))
@@ -87,7 +87,8 @@ impl PublishService {
         }
     }
 
-    /// Adds the writer of the origin log to the receipt of a batch that was found on this node's disk.
+    /// Adds the node that writes the origin log to the receipt's nodes. Used for a batch that was found on this node's
+    /// disk.
     pub(super) fn with_origin(&self, mut receipt: Receipt) -> Receipt {
         if let Some(origin) = origin_of(&self.node.catalog(), receipt.partition) {
             receipt.add_nodes(&NodeSet::of(origin));
@@ -124,8 +125,8 @@ impl PublishService {
         Ok(())
     }
 
-    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns their
-    /// nodes, or none if the publish did not go to this node's origin log.
+    /// Waits until gossip has replicated `count` records to as many disks as the publisher requested. Returns the nodes
+    /// that have the records, or an empty set if the publish did not go to this node's origin log.
     async fn until_spread(
         &self,
         checked: &CheckedPublish<'_>,
@@ -141,8 +142,8 @@ impl PublishService {
         self.gossip.until_on_disks(log, end, disks, until).await
     }
 
-    /// Searches the other origin logs on disk for a batch that is too old for their producer tables. Also records that
-    /// this node's log is about to get the batch.
+    /// Searches the other origin logs on disk for a batch that is too old to be in their producer tables. Also records
+    /// that the batch is about to be appended to this node's log.
     async fn find_elsewhere(
         &self,
         topic: &GossipTopic,
@@ -236,8 +237,8 @@ impl PublishService {
             if let Some(known) = self.find_in_logs(&closed, &batch).await? {
                 return Ok(known);
             }
-            // Do not fall through to the append, which would also match the id of a late message. If two nodes republish the
-            // same id, each could then skip its copy in favour of the other's.
+            // Do not fall through to the append, whose deduplication would also match the id of a late message. If two
+            // nodes republish the same id, each could then skip its own copy because the other node has one.
             if is_marked(&batch) {
                 return Err(PublishError::Superseded);
             }
@@ -252,7 +253,7 @@ impl PublishService {
     }
 }
 
-/// Returns true if a batch that one node has failed to append may go to another.
+/// Returns true if a batch may be retried on another node after this error.
 fn allows_next_node(error: &PublishError, batch: &Batch) -> bool {
     use PublishError::{OutcomeUnknown, Partial, Superseded, TooManyIds, TooManyProducers};
     match error {

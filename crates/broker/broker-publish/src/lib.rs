@@ -72,7 +72,7 @@ pub struct PublishService {
     remote: RpcClient,
     forwarder: Forwarder,
     lanes: MergeLanes,
-    /// Held while an upload is compared with the earlier ones, and appended.
+    /// Held while an upload is compared with earlier uploads and then appended.
     upload_lock: tokio::sync::Mutex<()>,
     /// Set once this node has uploaded the records that its hubs have lost.
     pub has_uploaded: std::sync::OnceLock<()>,
@@ -136,7 +136,7 @@ impl PublishService {
             Box::pin(self.topics.refresh()).await?;
         }
 
-        // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
+        // Clone the batch only if a retry is possible, because writing the offset into a shared buffer forces a copy.
         let is_superseded = topic.is_closed();
         let again = (is_superseded || topic.has_copies()).then(|| batch.clone());
         let appended = if is_superseded {
@@ -179,7 +179,8 @@ impl PublishService {
                 }
                 PublishRoute::OtherNode(topic) => {
                     match Box::pin(self.append_elsewhere(topic, batch.clone(), acks)).await {
-                        // No other node has accepted the batch, and this one no longer forwards.
+                        // No other node has accepted the batch, and this node no longer forwards publishes, so choose
+                        // the route again.
                         Err(error) if is_drained(&error) => continue,
                         taken => taken.map(|receipt| (acks != Acks::None).then_some(receipt)),
                     }
@@ -235,7 +236,8 @@ impl PublishService {
                 continue;
             };
 
-            // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
+            // Clone the batch only if a retry is possible, because writing the offset into a shared buffer forces a
+            // copy.
             let again = replica.is_replicated().then(|| batch.clone());
             match (self.append_local(topic, &replica, batch, acks).await, again) {
                 // Leadership is moving, so retry with the next leader.
@@ -318,7 +320,8 @@ impl PublishService {
         }
     }
 
-    /// Waits while this node is a new leader that has not yet opened its replica, or committed the log it inherited.
+    /// If this node has just become the leader, waits until it has opened its replica and committed the log that it
+    /// inherited.
     async fn until_serving(&self, topic: &Topic, partition: &Partition, until: Instant) {
         let begins = || {
             let is_mine = partition.agreed().leader == Some(self.node.id());
@@ -371,7 +374,8 @@ impl PublishService {
         self.outcome(topic, partition, accepted, options).await
     }
 
-    /// Reports a missing or leaderless partition as an unknown topic, by name, if the topic was deleted.
+    /// If the topic was deleted, converts an error about a missing or leaderless partition into an unknown-topic error
+    /// with the topic's name.
     fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
         match &error {
             PublishError::Topic(TopicError::Unknown(_)) => {}

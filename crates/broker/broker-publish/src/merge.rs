@@ -1,8 +1,8 @@
 //! Merges the single messages of concurrent publishers into one batch, which is forwarded, written and replicated once.
 //!
-//! A message is appended immediately if its partition has no such batch in flight. Otherwise it joins the next batch, which is
-//! appended when the one in flight is committed. That adds little latency, because syncs and replication proceed in rounds
-//! anyway.
+//! A message is appended immediately if its partition has no merged batch in flight. Otherwise it joins the next batch,
+//! which is appended when the one in flight is committed. That adds little latency, because syncs and replication
+//! proceed in rounds anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use super::check::{AppendOptions, CheckedPublish, PublishRoute};
 
 const RECORD_BYTES_MAX: usize = 8 * 1024;
 const BATCH_BYTES_MAX: usize = 64 * 1024;
-/// The longest wait for the batch in flight, which may be slow.
+/// The maximum time that the next batch waits for the batch in flight, which may be slow to commit.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// The properties that the messages of one merged batch have in common.
@@ -53,7 +53,7 @@ struct MergedBatch {
     publishers: Vec<oneshot::Sender<AppendOutcome>>,
 }
 
-/// Counts a batch as in flight until it is dropped.
+/// A guard that counts a batch as in flight until the guard is dropped.
 struct LaneGuard<'a>(&'a MergeLanes, MergeKey);
 
 enum Admission<'a> {
@@ -61,12 +61,12 @@ enum Admission<'a> {
     Merged {
         index: u32,
         outcome: oneshot::Receiver<AppendOutcome>,
-        /// Set for the first message of a batch. Yields the batch when it is due.
+        /// Set only for the first message of a batch. Receives the batch when it is time to append it.
         due: Option<oneshot::Receiver<MergedBatch>>,
     },
 }
 
-/// Returns the record of a publish if it can share a batch with those of others.
+/// Returns the record of a publish if it can be merged into one batch with the records of other publishes.
 pub(super) fn mergeable<'a>(
     checked: &CheckedPublish<'_>,
     publish: &'a Publish,
@@ -82,7 +82,7 @@ pub(super) fn mergeable<'a>(
 }
 
 impl PublishService {
-    /// Appends a [`mergeable`] record. Returns the outcome of its batch, and its place there.
+    /// Appends a [`mergeable`] record. Returns the outcome of the merged batch, and the record's position in it.
     pub(super) async fn append_merged(
         &self,
         topic: &Arc<Topic>,
@@ -233,7 +233,7 @@ impl MergeLanes {
         due: &mut oneshot::Receiver<MergedBatch>,
     ) -> Option<MergedBatch> {
         let mut lanes = self.0.lock();
-        // If the batch has not been sent yet, it is still the lane's next one.
+        // If the batch has not been sent on `due` yet, it is still the lane's next batch, so send it now.
         due.try_recv().ok().or_else(|| {
             lanes.get_mut(&key)?.send_next();
             due.try_recv().ok()

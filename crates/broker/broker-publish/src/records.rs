@@ -16,8 +16,8 @@ use super::gossiped::is_drained;
 use super::merge::mergeable;
 
 impl PublishService {
-    /// Publishes records, and returns their receipts in order; none with [`Acks::None`]. `permit` authorizes creating a
-    /// missing topic.
+    /// Publishes records, and returns their receipts in order. Returns no receipts with [`Acks::None`]. `permit`
+    /// authorizes creating a missing topic.
     pub async fn publish(
         &self,
         publish: Publish,
@@ -54,7 +54,7 @@ impl PublishService {
                 has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
             }
             let topic = match permit {
-                // The node's own publishes must not revive a topic that was deleted while they were under way.
+                // The node's own publishes must not recreate a topic that was deleted while they were in flight.
                 Permit::Node => self.topics.find_topic(&publish.topic).await?,
                 _ => self.topics.topic_to_publish(&publish.topic, permit).await?,
             };
@@ -104,10 +104,11 @@ impl PublishService {
         };
 
         let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
-        // Report the first error, but prefer one that says that records may have been written.
+        // Report an error that says that records may have been written, if there is one. Otherwise report the first
+        // error.
         let refusal = refusals.min_by_key(|it| match it {
             PublishError::OutcomeUnknown(_) => 0,
-            // A reused id concerns one record, and must not hide an error that a retry can overcome.
+            // A reused id affects only one record, so it must not hide a retriable error.
             PublishError::IdReused => 2,
             _ => 1,
         });

@@ -51,7 +51,8 @@ impl PublishService {
     ) -> Result<u64, PublishError> {
         let catalog = self.node.catalog();
         let source = range.log.topic;
-        // If an earlier release made the change, the successor cannot be read until the source has republished its records.
+        // If a node of an earlier release has superseded the source topic, the successor cannot be read until the
+        // source's records are republished.
         let can_read = catalog.succession(source).is_none() || catalog.is_continued(source);
         let compares_values = catalog.is_compacted(target.id) && can_read;
         let mut count = if compares_values {
@@ -68,7 +69,8 @@ impl PublishService {
         let first_with_id = last_with_ids.first().map(|it| it.offset);
         let repeated = self.forgotten_repeats(&last_with_ids, target).await;
 
-        // Another batch size, or other skipped batches, move the batch boundaries, and so need their own producer id.
+        // A different batch size, or a different set of skipped batches, changes the batch boundaries, and so needs a
+        // different producer id.
         let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes(target)) as u64);
         let seed = if compares_values { !seed } else { seed };
         let seed = skipped
@@ -137,7 +139,7 @@ impl PublishService {
         })
     }
 
-    /// Removes the next records from a range, and returns them. Returns `None` once it is empty.
+    /// Reads the next records of a range, and advances the range past them. Returns `None` once the range is empty.
     pub async fn read_next(
         &self,
         range: &mut StoredRange,

@@ -1,7 +1,7 @@
 //! Finds the late batches of a closed origin log that their producers have sent again to another node.
 //!
-//! A producer whose node stops responding retries its last batches elsewhere. If the node has stored them nevertheless, and
-//! has missed a change of mode, republishing them would store them twice.
+//! A producer whose node stops responding retries its last batches on another node. The first node may have stored them
+//! anyway. If it has also missed a change of mode, it republishes them, which would store them twice.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -112,7 +112,7 @@ impl PublishService {
     }
 }
 
-/// Returns the runs of these producers in partitions of the successor that this node leads.
+/// Returns the sequence number runs of these producers, in those partitions of the successor that this node leads.
 pub(crate) fn local_runs(
     next: &Topic,
     partitions: &[PartitionIndex],

@@ -1,8 +1,9 @@
 //! Recognises the retry of a batch that a predecessor of the topic has stored.
 //!
-//! A closed partition responds to a retry with the original receipt, and rejects every other batch. A predecessor is therefore
-//! queried by appending to it, which nodes of all releases understand. This happens once per producer and partition: a batch
-//! that follows another one in the current topic cannot be in an earlier topic.
+//! A closed partition responds to a retry with the original receipt, and rejects every other batch. A predecessor is
+//! therefore queried by appending to it, which nodes of all releases understand. The query is needed only once per
+//! producer and partition: once the current topic has a batch of a producer, its later batches cannot be in a
+//! predecessor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +25,11 @@ use super::PublishService;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
 
-/// The time after a change in which retries are likely: three times the longest default delivery timeout of Kafka's clients.
-/// Afterwards an unavailable predecessor no longer blocks new producers.
+/// The period after a change of mode or partition count in which retries are likely: three times the longest default
+/// delivery timeout of Kafka's clients. After this period, an unavailable predecessor no longer blocks new producers.
 const RETRY_PERIOD: Duration = Duration::from_secs(15 * 60);
-/// The time after a change in which predecessors are asked at all. Kafka forgets an idle producer after a day too.
+/// The period after a change of mode or partition count in which predecessors are queried at all. Kafka also expires an
+/// idle producer after a day.
 const LOOKUP_PERIOD: Duration = Duration::from_secs(24 * 3600);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -52,8 +54,9 @@ impl PublishService {
         !is_next && !self.node.catalog().before(topic.id).is_empty()
     }
 
-    /// Returns true if a node that has missed the change to leader mode may still acknowledge batches. A producer that sends
-    /// some batches to that node leaves a gap in its sequence numbers here, and would give up if the gap were rejected.
+    /// Returns true if a node that has missed the change to leader mode may still acknowledge batches. A producer that
+    /// sends some batches to that node leaves a gap in its sequence numbers in this topic. Rejecting that gap would
+    /// make the producer fail.
     pub(super) fn may_have_late_batches(&self, topic: &Topic) -> bool {
         let catalog = self.node.catalog();
         let is_gossip =
@@ -67,8 +70,9 @@ impl PublishService {
             && self.node.time() < link.since.after(LOOKUP_PERIOD)
     }
 
-    /// Returns the original receipt, if a predecessor has a batch. `place` returns the partition and the form in which
-    /// a predecessor would have stored it, or `None` if neither that one nor an older one can have it.
+    /// Returns the original receipt if a predecessor has stored the batch. For a given predecessor, `place` returns the
+    /// partition and the form in which it would have stored the batch. `place` returns `None` if neither that
+    /// predecessor nor an older one can have the batch.
     pub(super) async fn find_in_predecessors(
         &self,
         topic: &Topic,
@@ -133,7 +137,8 @@ impl PublishService {
             return Ok(Some(known));
         }
         match self.ask_origins(&link, succession, &batch).await? {
-            // The call does not cover a log that arrives while it runs, so check the local logs again.
+            // An origin log may have been replicated to this node while the other nodes were queried, so check the
+            // local logs again.
             None => self.find_in_logs(&link, &batch).await,
             found => Ok(found),
         }
@@ -171,7 +176,8 @@ impl PublishService {
         found(self.append_and_wait(link, partition, batch, options).await)
     }
 
-    /// Asks the live origins of a gossip predecessor whose logs this node does not have in full.
+    /// Queries the live nodes that write the origin logs of a gossip predecessor, for each log that this node has not
+    /// fully replicated.
     async fn ask_origins(
         &self,
         link: &GossipTopic,
@@ -216,7 +222,8 @@ pub(super) fn written_partition(topic: &Arc<Topic>, index: PartitionIndex) -> Op
     }
 }
 
-/// Interprets the response of a closed partition. An outage, or an incomplete table of ids, leaves open whether it has the batch.
+/// Interprets the response of a closed partition. After an outage, or with an incomplete message id table, it remains
+/// unknown whether the partition has the batch.
 fn found(outcome: AppendOutcome) -> ReceiptLookup {
     use PublishError::{IdReused, LeaderUnavailable, OutcomeUnknown, Stopped, TooManyIds};
     match outcome {

@@ -20,7 +20,7 @@ use crate::ids::find_locally;
 use crate::retried::{LateProducers, StoredRun, local_runs};
 use crate::upload::UploadedPart;
 
-/// A node that takes longer to answer a query is skipped, because a client is waiting.
+/// The timeout of a query to another node. A slower node is skipped, because a client is waiting.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub enum Request {
         partition: PartitionEpoch,
         messages: Vec<[u8; 16]>,
     },
-    /// Like `FindMessages`, for all origin logs that the receiver has of a gossip topic.
+    /// Like `FindMessages`, but searches all of the receiver's replicas of a gossip topic's origin logs.
     FindInOriginLogs {
         topic: TopicId,
         messages: Vec<[u8; 16]>,
@@ -57,7 +57,8 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
         late: LateProducers,
     },
-    /// Appends records of a lost log to the receiver's origin log, unless it has some of them.
+    /// Appends records of a lost log to the receiver's origin log. Appends nothing if the receiver already has any of
+    /// them.
     Upload { topic: TopicId, part: UploadedPart },
 }
 
@@ -68,7 +69,7 @@ pub enum Response {
     Publishers(Vec<Publisher>),
     FoundMessages(Vec<bool>),
     StoredRuns(Vec<StoredRun>),
-    /// The first offset and the end of a part of the lost log that the receiver has.
+    /// The start and end offsets of a part of the lost log that the receiver has stored.
     Uploaded(Result<(Offset, Offset), PublishError>),
 }
 

@@ -69,10 +69,11 @@ impl PublishService {
 }
 
 impl PublisherStamp {
-    /// Replaces any publisher that a record claims. Returns false if there was neither one to remove nor one to add.
+    /// Replaces any publisher header in a record with the verified publisher. Returns false if no header was removed or
+    /// added.
     fn apply(&self, record: &mut Record) -> bool {
         let count = record.headers.len();
-        // A reader may ignore the case of names, as HTTP does.
+        // Ignore case, because a reader may treat header names as case-insensitive, as HTTP does.
         (record.headers).retain(|it| !it.name.eq_ignore_ascii_case(PUBLISHER_HEADER));
         record.headers.extend(self.0.clone().map(|user| Header {
             name: Bytes::from_static(PUBLISHER_HEADER),

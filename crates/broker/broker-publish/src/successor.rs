@@ -17,7 +17,7 @@ use super::gossiped::is_drained;
 use super::retries::written_partition;
 
 impl PublishService {
-    /// Returns the topic with this name and id. Refreshes the catalog if this node knows the name under another id.
+    /// Returns the topic with this name and id. Refreshes the catalog if the local catalog maps the name to another id.
     pub(super) async fn topic_with_id(
         &self,
         name: &TopicName,
@@ -58,7 +58,8 @@ impl PublishService {
         rest.refusal.map_or(Ok(()), Err)
     }
 
-    /// Returns the receipt of a batch that a superseded topic has stored, and fails with `Superseded` if it has not.
+    /// Returns the receipt of a batch that a superseded topic has stored. Fails with `Superseded` if the topic does not
+    /// have the batch.
     pub(super) async fn find_original(
         &self,
         topic: &Arc<Topic>,
@@ -74,7 +75,8 @@ impl PublishService {
         found.ok_or(PublishError::Superseded)
     }
 
-    /// Appends a batch that was addressed to a superseded topic to the current one, unless it is stored already.
+    /// Redirects a batch that was addressed to a superseded topic, and appends it to the current topic. A batch that is
+    /// already stored is not appended again.
     pub(super) async fn append_to_successors(
         &self,
         first: &Arc<Topic>,

@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 use crate::PublishService;
 
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval between checks while only other nodes have partitions to close.
+/// The interval between checks while this node is waiting only for other nodes to close their partitions.
 const REMOTE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -91,7 +91,8 @@ impl TopicSwitcher {
         awaited
     }
 
-    /// Proposes the final offsets of the partitions that this node writes, as far as they are known.
+    /// Proposes the final offsets of the partitions that this node writes. Skips those whose final offset is not known
+    /// yet.
     async fn close_own(&self, topic: &Arc<Topic>, after: &SuccessorLink) -> SwitchBlocker {
         let mut ends = Vec::new();
         let mut awaited = SwitchBlocker::Nothing;
@@ -123,13 +124,15 @@ impl TopicSwitcher {
 
         let log = self.gossip.open_log(topic, index).await;
         let log = log.map_err(|_| SwitchBlocker::ThisNode)?;
-        // If the log was not opened for writing since startup, other nodes may have more of it.
+        // If this node has not opened its origin log for writing since startup, other nodes may have a longer replica
+        // of it.
         let recovery = match topic.gossip.own() {
             None => Some(self.gossip.recover_own_log(topic, &log).await),
             Some(_) => None,
         };
 
-        // The hubs accept no final offset for a log that they do not replicate, so the controller closes this one.
+        // The hubs do not accept a final offset for a log that they do not replicate, so leave this log for the
+        // controller to close.
         if log.end() > Offset::ZERO && !self.gossip.may_exchange(self.node.id(), topic.id) {
             return Err(SwitchBlocker::Others);
         }

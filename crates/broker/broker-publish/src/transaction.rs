@@ -12,7 +12,7 @@ use wire::Batch;
 use super::PublishService;
 use super::batches::pack;
 
-/// A batch, with the caller's number and the timestamp of each of its records.
+/// A batch, with the caller-assigned number and the timestamp of each of its records.
 pub type NumberedBatch = (Batch, Vec<(usize, Timestamp)>);
 
 impl PublishService {

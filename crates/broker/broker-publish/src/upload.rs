@@ -1,4 +1,5 @@
-//! Uploads the part of an origin log that a cluster has lost. It is stored once, even if many edge nodes have a replica of it.
+//! Uploads the part of an origin log that a cluster has lost. The cluster stores that part only once, even if many edge
+//! nodes upload their replicas of it.
 //!
 //! All edge nodes send their records to the same hub. The hub stores each run of offsets under an idempotent producer whose id
 //! encodes the run's first offset, and whose sequence numbers count from there. The hub's producer table therefore shows which
@@ -27,7 +28,8 @@ use crate::{PublishService, StoredRange};
 
 const BATCH_BYTES: usize = 64 << 10;
 
-/// The records of a lost log from `first` to before `end`. They lie within one block of [`OFFSETS_PER_EPOCH`] offsets.
+/// The records of a lost log from `first` (inclusive) to `end` (exclusive). They lie within one block of
+/// [`OFFSETS_PER_EPOCH`] offsets.
 #[derive(Debug)]
 pub struct UploadedPart {
     pub(crate) log: PartitionId,
@@ -74,8 +76,8 @@ impl PublishService {
         Ok(())
     }
 
-    /// Appends a part to this node's origin log, and returns its offsets. If the part overlaps earlier uploads, appends nothing
-    /// and returns the offsets of the first upload that it overlaps.
+    /// Appends a part to this node's origin log, and returns its offsets. If the part overlaps earlier uploads, appends
+    /// nothing and returns the offsets of the first overlapping upload.
     pub(crate) async fn store_upload(
         &self,
         topic: TopicId,
@@ -123,8 +125,8 @@ impl PublishService {
     }
 }
 
-/// Drops the leading records whose offsets are in `stored`, and returns a batch of the following ones. A batch that begins
-/// before `stored` also ends before it.
+/// Skips the leading records whose offsets are in `stored`, and returns the next records as one batch. The batch never
+/// overlaps `stored`: if it begins before that range, it also ends before it.
 fn next_part(
     log: PartitionId,
     records: &mut &[Delivered],

@@ -1,4 +1,5 @@
-//! Read-ahead: while a reader that works through a backlog processes its batches, reads and verifies the next ones.
+//! Read-ahead for readers that work through a backlog. While a reader processes its batches, the next ones are read and
+//! verified.
 //!
 //! Each partition has at most one read-ahead at a time. Only committed records are kept, and only briefly. A reader that finds
 //! all its batches here needs no blocking thread.
@@ -56,7 +57,8 @@ impl PrefetchReader<'_> {
         bytes_max: usize,
         policy: &OutputPolicy,
     ) -> Option<Result<Vec<Batch>, ReadError>> {
-        // A reader that decodes may block, and seldom takes all that was read.
+        // Do not read ahead for a reader that decodes records: it may block anyway, and seldom consumes all batches
+        // that were read.
         if policy.decompresses {
             return Some(self.store?.read(replica.id, from, bytes_max));
         }
@@ -150,8 +152,8 @@ impl ReadAhead {
 }
 
 impl NextRead {
-    /// Reads the batches, unless another thread has begun to. Returns an empty list after an error, which the reader then hits
-    /// in its own read.
+    /// Reads the batches, unless another thread has already started this read. Returns an empty list on error; the
+    /// reader then gets the same error from its own read.
     fn run(&self, store: &dyn Reader) -> &Vec<Batch> {
         self.batches.get_or_init(|| {
             let read = store.read(self.id, self.from, self.bytes_max);

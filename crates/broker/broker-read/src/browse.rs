@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A topic and its predecessors are its *generations*, which are read one after the other. Logs can only be read
-//! forwards, so a page is built from short windows of offsets. Each window is an ordinary read, and so needs nothing
-//! new from the partition's leader.
+//! forwards, so a page is built from short windows of offsets. Each window is an ordinary read, so the partition's
+//! leader needs no special support for browsing.
 
 mod follow;
 mod lane;
@@ -38,7 +38,8 @@ struct GenerationRead {
     generation: BrowsedTopic,
     has_unread: bool,
     has_unavailable: bool,
-    /// True if later pages need the positions, even if nothing is unread.
+    /// True if the generation may still receive records, so that the cursor must keep its positions even if nothing is
+    /// unread.
     may_grow: bool,
 }
 
@@ -70,7 +71,8 @@ impl ReadService {
             return Ok(not_stored(request, &current));
         }
 
-        // The head and the page share their surveys, so that following the topic continues exactly where the page begins.
+        // The head and the page use the same surveys of the log bounds, so that following the topic continues exactly
+        // where the page begins.
         let (head, mut surveys) = self.first_head(request, &current, &chain).await;
         if cursor.kind == BrowseKind::Newest {
             chain.reverse();
@@ -100,7 +102,7 @@ impl ReadService {
         })
     }
 
-    /// Returns the topic that has the name, and all its generations, oldest first.
+    /// Returns the topic that currently has the requested name, and all its generations, oldest first.
     async fn generations(
         &self,
         request: &BrowseRequest,
@@ -169,7 +171,8 @@ impl ReadService {
         })
     }
 
-    /// Resolves `from` in these partitions. Those whose leader does not respond become unavailable in the survey.
+    /// Resolves `from` to an offset in each of these partitions. A partition whose leader does not respond is marked as
+    /// unavailable in `survey`.
     async fn starts(
         &self,
         topic: &Arc<Topic>,
@@ -260,7 +263,7 @@ fn unfinished<'a>(
     let last = cursor.generations.last().map(|it| it.topic);
     let first_new = match chain.iter().position(|topic| Some(topic.id) == last) {
         Some(at) => at + 1,
-        // Predecessors expire oldest first, so nothing is left beyond one that has expired.
+        // Predecessors expire oldest first, so if this one has expired, all older ones have too.
         None if last.is_some() && cursor.kind == BrowseKind::Newest => chain.len(),
         None => 0,
     };
@@ -280,7 +283,7 @@ fn next_cursor(
         return None;
     }
     let count = visits.len();
-    // The last generation stays even if it is finished, because it marks where the unread ones begin.
+    // Keep the last visited generation even if it is finished, because it marks where the unread generations begin.
     let visits = visits.into_iter().zip(1..);
     let kept = visits.filter(|(it, number)| it.has_more() || it.may_grow || *number == count);
     Some(BrowseCursor {
@@ -290,7 +293,7 @@ fn next_cursor(
     })
 }
 
-/// Returns the positions of `before`, replaced or extended by `changed`.
+/// Returns the positions of `before`, with the positions in `changed` added or overriding them.
 fn updated(
     topic: &Topic,
     before: Option<&BrowsedTopic>,

@@ -37,11 +37,12 @@ pub(super) struct ReadAmount {
 /// Records that were read and not yet delivered, by partition.
 type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 
-/// Returns the partition whose unread records keep a merge from delivering half of `max`, and how much more to read from it.
+/// Returns the partition to read more from, and how much to read. A partition needs a refill if its unread records
+/// prevent the merge from delivering half of `max`.
 ///
-/// Partitions are read in equal shares. If they were written at different times, a merge would deliver one share and discard
-/// all others. So the share of the partition with the earliest records is doubled, until twice `max` has been read. This keeps
-/// the cost per record independent of the number of partitions.
+/// Partitions are read in equal shares. If the partitions were written at different times, a merge would deliver one
+/// partition's share and discard all others. So the share of the partition with the earliest records is doubled
+/// repeatedly, until twice `max` has been read. This keeps the cost per record independent of the number of partitions.
 pub(super) fn next_refill(
     found: &DecodedRecords,
     unfinished: &[PartitionIndex],
@@ -78,8 +79,8 @@ pub(super) fn next_refill(
     (is_poor && room.records > 0 && room.bytes > 0).then_some((partition, room))
 }
 
-/// Merges the records in `found`, keeping at most `max`, and rewinds `positions` (sorted by partition) to
-/// before the rest. Returns the time until the next held-back record is due.
+/// Merges the records in `found` by timestamp, and keeps at most `max`. Rewinds `positions`, which is sorted by
+/// partition, so that the other records are read again. Returns the time until the next held-back record is due.
 pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],

@@ -26,8 +26,8 @@ use self::links::LinkRead;
 use self::reader::PartitionReader;
 use super::ReadService;
 
-/// The maximum bytes that a read may hold while it waits. No memory pool accounts for them, so a read that waits for more than
-/// this only counts the batches, and reads them again at the end.
+/// The maximum bytes that a read may hold while it waits. No memory pool accounts for them. So a read that waits for
+/// more bytes than this only counts the batches, and reads them again when the wait ends.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
 struct ChainReadRound<'a> {
@@ -115,7 +115,8 @@ impl ReadService {
         self.read_round(readers, &at_once).await;
     }
 
-    /// Gives each reader its part. Returns true if the response need not wait for more.
+    /// Runs one round, and stores the result of each partition in its reader. Returns true if the response need not
+    /// wait for more records.
     async fn read_round(
         &self,
         readers: &mut [PartitionReader],
@@ -174,8 +175,8 @@ impl ReadService {
         has_moved
     }
 
-    /// Refreshes the catalog for readers that seem to be beyond the end: this node may not know of a new leader or a
-    /// successor. Returns false if that fails, and then gives them a retriable error.
+    /// Refreshes the catalog for readers whose offset appears to be beyond the end, because this node may not know of a
+    /// new leader or a successor yet. If the refresh fails, gives those readers a retriable error and returns false.
     async fn confirm_ends(&self, readers: &mut [PartitionReader]) -> bool {
         let is_fresh = self.topics.refresh().await.is_ok();
         let mut chains = SortedMap::new();
@@ -236,7 +237,7 @@ impl ReadService {
     }
 }
 
-/// Groups the readers that have a log to read by its link.
+/// Groups the readers by the link of their current log. Omits readers that have no log to read.
 ///
 /// Clients rotate between partitions by reordering their requests (KIP-74). So the partitions that have records on this node
 /// keep the order of the request, and are grouped only with adjacent ones.

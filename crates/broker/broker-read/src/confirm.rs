@@ -1,6 +1,6 @@
 //! Confirms leadership before reporting that an offset is beyond the end of the log.
 //!
-//! A deposed leader that has not yet learned of its successor lacks the newer records, so a valid offset looks out of
+//! A deposed leader that has not yet learned of the new leader lacks the newer records, so a valid offset looks out of
 //! range. The node therefore checks the leader epoch with the cluster first.
 
 use std::sync::Arc;

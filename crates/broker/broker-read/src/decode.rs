@@ -27,12 +27,13 @@ const RECORD_BYTES_GUESS: usize = 1024;
 /// A batch that decompresses to more than this ends the read. Otherwise a reader could hold the memory of one batch
 /// while it waits for memory for the next.
 const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The memory that a response may pin beyond its records before they are copied out.
+/// The memory that new records may pin beyond twice their own size. If they pin more, they are copied out of their
+/// buffer.
 const HELD_BYTES_FREE: usize = 4 * 1024;
-/// The minimum number of records in a batch that is passed on whole. Clients read the records of smaller batches faster if they
-/// are combined into one new batch.
+/// The minimum number of records that a batch must have to be returned whole. Clients read the records of smaller
+/// batches faster if they are combined into one new batch.
 const WHOLE_RECORDS_MIN: usize = 32;
-/// The size of the largest batch that is read whole, without compression.
+/// The maximum uncompressed size of a batch that is read whole.
 const WHOLE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug, Default)]
@@ -49,7 +50,7 @@ pub struct Decoder {
     bytes_left: usize,
     /// True once the response pins as much decompression memory as one read may, or has no room for a whole batch.
     is_full: bool,
-    /// The number of records before the latest refill of this pass.
+    /// The number of records that had been collected before the latest refill of this pass.
     refilled_at: Option<usize>,
     held: Option<Duration>,
 }
@@ -95,7 +96,7 @@ impl ScanOutput for Decoder {
     fn begin(&mut self, left: usize, max_bytes: usize) {
         let left = if self.prefers_runs { 1 } else { left };
         let records = self.max_records.saturating_sub(self.found.records.len());
-        // Sorting by time needs a record of each partition.
+        // Sorting by time needs at least one record from each partition.
         self.records_left = records
             .div_ceil(left)
             .max(usize::from(self.order != ReadOrder::Partition));
@@ -175,7 +176,8 @@ impl ScanOutput for Decoder {
         if self.is_empty() { Err(error) } else { Ok(()) }
     }
 
-    /// Drops the records: a read that waits for a disk permit must not hold memory that running disk reads wait for.
+    /// Drops the collected records. A read that waits for a disk permit must not hold memory, because the disk reads
+    /// that hold the permits may be waiting for that memory.
     fn abort(scan: &mut Scan<Self>, positions: Vec<(PartitionIndex, Offset)>) {
         scan.output = Self::new(scan.output.max_records, scan.output.order)
             .preferring_runs(scan.output.prefers_runs, scan.output.batch_records_max);
@@ -197,7 +199,7 @@ impl ScanOutput for Decoder {
             bytes: scan.max_bytes.bytes(),
         };
         let (partition, more) = by_time::next_refill(&scan.output.found, &unfinished, max)?;
-        // More of a remote partition would need another fetch.
+        // Refill only local partitions, because reading more of a remote partition would need another fetch.
         scan.local(partition)?;
         scan.output.records_left = more.records;
         scan.output.bytes_left = more.bytes;
@@ -319,7 +321,7 @@ impl Decoder {
         };
         self.decode_records(span, partial_batch, source, is_whole);
 
-        // A batch with a record that cannot be decoded is not passed on whole.
+        // A batch that contains an undecodable record is not returned whole.
         let is_fully_decoded =
             self.found.records.len() == first + count && self.found.gaps.len() == gaps;
         if is_whole && is_fully_decoded {
@@ -337,8 +339,8 @@ impl Decoder {
         expanded
     }
 
-    /// Decodes until the partition's share is used up, unless the batch `is_whole`. Caches the rest of a batch from the store for
-    /// the next read.
+    /// Decodes records until the partition's share is used up, or all of them if `is_whole` is set. If the batch came
+    /// from the store, caches its remainder for the next read.
     fn decode_records(
         &mut self,
         span: &mut ScanRange<'_>,
@@ -391,8 +393,8 @@ impl Decoder {
         self.gap(span, to, GapReason::Damaged);
     }
 
-    /// Copies the newly added records if they are a small part of the `held` bytes that they pin. `before` is the response size
-    /// without them.
+    /// Copies the newly added records out of their buffer if they are a small part of the `held` bytes that they pin.
+    /// `before` is the response size without those records.
     fn detach_few(&mut self, before: DeliverySize, held: usize) {
         if held > 2 * (self.found.bytes - before.bytes) + HELD_BYTES_FREE {
             let added = self.found.records.iter_mut().skip(before.records);

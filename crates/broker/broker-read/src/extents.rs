@@ -15,7 +15,7 @@ use crate::ReadService;
 use crate::rpc::{self, LogExtents};
 
 impl ReadService {
-    /// Describes the logs that `offsets` names, with exact counts from those offsets.
+    /// Describes the logs listed in `offsets`, with exact record counts from those offsets on.
     pub async fn exact_extents(
         &self,
         topic: &Topic,
@@ -37,8 +37,8 @@ impl ReadService {
         logs
     }
 
-    /// Returns the predecessor in which `start` lies, or `None` if it lies in `topic` itself. The latest position is the one
-    /// before the oldest open transaction, so it may lie in a predecessor too.
+    /// Returns the predecessor in which `start` lies, or `None` if it lies in `topic` itself. Even the latest position
+    /// may lie in a predecessor, because it is the position just before the oldest open transaction.
     pub(crate) async fn predecessor_at(
         &self,
         topic: &Topic,

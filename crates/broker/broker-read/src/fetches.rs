@@ -1,7 +1,8 @@
 //! The fetches of one read, which long-poll the leaders of its remote partitions.
 //!
-//! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A failed fetch is
-//! retried after a delay. Dropping [`LeaderFetches`] cancels those that it does not [share](crate::shared).
+//! Each leader gets one fetch for all of its partitions, and delays its response until there are batches. A failed
+//! fetch is retried after a delay. Dropping [`LeaderFetches`] cancels the fetches that it does not
+//! [share](crate::shared) with other reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,8 +56,8 @@ pub struct FetchSize {
 }
 
 impl FetchSize {
-    /// Returns the limits for a leader that leads `led` of the read's `of` partitions, so that all responses together stay near
-    /// the read's limit.
+    /// Returns the limits for one leader, which leads `led` partitions out of the `of` partitions of the read. The byte
+    /// limit is proportional, so that all responses together stay near the read's limit.
     fn share(self, led: usize, of: usize) -> Self {
         let share = self.max_bytes.saturating_mul(led) / of.max(1);
         Self {
@@ -97,8 +98,8 @@ impl LeaderFetches {
         !self.in_flight.is_empty()
     }
 
-    /// Returns true if a response may be crossing a slow link. The read must then wait for it, because the next read would
-    /// request the same bytes and time out as well. The call itself fails if it makes no progress.
+    /// Returns true if a response may still be in transit over a slow link. The read must then wait for it, because the
+    /// next read would request the same bytes and time out as well. The call itself fails if it makes no progress.
     pub(crate) fn awaits_slow_link(&self) -> bool {
         let pending = self.partitions.iter().filter(|it| !self.idle.contains(it));
         let pending = pending.filter(|it| !self.failed.contains_key(it));
@@ -123,7 +124,7 @@ impl LeaderFetches {
         }
     }
 
-    /// Returns true if other reads already wait at all the leaders, with the same positions.
+    /// Returns true if other reads already have long polls in flight at all of the leaders, for the same positions.
     pub(crate) fn can_join(&self, positions: &[(PartitionIndex, Offset)], wait: Duration) -> bool {
         let (fetches, leaderless) = self.plan(&self.partitions, positions, wait);
         leaderless.is_empty() && fetches.iter().all(|it| self.calls.is_fetching(it))
@@ -174,8 +175,8 @@ impl LeaderFetches {
             .extend(late.map(|index| (*index, Outage::LeaderTimeout)));
     }
 
-    /// Returns the deadline of a read that needs any one leader. Fails once all fetches have been failing for a while,
-    /// or are failing at the deadline.
+    /// Returns the deadline of a read for which a response from any one leader is enough. Fails if all fetches have
+    /// been failing for a while, or are failing when the deadline is reached.
     pub(crate) fn deadline_for_any(&self, deadline: Instant) -> Result<Instant, FetchError> {
         let Some((since, why)) = self.all_failed_since.zip(self.failed.values().next()) else {
             return Ok(deadline);
@@ -193,7 +194,7 @@ impl LeaderFetches {
         since.map_or(deadline, |since| deadline.min(since + FAILURE_TIMEOUT))
     }
 
-    /// Returns one fetch for each leader of these partitions, and the partitions that have none.
+    /// Returns one fetch for each leader of these partitions, and the partitions that have no leader.
     fn plan(
         &self,
         partitions: &[PartitionIndex],

@@ -1,4 +1,5 @@
-//! Finds the newest record of a topic, or of one key. A compacted topic has an index for keys, and others are searched backwards.
+//! Finds the newest record of a topic, or of one key. A compacted topic has an index of its keys; other topics are
+//! searched backwards.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
 enum IndexedRecord {
     Found(Delivered),
     Absent,
-    /// The index cannot tell. The caller then searches the logs, which also decides how to treat an unavailable partition.
+    /// The index has no answer. The caller then searches the logs, and that search also decides how to treat an
+    /// unavailable partition.
     Unknown,
 }
 
@@ -63,7 +65,7 @@ impl ReadService {
                 };
                 match found {
                     Ok(None) => {}
-                    // A gossip topic answers with the records that it can reach.
+                    // In a gossip topic, skip the unavailable partitions and use the records of the reachable ones.
                     Err(FetchError::LeaderUnavailable(_)) if !needs_all => {}
                     found => return found,
                 }
@@ -171,7 +173,7 @@ impl ReadService {
         let mut partitions: Vec<PartitionIndex> = topic.indexes().collect();
         if self.topics.keeps_keys_together(topic) {
             let keyed = partition_for_key(key, topic.partition_count());
-            // The other partitions count too: a publisher may place the key with its own partitioner.
+            // Search the other partitions too, because a publisher may have placed the key with its own partitioner.
             partitions.retain(|index| *index != keyed);
             if let Some(found) = self.seek(topic, keyed, key, ALL_OFFSETS).await? {
                 return Ok(Some(self.seek_newer(topic, &partitions, key, found).await));
@@ -216,7 +218,8 @@ impl ReadService {
         rivals.fold(known, newer)
     }
 
-    /// Searches one partition backwards for a key, in bounded rounds. May look below `offsets` too.
+    /// Searches one partition backwards for a key, in bounded rounds. The search may extend below the start of
+    /// `offsets`.
     async fn seek(
         &self,
         topic: &Arc<Topic>,

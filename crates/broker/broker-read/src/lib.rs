@@ -97,7 +97,7 @@ pub struct ReadService {
     pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
-    /// The byte limit that the reads of group members share, because their requests get no such limit from a door.
+    /// The byte limit that the reads of group members share. No door applies such a limit to their requests.
     pub members: ReadAllowance,
     pub keys: KeyIndexes,
     pub topics: Arc<Topics>,
@@ -154,8 +154,9 @@ impl ReadService {
         Box::pin(self.decode(request, 0).map_ok(|(polled, _)| polled))
     }
 
-    /// Like `poll`, but does not end inside a batch of up to `batch_records_max` records, and also returns such batches. They may
-    /// add that many records to the request's limit.
+    /// Like `poll`, but never ends the response in the middle of a batch of up to `batch_records_max` records, and also
+    /// returns those whole batches. The response may therefore exceed the request's record limit by up to
+    /// `batch_records_max`.
     pub fn poll_with_batches(
         &self,
         request: ReadRequest,
@@ -186,7 +187,8 @@ impl ReadService {
             }
 
             let until = deadline(request.wait);
-            // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
+            // Do not forward a passive read, because the other node would subscribe to a gossip topic in order to serve
+            // it.
             if let Some(node) = request
                 .copy
                 .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
@@ -446,7 +448,7 @@ impl ReadService {
         &self,
         mut read: Box<ActiveRead<O>>,
     ) -> Result<Box<ActiveRead<O>>, FetchError> {
-        // No memory pool accounts for the batches until this task runs again. So the read counts as active from now until then,
+        // No memory pool accounts for the batches until this task runs again. So count the read as active until then,
         // which shrinks the allowance of other reads.
         let _reading = read.scan.max_bytes.reading();
         let member = (read.scan.purpose == ReadPurpose::Group).then(|| self.members.reading());

@@ -56,8 +56,9 @@ impl ReadService {
 
     /// Returns concrete start offsets, querying the leaders.
     ///
-    /// If a leader does not respond, an earliest position is omitted (which means the same in a cursor), a latest one
-    /// becomes a [placeholder](Self::end_at), and an explicit offset is used unchecked. A timestamp needs all leaders.
+    /// If a leader does not respond, the result depends on the start position. An earliest position is omitted, because
+    /// a cursor reads an omitted partition from its start. A latest position becomes a [placeholder](Self::end_at). An
+    /// explicit offset is used unchecked. A timestamp has no fallback, and needs all leaders.
     pub async fn located(
         &self,
         topic: &Arc<Topic>,
@@ -86,7 +87,7 @@ impl ReadService {
         Ok(positions)
     }
 
-    /// Like [`Self::all_positions`] for the latest position, but past open transactions.
+    /// Like [`Self::all_positions`] for the latest position, but does not stop at open transactions.
     pub async fn high_watermarks(
         &self,
         topic: &Arc<Topic>,
@@ -252,7 +253,8 @@ fn position_in(local: &Replica, from: &ReadStart) -> Position {
         ReadStart::Offset(wanted) if time_of_past_end(wanted).is_some() => Ok(wanted),
         // The origin logs of one topic have unrelated offset ranges.
         ReadStart::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
-        // The offset lies in a successor, but another partition has it here.
+        // The offset lies in a successor, but this closed link is read because another partition has that offset in it.
+        // Start at the end.
         ReadStart::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
         ReadStart::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
             Err(FetchError::OutOfRange {

@@ -5,7 +5,8 @@
 //!            ▲───────────────── the topics or the rights have changed ───┘
 //! ```
 //!
-//! Only ready topics are read, each by the single-topic read path. Groups use the same wait and the same rounds.
+//! Only the topics that are ready are read, each through the single-topic read path. Groups use the same waiting logic
+//! and the same read rounds.
 
 mod ready;
 mod round;
@@ -33,14 +34,14 @@ pub use self::ready::TopicPositions;
 pub use self::round::{ReadRound, TopicBackoff, UnavailablePartitions};
 use super::ReadService;
 
-/// The time for the leaders to report start offsets. The topics of slower leaders are left for the next attempt.
+/// The timeout for the leaders to report start offsets. The topics of slower leaders are left for the next attempt.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RESOLVES_AT_ONCE: usize = 256;
 
 type ResolvedStart = (Arc<Topic>, Result<Cursor, FetchError>);
 
-/// The mode in which a caller reads, and the check of its rights.
+/// The caller's read mode, and the callback that checks its rights.
 struct ReadAccess<'a> {
     mode: ReadMode,
     may_read: ReadAuthorizer<'a>,
@@ -56,7 +57,8 @@ impl ReadService {
         Box::pin(async move {
             let until = deadline(poll.wait);
             let start = std::mem::replace(&mut poll.start, MultiReadStart::At(ReadStart::Earliest));
-            // Listing the topics must not subscribe this node to them: a group reads on its coordinator.
+            // A poll for zero records only lists the topics. It must not subscribe this node to them, because a group
+            // reads on its coordinator.
             let mode = match (&start, poll.max_records) {
                 (MultiReadStart::At(ReadStart::Earliest), 0) => ReadMode::Passive,
                 _ => mode,
@@ -169,8 +171,8 @@ impl ReadService {
             MultiReadStart::At(start) => {
                 let start = start.position().ok_or(FetchError::ForeignCursor)?;
                 if start != StartAt::Earliest && self.node.cluster.has_majority() {
-                    // Refresh the catalog, because a topic that this node does not know yet would count as new. A new topic is
-                    // read from its start, which skips nothing, so the read continues even if the refresh fails.
+                    // Refresh the catalog, because a topic that this node does not know yet would count as new.
+                    // Continue even if the refresh fails: a new topic is read from its start, so no record is skipped.
                     let _ = self.topics.refresh().await;
                 }
                 Box::pin(self.topics.check_named(set)).await?;
@@ -240,7 +242,7 @@ impl ReadService {
         match ReadStart::from(cursor.start) {
             start if is_first => start,
             _ if !self.topics.existed_at(topic, cursor.origin) => ReadStart::Earliest,
-            // The topic's end has moved since the reader began, so start at the time at which it began.
+            // The topic's end has moved since the reader began, so start at the time at which the reader began.
             ReadStart::Latest => ReadStart::Time(cursor.origin.time),
             start => start,
         }

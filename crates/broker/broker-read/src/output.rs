@@ -18,13 +18,15 @@ use crate::FetchSize;
 /// The options of the read loop that depend on the kind of output.
 #[derive(Debug)]
 pub struct OutputPolicy {
-    /// A cached batch that is still compressed must be read on the blocking pool.
+    /// True if the output decompresses batches. A cached batch that is still compressed must then be read on the
+    /// blocking pool.
     pub(super) decompresses: bool,
-    /// The response accounts for each position as it was given, so the read needs all leaders, and not just any one.
+    /// True if the response reports a result for each requested position. The read then needs all leaders, not just any
+    /// one of them.
     pub(super) reports_positions: bool,
-    /// The first partition may fill the response. Otherwise each gets a share.
+    /// True if the first partition may fill the response. Otherwise each partition gets a share.
     pub(super) fills_in_order: bool,
-    /// The read ends on entering a successor, because a stream needs the new cursor even without records.
+    /// True if the read ends when it enters a successor. A stream needs the new cursor even if there are no records.
     pub(super) ends_at_successor: bool,
 }
 
@@ -60,7 +62,7 @@ pub trait ScanOutput: Sized + Send + 'static {
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     );
-    /// Continues in a batch that an earlier read decoded only partly. Returns false if none is cached.
+    /// Continues reading a batch that an earlier read decoded only partly. Returns false if no such batch is cached.
     fn resume(&mut self, _span: &mut ScanRange<'_>, _partition: &Replica) -> bool {
         false
     }

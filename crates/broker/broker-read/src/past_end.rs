@@ -1,8 +1,8 @@
 //! Lets a reader start at the end of a partition whose leader it cannot reach.
 //!
-//! The reader's position is then a [placeholder](past_end) that holds the time at which the reader started. The leader resolves
-//! it to the end that the log had at that time. So the reader also gets the records that are published between the leader's
-//! return and the reader's next attempt.
+//! The reader's position is then a [placeholder](past_end) that holds the time at which the reader started. The leader
+//! resolves it to the end that the log had at that time, which is called a past end. So the reader also gets the
+//! records that are published between the leader's return and the reader's next attempt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use wire::cursor::placeholder::{UNRESOLVED_END, past_end, time_of_past_end};
 use crate::{ReadService, Scan, ScanOutput};
 
 impl ReadService {
-    /// Returns the placeholder for the end at a time, unless a node would not understand it.
+    /// Returns the placeholder for a partition's end at `time`. Returns `None` if any node is too old to support such
+    /// placeholders.
     pub fn end_at(&self, time: Timestamp) -> Option<Offset> {
         let catalog = self.node.catalog();
         let has_older_nodes = catalog.nodes_older_than(VERSION_OF_PAST_ENDS).count() > 0;
@@ -27,7 +28,8 @@ impl ReadService {
         (!has_older_nodes).then(|| past_end(time.after(Duration::from_millis(1))))
     }
 
-    /// Replaces each end that a read's first fetches have left unresolved by the placeholder for the end at the time `began`.
+    /// Replaces each end position that a read's first fetches have left unresolved. The replacement is the placeholder
+    /// for the partition's end at the time `began`.
     pub(crate) fn date_ends<O>(&self, scan: &mut Scan<O>, began: Timestamp) {
         for (_, at) in &mut scan.positions {
             if *at == UNRESOLVED_END {
@@ -51,7 +53,7 @@ impl ReadService {
         Ok(())
     }
 
-    /// Returns the offset for a past end, and any other position as it is.
+    /// Resolves a past-end placeholder to an offset. Returns any other position unchanged.
     pub(crate) async fn resolve_past_end(
         &self,
         topic: &Arc<Topic>,

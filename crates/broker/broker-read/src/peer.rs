@@ -78,8 +78,9 @@ impl ReadService {
         let parts = parts.into_iter().map(move |part| FetchedPartition {
             index: part.index,
             start: part.start,
-            // The caller resolves a placeholder to the first batch, or to `end` if there is none. A part may be empty only
-            // because other partitions have filled the response, so report the resolved position as its end.
+            // The caller resolves a placeholder to the offset of the first batch, or to `end` if there is no batch. A
+            // part may be empty merely because other partitions have filled the response. So report the resolved
+            // position as the part's end, or the caller would skip records.
             end: match &part.batches {
                 Ok(run) if run.is_empty() && past_ends.contains(&part.index) => part.from,
                 _ => part.end,
@@ -139,7 +140,7 @@ fn trim(batches: &[Batch], from: Offset, records: u32) -> Vec<Batch> {
 }
 
 /// Rebuilds a batch with a subset of its records, at their original offsets. Returns `None` if the result is no
-/// smaller, or if the records cannot be decoded, which the reader then reports.
+/// smaller, or if the records cannot be decoded. In the second case the reader reports the error.
 fn part_of(batch: &Batch, from: Offset, records: u32) -> Option<Batch> {
     let header = batch.header();
     let mut builder = BatchBuilder::new(Timestamp::default());

@@ -35,7 +35,7 @@ impl ReadService {
         Some(Cursor::new(self.topics.by_id(next)?.id, []))
     }
 
-    /// Returns the ids of the links that follow this one. A cursor in any of them is ahead of every cursor in this one.
+    /// Returns the ids of the links after `topic`. A cursor in any of those links is ahead of every cursor in `topic`.
     pub fn ids_ahead_of(&self, topic: TopicId) -> Vec<TopicId> {
         self.node.catalog().after(topic).collect()
     }
@@ -52,8 +52,9 @@ impl ReadService {
         predecessors.first().copied().unwrap_or(topic)
     }
 
-    /// Returns the link in which a queue continues without its coordinator: the newest one that it has reached. If this node
-    /// could not read on from there by itself, the queue continues in the current link, so that new messages do not wait.
+    /// Returns the link in which a queue continues while its coordinator is unavailable. That is the newest link that
+    /// the queue has reached, if this node can read from there on by itself. Otherwise it is the current link, so that
+    /// new messages are not delayed.
     pub fn link_to_continue(
         &self,
         topic: TopicId,
@@ -66,9 +67,9 @@ impl ReadService {
         reached.filter(is_readable).unwrap_or(topic)
     }
 
-    /// Returns the oldest link that a group has not finished, and the start for its partitions that have no commit. As a
-    /// result, all members commit one link to its end before any of them continues in the next. `commits` returns the group's
-    /// commits in the given logs.
+    /// Returns the oldest link that a group has not finished, and the start position for the partitions of that link
+    /// that have no commit. As a result, all members commit one link to its end before any member continues in the
+    /// next. `commits` returns the group's commits in the given logs.
     pub async fn resume(
         &self,
         name: &TopicName,
@@ -171,8 +172,8 @@ impl ReadService {
             let is_moved = |index: &PartitionIndex| reset.partition.is_none_or(|it| it == *index);
             let (moved, others): (Vec<_>, Vec<_>) = link.indexes().partition(is_moved);
             positions.extend(self.positions_at(link, &moved, start).await?);
-            // The group began reading after this link. A new commit in it must not rewind the other partitions, so commit those
-            // at their ends.
+            // The group began reading in a later link. A new commit in this link must not rewind the other partitions,
+            // so commit those at their ends.
             if at < passed {
                 positions.extend(self.positions_at(link, &others, &ReadStart::Latest).await?);
             }
@@ -198,8 +199,8 @@ impl ReadService {
     }
 }
 
-/// Returns the first offset after the unused ones at the start of an origin log. Descriptions of a group would hide a commit at
-/// offset 0 there, and with it the lag.
+/// Returns the first offset after the unused offsets at the start of an origin log. A commit at offset 0 would not do
+/// in such a log, because group descriptions would hide that commit and its lag.
 fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
     let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
     let mut holes = holes.into_iter().flatten();

@@ -19,11 +19,12 @@ use crate::SLOW_LEADER_WAIT;
 use crate::fetches::LeaderFetches;
 use crate::shared::SharedCalls;
 
-/// The wait for the first responses of all leaders, if the deadline leaves time to receive them later.
+/// The timeout for the first responses of all leaders, if the read's deadline leaves time to receive late responses
+/// afterwards.
 pub(super) const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
-/// The wait for those responses if the deadline is too close for that.
+/// The timeout for the first responses if the read's deadline is too close to receive late responses afterwards.
 const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The step by which a read extends its wait for a response that is crossing a slow link.
+/// The increment by which a read extends its wait while a response is in transit over a slow link.
 pub(super) const SLOW_LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
@@ -67,8 +68,8 @@ impl<O: ScanOutput> ActiveRead<O> {
             && topic.partition_count() > self.partitions
     }
 
-    /// Returns true if the read has stopped among transaction markers and aborted batches, and must continue. That applies even
-    /// after the deadline, because an empty response would claim that no message follows.
+    /// Returns true if the read has stopped in a run of transaction markers and aborted batches, and must continue. It
+    /// must do so even after the deadline, because an empty response would imply that no message follows.
     pub fn is_skipping(&self) -> bool {
         let Scan {
             output,
@@ -101,10 +102,10 @@ impl<O: ScanOutput> ActiveRead<O> {
         self.fetches.take().map(|it| it.failed).unwrap_or_default()
     }
 
-    /// Sets the partitions to fetch remotely. Returns true if the leaders' first responses are due.
+    /// Sets the partitions to fetch remotely. Returns true if the caller must now fetch the leaders' first responses.
     ///
-    /// A read that can join the long polls of other reads defers the first responses until there are records, or a leader is
-    /// down. All the joined reads then share those responses.
+    /// If a read can join the long polls of other reads, it defers fetching the first responses until there are records
+    /// or a leader is down. All the joined reads then share those responses.
     pub(super) fn follow_leaders(
         &mut self,
         calls: &Arc<SharedCalls>,

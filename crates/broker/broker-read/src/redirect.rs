@@ -41,7 +41,8 @@ impl ReadService {
             && self.topics.would_create(&topic.name)
     }
 
-    /// Lets `node` serve a group member's read from its replicas. Returns false if this node must still run the read.
+    /// Forwards a group member's read to `node`, which serves it from its replicas. Returns false if this node must
+    /// still run the read.
     pub async fn read_at(
         &self,
         node: NodeId,

@@ -1,4 +1,4 @@
-//! Reads all records that a topic has stored since a cursor, also those of open transactions.
+//! Reads all records that a topic has stored since a cursor, including those of open transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,12 @@ use wire::Cursor;
 
 use crate::ReadService;
 
-/// The time that a leader has to return records that it is known to have.
+/// The timeout for a leader to return records that it is known to have.
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 impl ReadService {
-    /// Passes the records to `note`. In the link that `since` belongs to, only the partitions that `since` names are read.
+    /// Passes the records after `since` to `note`. In the link that `since` belongs to, only the partitions listed in
+    /// `since` are read.
     pub async fn replay(
         &self,
         topic: &Arc<Topic>,

@@ -30,7 +30,8 @@ pub(super) use self::placeholders::resolved;
 use super::ahead::PrefetchReader;
 use super::output::{BatchSource, ScanOutput};
 
-/// The bytes of markers and aborted batches after which a pass ends, so that other readers get their turn at the disk.
+/// The maximum bytes of markers and aborted batches that one pass skips. The pass then ends, so that other readers can
+/// use the disk.
 const SKIPPED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +40,8 @@ pub enum ReadPurpose {
     Cursor,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
-    /// A client that tracks its own offsets. It gets every batch but those that transactions hide, and sees missing records as errors.
+    /// A client that tracks its own offsets. It gets all batches except those that transactions hide, and missing
+    /// records are reported to it as errors.
     Exact,
     /// Like `Exact`, for another node, which needs every offset accounted for. The read ends if this node stops leading one of the partitions.
     Peer,
@@ -57,7 +59,8 @@ pub struct Scan<O> {
     pub(super) purpose: ReadPurpose,
     pub(super) isolation: Isolation,
     pub(super) duplicates: DuplicatePolicy,
-    /// The positions before the first record in the output. Empty in leader mode.
+    /// The positions just before the first record in the output, up to which the reader has already received the
+    /// records. Empty in leader mode.
     received: Vec<(PartitionIndex, Offset)>,
     pub(super) max_bytes: ReadAllowance,
     /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
@@ -68,7 +71,7 @@ pub struct Scan<O> {
     fetched: SortedMap<PartitionIndex, FetchedPartition>,
     /// The bytes that the current pass has skipped.
     skipped: usize,
-    /// True if the last pass ended among skipped batches, so that the next one need not wait for new ones.
+    /// True if the last pass ended in a run of skipped batches. The next pass then need not wait for new batches.
     pub(super) ended_in_skipped: bool,
 }
 
@@ -90,7 +93,8 @@ pub struct ScanRange<'a> {
     /// The visible end when the pass reached the partition.
     pub(super) end: Offset,
     pub(super) isolation: Isolation,
-    /// The local replica. A remote leader has already left out what it withholds.
+    /// The local replica, or `None` for a remote partition. A remote leader has already filtered out the batches that
+    /// it withholds.
     replica: Option<&'a Replica>,
     purpose: ReadPurpose,
     duplicates: DuplicatePolicy,
@@ -228,7 +232,8 @@ impl<O: ScanOutput> Scan<O> {
         if position <= replica.synced_end() {
             return true;
         }
-        // Readers of chains must be told that a position is out of range. An in-sync follower has every valid position on disk.
+        // A reader of a chain in leader mode must get an error if its position is out of range. An in-sync follower has
+        // every valid position on disk, so lag is no explanation.
         let is_exact = self.purpose == ReadPurpose::Chain && self.topic.needs_leaders();
         self.reads_followers && !is_exact
     }
@@ -306,7 +311,8 @@ impl<O: ScanOutput> Scan<O> {
         reader: &mut PrefetchReader<'_>,
         node: &Node,
     ) -> Result<(), ScanInterruption> {
-        // This node has become the leader since the read resolved its positions.
+        // The position is still a past-end placeholder, because this node has become the leader since the read resolved
+        // its positions.
         if time_of_past_end(next).is_some() {
             return Ok(());
         }
@@ -380,8 +386,8 @@ impl<O: ScanOutput> Scan<O> {
 }
 
 impl ScanRange<'_> {
-    /// If a batch marks lost records that the reader has not passed, returns their end. Exact reads get no gaps, and so always
-    /// get `None`.
+    /// If a batch marks a range of lost records that the reader has not passed yet, returns the end of that range.
+    /// Always returns `None` for exact reads, which get no gaps.
     pub(super) fn lost_before(&mut self, batch: &Batch) -> Option<Offset> {
         if !batch.header().is_control || self.purpose.is_exact() {
             return None;
@@ -486,7 +492,8 @@ impl ScanRange<'_> {
         if let ReadError::OutOfRange { bounds, .. } = &error {
             replica.moved_start(bounds.start);
             if self.next >= bounds.start {
-                // The position is within the log's bounds, so this is not the reader's fault.
+                // The position is within the log's bounds, so a missing batch is a storage error, not an invalid
+                // request.
                 return FetchError::Io(StoreFailure::MissingBatch(self.next));
             }
         }

@@ -1,7 +1,8 @@
-//! The calls to leaders that all readers of this node share, so that a record crosses the link to the node about once.
+//! Shares calls to leaders among all readers on this node, so that each record is transferred to the node about once.
 //!
-//! Readers at the same positions join one [call](flights), and later ones find its batches among the [recent](recent) ones. Every
-//! response still comes from a call, so the bounds of a log are always the leader's.
+//! Readers at the same positions join one [call](flights). Readers that arrive later find the batches of that call in
+//! the cache of [recent](recent) batches. Every response still involves a call, so the log bounds in it are always the
+//! leader's.
 
 mod flights;
 mod recent;
@@ -62,7 +63,8 @@ impl SharedCalls {
         })
     }
 
-    /// Returns the batches at the positions. Without a wait, the response reflects everything that was committed before.
+    /// Returns the batches at the positions. If the fetch has no wait, the response includes everything that was
+    /// committed before this call.
     pub(crate) fn fetch(self: &Arc<Self>, fetch: LeaderFetch) -> BoxFuture<'static, FetchResult> {
         let key = fetch.key();
         let wait = fetch.wait;

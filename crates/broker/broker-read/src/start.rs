@@ -129,8 +129,8 @@ impl ReadService {
         })
     }
 
-    /// Returns the topic with this name, and waits for it if a publish would create it. A reader that arrives before
-    /// its topic starts at the first record.
+    /// Returns the topic with this name. If it does not exist but a publish would create it, waits for it. A reader
+    /// that arrives before its topic exists starts at the first record.
     pub(super) async fn expect(
         &self,
         name: &TopicName,
@@ -176,8 +176,8 @@ impl ReadService {
         Ok(self.with_subscription(topic, mode).await)
     }
 
-    /// Returns the link in which `start` lies, for an offset in one of `partitions`. A cursor may belong to a just recreated
-    /// topic that this node does not know yet.
+    /// Returns the link in which `start` lies. An offset is looked up in `partitions`. A cursor may belong to a topic
+    /// that was just recreated, and that this node does not know yet.
     pub async fn link_to_read(
         &self,
         name: &TopicName,
@@ -193,7 +193,8 @@ impl ReadService {
             return Ok(topic);
         };
         let mut link = self.with_subscription(before, mode).await;
-        // A change of mode or partitions is dated slightly in the future, so the requested time may lie in a later link.
+        // The timestamp of a change of mode or partition count lies slightly in the future, so the requested time may
+        // lie in a later link.
         while matches!(start, ReadStart::Time(_))
             && let Some(next) = Box::pin(self.next_unless_found(&link, start)).await
         {
@@ -223,8 +224,9 @@ impl ReadService {
     }
 }
 
-/// Returns the requested partitions, or all, sorted and deduplicated. An unknown partition is an error, except in a
-/// superseded topic, which may have had fewer.
+/// Returns the requested partitions, or all partitions if none are requested, sorted and deduplicated. An unknown
+/// partition is an error. In a superseded topic it is ignored instead, because that topic may have had fewer
+/// partitions.
 fn partitions_asked(
     topic: &Topic,
     asked: Option<&[PartitionIndex]>,

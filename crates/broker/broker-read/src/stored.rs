@@ -113,7 +113,8 @@ impl ScanOutput for BatchCollector {
             span.pass(header.last_offset);
         }
 
-        // Stop reading this partition if this read took half of the remaining bytes: the next would probably not fit.
+        // Stop reading this partition if this read took half of the remaining bytes, because the next read would
+        // probably not fit.
         let has_more = span.next < end && !matches!(source, BatchSource::Leader);
         if has_more && read >= left / 2 && self.runs.contains_key(&span.slot) {
             self.closed.insert(span.slot);

@@ -8,7 +8,8 @@ use model::{NodeId, PartitionIndex};
 use super::ReadService;
 
 impl ReadService {
-    /// Returns the partitions that need a leader, but have none or one that is known to be down. Sends no request.
+    /// Returns the partitions that need a leader, but have no leader or a leader that is known to be down. Sends no
+    /// request.
     pub(crate) fn away(
         &self,
         topic: &Topic,

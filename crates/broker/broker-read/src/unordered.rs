@@ -1,7 +1,7 @@
 //! Reads a topic for a table of keys, which can take its logs in any order; see [`wire::RecordVersion`].
 //!
-//! An ordinary reader finishes a predecessor before it continues. This one keeps a position in each, so that a gossip topic
-//! never waits for records on another node.
+//! An ordinary reader finishes a predecessor before it continues in the successor. This reader keeps a position in
+//! every link, so that the read of a gossip topic never waits for records on another node.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! The encoding of messages between brokers: [`wire::codec`], with limits on strings and lists.
 //!
-//! A service encodes its own types. Rust's orphan rule leaves the types of lower crates, such as the API's, to this module.
+//! Each service encodes its own types. The types of lower crates, such as the API's, are encoded here, because Rust's
+//! orphan rule prevents the services from doing so.
 
 mod api_types;
 mod classic;

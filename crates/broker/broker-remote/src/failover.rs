@@ -1,9 +1,9 @@
 //! Ends calls to a failed node early.
 //!
-//! A paused or isolated node does not close its connections, so a call to it would wait for the full timeout. A call to a
-//! leader or coordinator therefore ends once another node has that role. A call that only one particular node can answer ends
-//! once that node is suspected and ignores a ping. Calls to a leader that has no successor continue, because it may only be
-//! slow.
+//! A paused or isolated node does not close its connections, so a call to it would wait for the full timeout. A call to
+//! a leader or coordinator therefore ends as soon as another node takes over that role. A call that only one particular
+//! node can answer ends once that node is suspected and does not answer a ping. A call to a leader that has not been
+//! replaced continues, because the leader may only be slow.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Destination, ErasedRequest, PartitionEpoch, RpcClient, RpcError};
 
-/// The polling interval for membership, which sends no notification.
+/// The interval at which membership is polled, because it sends no notifications.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time that a replaced leader still has to respond. A leader that shuts down cleanly responds within it.
 const GRACE: Duration = Duration::from_millis(100);
@@ -64,7 +64,8 @@ impl RpcClient {
         loop {
             let suspects = &self.suspects;
             suspects.changed.until(|| suspects.contains(to)).await;
-            // Boxed, because few calls get here and every call would carry the memory.
+            // Boxed, because few calls reach this point, but the future of every call would otherwise grow by this
+            // one's size.
             if let Some(error) = Box::pin(self.check_suspect(to, request)).await {
                 return error;
             }

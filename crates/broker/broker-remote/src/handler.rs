@@ -22,8 +22,8 @@ pub trait RpcHandler: Send + Sync {
     /// Decides whether an edge node may make a request. Match without a wildcard, so that a new message needs a decision.
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Self::Request) -> Result<(), EdgeRefusal>;
 
-    /// Returns the response that denies a request permanently, if the request has one. A [`Rejection`] would not do, because
-    /// callers treat it as a temporary outage.
+    /// Returns the response that denies a request permanently, if the request has one. A [`Rejection`] is not suitable
+    /// for this, because callers treat it as a temporary outage.
     fn denial(
         _: &Self::Request,
         _: PermissionError,
@@ -42,7 +42,7 @@ pub trait RpcHandler: Send + Sync {
 #[derive(Debug)]
 pub struct RpcCall<'a> {
     pub from: NodeId,
-    /// A handler reserves it before it reads the data of a large response.
+    /// The memory reservation for the response. A handler reserves memory before it reads the data of a large response.
     pub memory: &'a mut ResponseMemory,
 }
 

@@ -19,7 +19,7 @@ pub struct PartitionsByLeader {
     /// The catalog revision that the grouping is based on.
     pub revision: u64,
     pub others: SortedMap<NodeId, Vec<PartitionEpoch>>,
-    /// Partitions without a leader, or led by this node before it has opened them.
+    /// The partitions that have no leader, or that this node leads but has not opened yet.
     pub no_leader: Vec<PartitionIndex>,
 }
 

@@ -1,12 +1,12 @@
 //! Calls between brokers: the envelope, routing to leaders, retries and failover.
 //!
-//! Each service defines its own messages in a module named `rpc`: it implements [`RpcRequest`] for its requests and
-//! [`RpcHandler`] for itself, and calls other nodes with [`RpcClient::request`]. Generic functions here only encode and
-//! decode. Their bodies work on bytes, and are compiled once.
+//! Each service defines its own messages in a module named `rpc`. It implements [`RpcRequest`] for its requests and
+//! [`RpcHandler`] for itself, and calls other nodes with [`RpcClient::request`]. The generic functions in this crate
+//! only encode and decode. The rest of the code works on bytes, so that it is compiled only once.
 //!
-//! A node that is not the leader, or does not know it yet, rejects a request without side effects. The caller then
-//! refreshes its catalog and retries once ([`leaders`]). A request lost on a broken link is resent if it is repeatable. A
-//! node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
+//! A node that is not the leader, or does not know yet that it is, rejects a request without side effects. The caller
+//! then refreshes its catalog and retries once ([`leaders`]). A request lost on a broken link is resent if it is
+//! repeatable. A node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
 //!
 //! If a link is cut, a third node relays the call (`peer/relay.rs`). On the other node, `broker/rpc.rs` picks the
 //! service by the request's tag, so a new service needs a line in its `ROUTES`. Tests require unused tags, and a golden
@@ -46,7 +46,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that is not a long poll.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of such a request to a fenced node.
+/// The timeout of a request that is not a long poll, if it is sent to a fenced node.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const REROUTED_RETRIES_MAX: usize = 2;
 
@@ -60,7 +60,7 @@ pub struct RpcClient {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RpcError {
-    /// Not executed: the node is not the leader, or does not know it yet.
+    /// Not executed: the node is not the leader, or does not know yet that it is.
     Moved(Outage),
     /// Not executed: the node was unreachable, or rejected the request.
     Unavailable(Outage),
@@ -68,7 +68,7 @@ pub enum RpcError {
     Unknown(Outage),
 }
 
-/// The view of an [`RpcRequest`] that the code without type parameters needs.
+/// A type-erased view of an [`RpcRequest`], for the non-generic code.
 trait ErasedRequest: Send + Sync {
     fn encode(&self, revision: u64) -> Bytes;
     fn is_repeatable(&self) -> bool;
@@ -134,7 +134,7 @@ impl RpcClient {
 
     /// Logs the refusal of an edge node's request, at most once a minute. Returns the reason if a retry cannot succeed.
     pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Option<PermissionError> {
-        // An unknown node is most often a hub that has just joined.
+        // Do not log a node that is not a known edge node. It is most often a hub that has just joined.
         if !self.cluster.catalog().is_edge(edge) {
             return None;
         }

@@ -9,8 +9,9 @@
 //! | body | a tag byte, then the variant's fields |
 //!
 //! A response consists of the version, a tag byte and the variant's fields. Each service lists its tags and fields in
-//! its `rpc` module, and [`codec`](super::codec) encodes the shared field types. A request's tag belongs to one service.
-//! A response is read by the service that asked, so services may share its tag, except for those of a [`Rejection`].
+//! its `rpc` module, and [`codec`](super::codec) encodes the shared field types. Each request tag belongs to exactly
+//! one service. Services may use the same response tags, because a response is decoded by the service that sent the
+//! request. The exception is the tags of a [`Rejection`].
 //!
 //! The receiver checks that it leads the requested partitions in the caller's leader epoch. If not, it first catches up
 //! to the caller's catalog revision, so that it finds a topic that was just created. A caller whose catalog is stale
@@ -40,8 +41,8 @@ const BUFFER_BYTES: usize = 256;
 pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
     type Response: Coded<RpcFormat> + Debug + Send;
 
-    /// Returns true if the request may be resent after its link broke, although it may have arrived. That holds for
-    /// reads, and for writes that name an offset or a state.
+    /// Returns true if the request may be resent after its link broke, even if the first attempt may have arrived. That
+    /// holds for reads, and for writes that are idempotent because they specify an offset or a state.
     fn is_repeatable(&self) -> bool;
 
     fn destination(&self) -> Destination {
@@ -53,7 +54,7 @@ pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
         false
     }
 
-    /// Returns the wait of a repeatable long poll, which is shortened when it is resent.
+    /// Returns the wait time of a repeatable long poll, so that it can be shortened when the request is resent.
     fn wait_mut(&mut self) -> Option<&mut Duration> {
         None
     }
@@ -157,13 +158,13 @@ pub fn encode_response(response: &impl Coded<RpcFormat>, size_hint: usize) -> By
     out.u8(VERSION).put(response).finish().into()
 }
 
-/// Returns the caller's catalog revision, and a reader at the tag. Decoded batches are slices of `request`.
+/// Returns the caller's catalog revision, and a reader positioned at the tag. Decoded batches are slices of `request`.
 pub fn request_body(request: &Bytes) -> Result<(u64, Reader<'_>), DecodeError> {
     let mut reader = Reader::shared(request).version(VERSION)?;
     Ok((reader.get()?, reader))
 }
 
-/// Returns a reader at the tag. Decoded batches are slices of `response`.
+/// Returns a reader positioned at the tag. Decoded batches are slices of `response`.
 pub fn response_body(response: &Bytes) -> Result<Reader<'_>, DecodeError> {
     Reader::shared(response).version(VERSION)
 }

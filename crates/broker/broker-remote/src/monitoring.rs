@@ -24,7 +24,7 @@ impl RpcClient {
         request: R,
         limit: Duration,
     ) -> Result<R::Response, RpcError> {
-        // The call's own timeout starts again when it is rerouted.
+        // Apply an outer timeout, because the call's own timeout restarts when the call is rerouted.
         let response = timeout(limit, self.request(node, 0, request, limit)).await;
         let timed_out = |_| RpcError::Unknown(Outage::Call(node, Box::new(CallError::TimedOut)));
         response.map_err(timed_out)?

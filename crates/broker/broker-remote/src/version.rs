@@ -41,26 +41,33 @@ pub const VERSION_OF_RECONCILING: u8 = 19;
 pub const VERSION_OF_SHARE_GROUPS: u8 = 19;
 /// Adds MQTT: sessions, rules for MQTT names, and topics that claim such names.
 pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
-/// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Neither raises the version.
+/// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Using them does not raise
+/// the cluster version.
 pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
 pub const VERSION_OF_UPLOADS: u8 = 21;
-/// Adds the requests that carry the address and the last disconnect of an MQTT connection. They raise no version.
+/// Adds the requests that carry the address and the last disconnect of an MQTT connection. Using them does not raise
+/// the cluster version.
 pub const VERSION_OF_CONNECTION_INFO: u8 = 21;
-/// Adds the share fetches that get stored batches. They raise no version.
+/// Adds the share fetches that return stored batches. Using them does not raise the cluster version.
 pub const VERSION_OF_LEASED_BATCHES: u8 = 21;
 /// Adds topics that stamp their records with the publisher.
 pub const VERSION_OF_STAMPS: u8 = 21;
-/// Adds the connection and the replication fetch for large transfers. They raise no version.
+/// Adds the connection and the replication fetch for large transfers. Using them does not raise the cluster version.
 pub const VERSION_OF_BULK: u8 = 21;
-/// Adds quotas, and the requests to coordinators that name their user. Those requests raise no version.
+/// Adds quotas, and the requests to coordinators that name their user. Using those requests does not raise the cluster
+/// version.
 pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
-/// Adds the requests that tell whether the replicas of gossip topics are in sync. They raise no version.
+/// Adds the requests that check whether the replicas of gossip topics are in sync. Using them does not raise the
+/// cluster version.
 pub const VERSION_OF_SYNC_CHECKS: u8 = 22;
-/// Adds the requests for the message ids of a gossip replica, and for those of deleted messages. They raise no version.
+/// Adds the requests for the message ids of a gossip replica, and for the ids of deleted messages. Using them does not
+/// raise the cluster version.
 pub const VERSION_OF_ID_QUERIES: u8 = 22;
-/// Adds the positions that stand for a partition's end at an earlier time. They raise no version.
+/// Adds the placeholder positions for a partition's end at an earlier time. Using them does not raise the cluster
+/// version.
 pub const VERSION_OF_PAST_ENDS: u8 = 22;
-/// Adds the request with which an edge node has a hub collect the copies of an MQTT session. It raises no version.
+/// Adds the request with which an edge node asks a hub to collect the copies of an MQTT session. Using it does not
+/// raise the cluster version.
 pub const VERSION_OF_SESSION_GATHERING: u8 = 22;
 
 #[derive(Debug)]
@@ -117,7 +124,8 @@ impl RpcClient {
         }
     }
 
-    /// Returns the user for whom the running request is made, unless `node` would not understand a request that names one.
+    /// Returns the user on whose behalf the current request runs. Returns `None` if there is no user, or if `node` is
+    /// too old to support requests that name a user.
     pub fn user_for(&self, node: model::NodeId) -> Option<String> {
         let user = current_tenant().name()?.to_owned();
         let catalog = self.cluster.catalog();
@@ -126,7 +134,8 @@ impl RpcClient {
         is_known.then_some(user)
     }
 
-    /// Returns true if this node and `to` are hubs, and all hubs support bulk transfers. Any of them may have to relay one.
+    /// Returns true if this node and `to` are hubs, and all hubs support bulk transfers. All must support them, because
+    /// any hub may have to relay a transfer.
     pub fn has_bulk_lane(&self, to: model::NodeId) -> bool {
         let catalog = self.cluster.catalog();
         let mut older = catalog.nodes_older_than(VERSION_OF_BULK);

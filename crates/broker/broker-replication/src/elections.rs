@@ -1,4 +1,4 @@
-//! Returns the leadership of partitions to their preferred leaders on request, without the usual delay.
+//! Moves the leadership of partitions back to their preferred leaders on request, without the usual delay.
 
 use broker_partitions::topic::Topic;
 use broker_remote::CALL_TIMEOUT;
@@ -12,7 +12,8 @@ use crate::in_sync::change;
 use crate::rpc::Request;
 
 impl Replication {
-    /// Asks the leaders of these partitions to hand over. The catalog shows which of them did.
+    /// Asks the leaders of these partitions to hand over to the preferred leaders. The caller reads the result from the
+    /// catalog.
     pub async fn elect_preferred(&self, topic: &Topic, partitions: &[PartitionIndex]) {
         let mut by_leader = SortedMap::<NodeId, Vec<PartitionIndex>>::new();
         for index in partitions {
@@ -35,7 +36,8 @@ impl Replication {
         join_all(calls).await;
     }
 
-    /// Transfers those of the partitions that this node leads and whose preferred leader is in sync.
+    /// Transfers leadership to the preferred leader, for each of these partitions that this node leads and whose
+    /// preferred leader is in sync.
     pub(crate) async fn hand_over(&self, topic: TopicId, partitions: &[PartitionIndex]) {
         let Some(topic) = self.topics.by_id(topic) else {
             return;

@@ -1,7 +1,8 @@
-//! Begins a new leader epoch for the partitions that this node leads in a [spent](broker_partitions::replica::unsynced) one.
+//! Begins a new leader epoch for each partition that this node leads and whose current epoch is
+//! [spent](broker_partitions::replica::unsynced).
 //!
-//! Only a change of leader begins an epoch, so another in-sync replica takes over. If there is none, this node resigns and
-//! takes the lead again.
+//! A new epoch begins only with a change of leader, so another in-sync replica takes over. If there is no other, this
+//! node resigns and then becomes the leader again.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -37,7 +38,8 @@ impl Replication {
         }
     }
 
-    /// Removes the replicas that need no new epoch, and proposes one for the others. Returns false if a proposal fails.
+    /// Removes the replicas that need no new epoch from `due`, and proposes a new epoch for the remaining ones. Returns
+    /// false if a proposal fails.
     async fn propose_epochs(&self, due: &mut Vec<Weak<Replica>>) -> bool {
         let catalog = self.node.catalog();
         let mut renewals = Vec::new();
@@ -75,8 +77,9 @@ impl Replication {
             let next = others.find(|it| isr.contains(it) && self.node.is_up(*it));
             return Vec::from_iter(next.map(|next| change(replica.id, state, isr, Some(next))));
         }
-        // Resign, then lead again. The second change also applies if a concurrent change has taken the place of the first. That
-        // loses no record, because it requires this node to be in the ISR, and adds no other node to the ISR.
+        // Resign, then become the leader again. The second change also applies if a concurrent change was applied
+        // instead of the resignation. No record is lost in that case, because the second change requires this node to
+        // be in the ISR, and adds no other node to the ISR.
         let resign = change(replica.id, state, isr, None);
         let lead = PartitionChange {
             expected_epoch: state.epoch.saturating_add(1),

@@ -100,7 +100,7 @@ impl Replication {
         }
     }
 
-    /// Adds the replicas from the index `first` on to a running session, as they appear. Ends only with an error.
+    /// Adds replicas to a running session as they appear, starting at the index `first`. Returns only on an error.
     async fn extend_session(&self, session: Session<'_>, mut first: usize) -> Result<(), String> {
         let Session { leader, list, .. } = session;
         loop {
@@ -132,7 +132,8 @@ impl Replication {
         }
     }
 
-    /// Runs the main lane of a session, which begins with `count` replicas. Returns `Ok` when the leader no longer knows it.
+    /// Runs the main lane of a session, which begins with `count` replicas. Returns `Ok` when the leader no longer
+    /// knows the session.
     async fn begin_session(&self, session: Session<'_>, count: usize) -> Result<(), String> {
         let list = session.list;
         self.until_written(&list.all()).await;
@@ -218,16 +219,16 @@ impl Replication {
                 .await?;
             changed = brought.changed;
 
-            // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses
-            // leave that room.
+            // Limit catch-up fetches to half of the time, to leave bandwidth for other traffic. On a slow link, the
+            // responses are small enough to leave that bandwidth without a pause.
             if lane == FetchLane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
                 sleep(asked.elapsed().min(PAUSE_MAX)).await;
             }
         }
     }
 
-    /// Waits for writes in flight, from this node's own leadership or from an earlier leader. The end offsets that a
-    /// session starts with must be stable.
+    /// Waits for writes in flight, whether this node accepted them as the leader or replicated them from an earlier
+    /// leader. The end offsets with which a session starts must be stable.
     async fn until_written(&self, replicas: &[FollowerReplica]) {
         for FollowerReplica { replica, .. } in replicas {
             replica.until(|| replica.is_written()).await;
@@ -277,7 +278,8 @@ impl Replication {
                 committed.push((copy, part.committed));
             }
             let is_commit = part.next == FollowerAction::Batches(Vec::new());
-            // The leader waits for a report of the new start, even if this node has already deleted the records.
+            // The leader waits for this node to report the new start offset, even if this node has already deleted the
+            // records.
             if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
             }

@@ -1,7 +1,8 @@
 //! Maintains the ISR of the partitions that this node leads, and transfers their leadership when needed.
 //!
-//! Leadership returns to the preferred leader once it is in sync, and moves to another replica if this node cannot
-//! write, or its disk hangs. While a preferred leader is down, its partitions are spread over the other replicas.
+//! Leadership returns to the preferred leader once that replica is in sync. It moves to another replica if this node
+//! cannot write, or if its disk hangs. While a preferred leader is down, its partitions are spread over the other
+//! replicas.
 //!
 //! [Settled](broker_partitions::replica::idle) partitions are checked only when something is wrong with a node.
 
@@ -28,7 +29,8 @@ use self::slow_leaders::SlowLeaders;
 use super::Replication;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The minimum check interval per partition: twenty times the cost of checking one.
+/// The minimum check interval is this duration times the number of partitions. It is twenty times the cost of checking
+/// one partition.
 const CHECK_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(5);
 /// A follower that has not fetched for this long, plus a round trip, gets a liveness check.
 const SILENCE: Duration = Duration::from_millis(300);
@@ -67,7 +69,8 @@ impl Replication {
             let due = self.pending_actions(&mut watched);
             pause = pause.max(CHECK_INTERVAL_PER_PARTITION * due.partitions);
 
-            // Run the liveness checks in tasks, because one over a long link takes longer than a follower may lag.
+            // Run the liveness checks in separate tasks, because a check over a high-latency link takes longer than the
+            // lag allowed for a follower.
             checks.retain(|_, check| !check.is_finished());
             for node in due.silent {
                 let watchdog = Arc::clone(&self.watchdog);
@@ -83,7 +86,7 @@ impl Replication {
                 () = self.propose_isr_changes(&due.in_sync) => {}
             }
 
-            // Not cancelled at shutdown, which would leave partitions that reject appends.
+            // Do not cancel this at shutdown: an interrupted transfer would leave partitions that reject appends.
             self.propose_transfers(due.leaving, due.must_leave).await;
             self.replace_slow_leaders(&mut slow_leaders).await;
         }
@@ -194,7 +197,8 @@ impl Replication {
                 if outcome.is_err() {
                     replica.isr_request_unanswered();
                 } else if epoch == Some(change.expected_epoch) {
-                    // The epoch is unchanged, so the catalog skipped the change, e.g. for adding a fenced node.
+                    // The epoch is unchanged, so the catalog has rejected the change, for example because it added a
+                    // fenced node.
                     replica.isr_request_rejected();
                 }
             }

@@ -53,7 +53,7 @@ pub struct Replication {
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
     followers: Followers,
-    /// The time of the recent failed repairs, by partition and offset. The lock also serializes repairs.
+    /// The times of the recent failed repairs, by partition and offset. The lock also serializes repairs.
     repairs: tokio::sync::Mutex<HashMap<(PartitionId, Offset), Instant>>,
 }
 
@@ -109,8 +109,8 @@ impl Replication {
         self.node.propose_within(PROPOSAL_TIMEOUT, command).await
     }
 
-    /// Waits briefly until the followers have all batches that this leader accepted. Otherwise nodes that forwarded
-    /// them would get no receipt.
+    /// Waits briefly until the followers have all batches that this leader accepted. Otherwise the nodes that forwarded
+    /// those batches would get no receipt.
     pub async fn until_replicated(&self) {
         let replicas = Vec::from_iter(self.topics.all().iter().flat_map(|it| it.replicas()));
         let copied = async {

@@ -10,15 +10,16 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{LogEnd, LogMatch};
 use wire::Batch;
 
-/// The replicas of a session, which is a sequence of incremental fetches with a random id. The leader keeps a follower's
-/// latest session of each kind.
+/// The kind of replicas that a session fetches. A session is a sequence of incremental fetches with a random id. The
+/// leader keeps a follower's latest session of each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SessionKind {
     InSync,
     CatchUp,
 }
 
-/// A loop of fetches with one request in flight, so that neither lagging replicas nor large batches delay other commits.
+/// A fetch loop with one request in flight. Separate lanes keep lagging replicas and large batches from delaying the
+/// commits of other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchLane {
     /// In-sync replicas, with all their updates. Used while a hub runs release 0.3.0.
@@ -90,7 +91,7 @@ pub enum FollowerAction {
         end: Offset,
         epoch: LeaderEpoch,
     },
-    /// The leader retains nothing that the follower has, so the follower restarts its log at `at`.
+    /// The leader has deleted all records that the follower has, so the follower restarts its log at `at`.
     Restart {
         at: Offset,
     },

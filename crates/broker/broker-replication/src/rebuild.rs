@@ -1,7 +1,7 @@
 //! Rebuilds the replicas of a node that stays down.
 //!
-//! The controller adds a *substitute* to the end of each affected partition's replicas. The lost node keeps its place, so
-//! the balancer drops the substitute once that node is back in sync.
+//! The controller adds a *substitute* to the end of each affected partition's replica list. The lost node stays in the
+//! list, so the balancer drops the substitute once that node is back in sync.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ struct RebuildPlan<'a> {
     candidates: SortedMap<NodeId, usize>,
     /// The nodes that must stop copying, because their disks are nearly full.
     crowded: SortedSet<NodeId>,
-    /// The substitutes that did not fit, and are not tried again.
+    /// The substitutes that were withdrawn for lack of disk space, and are not tried again.
     withdrawn: &'a mut SortedSet<(PartitionId, NodeId)>,
 }
 
@@ -184,7 +184,7 @@ impl RebuildPlan<'_> {
         leader.is_some_and(|it| !it.fenced)
     }
 
-    /// Withdraws an unfinished substitute before it fills its disk.
+    /// Withdraws a substitute that is still copying, before the copy fills its node's disk.
     fn without_crowded(
         &mut self,
         id: PartitionId,

@@ -163,8 +163,8 @@ impl Replication {
         Err(why)
     }
 
-    /// Fetches the first batches of `wanted` from a node. Replaces a batch by a gap if it was aborted and `log` no longer
-    /// remembers that.
+    /// Fetches the first batches of `wanted` from a node. Replaces an aborted batch by a gap if `log` has already
+    /// dropped the aborted range that covers it.
     async fn replacements(
         &self,
         node: NodeId,

@@ -114,7 +114,7 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// The transport must not resend a fetch. The follower retries it in a new session.
+    /// The transport must not resend a fetch. Instead, the follower retries it in a new session.
     fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Follow { .. })
     }

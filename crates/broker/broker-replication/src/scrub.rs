@@ -12,7 +12,8 @@ use wire::Batch;
 use super::Replication;
 
 const READ_BYTES: usize = 1 << 20;
-/// A read counts as at least this large, so that many small logs do not keep the disk seeking.
+/// The minimum number of bytes that a read is charged against the rate limit, so that many small logs do not keep the
+/// disk seeking.
 const CHARGE_BYTES_MIN: usize = 16 << 10;
 /// The delay before a failed read is retried. The retry distinguishes a broken disk from a transient error.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -39,7 +40,7 @@ impl Replication {
         let topics = self.topics.with_internal().into_iter();
         let mut logs =
             Vec::from_iter(topics.flat_map(|it| Vec::from_iter(it.replicas().map(|log| log.id))));
-        // Begin anywhere, so that a node that restarts often does not check the same logs every time.
+        // Begin at a random log, so that a node that restarts often does not check the same logs every time.
         let first = usize::from_ne_bytes(self.node.random_bytes()).checked_rem(logs.len());
         logs.rotate_left(first.unwrap_or(0));
         for id in logs {

@@ -3,8 +3,8 @@
 //! A follower has one request in flight per lane. Each request carries the durable end offsets of its replicas, which
 //! acknowledge the previous response.
 //!
-//! The small lane passes a replica with a large update to the bulk lane, and gets it back when that update is acknowledged.
-//! So a replica is in one response at a time.
+//! If a replica has a large update, the small lane hands the replica over to the bulk lane, and gets it back once that
+//! update is acknowledged. So a replica is in only one response at a time.
 
 mod entry;
 mod session;
@@ -52,13 +52,13 @@ impl FetchLimits {
         }
     }
 
-    /// Returns the size from which an update is large. It is smaller on a slow link.
+    /// Returns the size at which an update counts as large. The threshold is lower on a slow link.
     fn bulk_bytes(self) -> usize {
         BULK_BYTES.min(self.max_bytes / 2).max(1)
     }
 
-    /// Returns the number of bytes to read for one replica. The small lane reads up to twice [`Self::bulk_bytes`], so if such a
-    /// read is cut off below that threshold, the next batch is large by itself.
+    /// Returns the number of bytes to read for one replica. The small lane reads up to twice [`Self::bulk_bytes`]. So
+    /// if its read stops at this limit with less than `bulk_bytes`, the next batch must be large by itself.
     fn replica_bytes(self, left: usize) -> usize {
         match self.lane {
             FetchLane::Small => left.min(self.bulk_bytes() * 2),
@@ -83,7 +83,7 @@ impl Replication {
         let Some(follower) = self.followers.session(key, session, copies, now) else {
             return Response::UnknownSession;
         };
-        // If the call is cancelled, the follower's process may have ended.
+        // If the call is cancelled, the follower's process may have died, so the guard checks its liveness.
         let mut watch = DisconnectGuard {
             replication: self,
             follower: Some(from),
@@ -136,7 +136,8 @@ impl Replication {
         }
     }
 
-    /// Waits for the replicas that the small lane passes on. An empty response ends the follower's bulk fetches.
+    /// Waits for the replicas that the small lane hands over to the bulk lane. An empty response ends the follower's
+    /// bulk fetches.
     async fn until_bulk_update(
         self: &Arc<Self>,
         follower: &FetchSession,

@@ -1,4 +1,4 @@
-//! Accepts delayed messages. Checks now whatever could make their publish fail later.
+//! Accepts delayed messages, and checks up front for anything that could make their later publish fail.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,10 +20,11 @@ use super::Scheduler;
 use super::time::TimeBounds;
 
 const DELAY_MAX: Duration = Duration::from_secs(DELAY_DAYS_MAX * 24 * 3600);
-/// The range of present-day Unix times in seconds. Read as milliseconds, such a time lies in 1970, and would deliver a
-/// message at once.
+/// The range of present-day Unix times in seconds. If such a value were interpreted as milliseconds, it would lie in
+/// 1970, and the message would be delivered at once.
 const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
-/// Leaves room in the largest batch for the other fields of an entry, and for the wider lengths of its headers.
+/// The maximum size of a message. It leaves room in the largest batch for the other fields of an entry, and for the
+/// longer length prefixes of the message's headers.
 const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX - 16 * 1024;
 /// The size at which a request to a log is split.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -119,7 +120,8 @@ impl Scheduler {
         Ok(message)
     }
 
-    /// Checks a partition as a publish would. In a gossip topic the delivering node chooses it.
+    /// Validates a requested partition as a publish would. In a gossip topic, the node that delivers the message
+    /// chooses the partition.
     fn check_partition(
         &self,
         topic: &Topic,

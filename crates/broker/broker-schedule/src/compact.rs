@@ -14,7 +14,7 @@ use super::index::Index;
 use super::log::decode;
 use super::shard::Shard;
 
-/// The garbage that a log may hold beyond the size of its waiting messages.
+/// The bytes of obsolete entries that a log may hold in addition to the size of its waiting messages.
 const SLACK_BYTES: u64 = 4 << 20;
 /// The number of chunks between two deletions.
 const CHUNKS_PER_PASS: usize = 16;
@@ -69,7 +69,7 @@ impl Shard {
         self.log.stored.delete_before(*start).await
     }
 
-    /// Returns the committed end of the log if it has too much garbage after `start`.
+    /// Returns the committed end of the log if the log has too many obsolete entries after `start`.
     fn end_if_wasteful(&self, start: Offset, slack: u64) -> Option<Offset> {
         let state = self.state.lock();
         let is_wasteful = state.log_bytes > 2 * state.index.bytes() + slack;

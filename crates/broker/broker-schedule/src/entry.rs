@@ -1,8 +1,8 @@
-//! The entries of a log of scheduled messages. Each is the value of one record: the version 1, and an [`Entry`] in the
-//! [common encoding](wire::codec).
+//! The entries of a log of scheduled messages. Each entry is the value of one record, and consists of the version (1)
+//! and an [`Entry`] in the [common encoding](wire::codec).
 //!
-//! Replaying any suffix of a log that holds the last `Add` of every waiting message, and the last `Release` of every
-//! topic, gives the same state. Compaction relies on that.
+//! Replaying a suffix of the log gives the same state as replaying the whole log, provided that the suffix holds the
+//! last `Add` of every waiting message and the last `Release` of every topic. Compaction relies on that.
 
 use broker_api::ScheduledMessage;
 use bytes::Bytes;

@@ -16,7 +16,7 @@ use crate::log::decode;
 use crate::{LOCAL_LOG, Scheduler};
 
 impl Scheduler {
-    /// Schedules the messages that wait in the local log of another store. `topic_of` finds their topics.
+    /// Schedules the messages that are waiting in the local log of another store. `topic_of` looks up their topics.
     pub async fn take_over<'a>(
         self: &Arc<Self>,
         store: &Arc<dyn Store>,

@@ -130,13 +130,13 @@ impl Index {
         self.offset_at(target.id, SchedulePosition::of(message, *sequence)) == Some(offset)
     }
 
-    /// Returns the time of the first message of any topic.
+    /// Returns the earliest due time of any message, across all topics.
     pub(super) fn first_due(&self) -> Option<Timestamp> {
         let active = self.active.iter().filter_map(|id| self.topic(*id)?.due());
         active.chain(self.next_due()).min()
     }
 
-    /// Returns the time of the first message of the topics that are not active.
+    /// Returns the earliest due time of any message in the topics that are not active.
     pub(super) fn next_due(&self) -> Option<Timestamp> {
         self.agenda.first().map(|(due, _)| *due)
     }
@@ -165,7 +165,7 @@ impl Index {
         self.topics.entry(target.id).or_insert_with(new);
     }
 
-    /// Changes a topic, and keeps the totals and the agenda in step.
+    /// Applies a change to a topic's state, and updates the totals and the agenda to match.
     fn update(&mut self, id: TopicId, change: impl FnOnce(&mut TopicIndex)) {
         let Some(topic) = self.topics.get_mut(&id) else {
             return;
@@ -222,7 +222,7 @@ impl TopicIndex {
         TargetTopic { id, name }
     }
 
-    /// Returns the time of the first message, or `None` if nothing is left to do.
+    /// Returns the due time of the first message, or `None` if nothing is left to do.
     fn due(&self) -> Option<Timestamp> {
         let waiting = self.by_time.keys().next();
         let released = self.release.as_ref();
@@ -251,7 +251,8 @@ impl TopicIndex {
         if self.by_time.is_empty() {
             self.message_bytes = 0;
         }
-        // Check first, because a cancellation never affects the release, and must not cost a pass over its positions.
+        // Check first whether any removed message is in the release. A cancellation never affects the release, and must
+        // not cost a pass over the release's positions.
         if messages.iter().any(|it| self.is_released(it.position)) {
             let removed: HashSet<SchedulePosition> =
                 messages.iter().map(|it| it.position).collect();

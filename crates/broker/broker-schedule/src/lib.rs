@@ -4,12 +4,13 @@
 //! schedule ─► accept ─► route ─► shard: log on disk, index in memory ─► release ─► publish
 //! ```
 //!
-//! A topic's messages wait in one partition of the internal topic `__scheduled`, whose leader delivers them. Those of a
-//! gossip topic wait in the local log of the node that accepted them, which needs no other node. Both kinds of log are
-//! created on first use.
+//! A topic's messages wait in one partition of the internal topic `__scheduled`, whose leader delivers them. The
+//! messages of a gossip topic wait in the local log of the node that accepted them, so that they depend on no other
+//! node. Both kinds of log are created on first use.
 //!
-//! When a message is due by `time.rs`, `release.rs` records the topic's end offsets, publishes the message with its id,
-//! and removes it. After a crash, `search.rs` reads the topic from those offsets to find out what was published.
+//! `time.rs` decides when a message is due. `release.rs` then records the topic's end offsets, publishes the message
+//! with its id, and removes it. After a crash, `search.rs` reads the topic from those offsets to find out what was
+//! published.
 
 mod accept;
 mod compact;
@@ -120,7 +121,7 @@ impl Scheduler {
         stats
     }
 
-    /// Returns the shard of a log that is this node's, and waits for it if it is being loaded.
+    /// Returns the shard of a log that this node holds. Waits if the shard is still being loaded.
     async fn shard(&self, log: ScheduleLog) -> Result<Arc<Shard>, PublishError> {
         let index = match log {
             ScheduleLog::Local => LOCAL_PARTITION,
@@ -137,7 +138,8 @@ impl Scheduler {
         })
     }
 
-    /// Records whether the local log may have messages, which a drain of this node checks. Returns the previous value.
+    /// Records whether the local log may have messages. A drain of this node checks this flag. Returns the previous
+    /// value.
     fn set_holds_messages(&self, holds: bool) -> bool {
         self.gossip.holds_scheduled.swap(holds, Ordering::SeqCst)
     }

@@ -52,8 +52,9 @@ impl Log {
         self.stored.replica().is_none()
     }
 
-    /// Fails if it is already known that a write could not commit, so that the index stays in step with the log. The log may
-    /// use the disk's headroom; it is [`Scheduler`] that refuses new messages when the disk is full.
+    /// Fails early if a write is already known to be unable to commit, so that the index does not get ahead of the log.
+    /// A full disk is not checked here, because the log may use the disk's headroom. [`Scheduler`] refuses new messages
+    /// in that case.
     pub(super) fn check_writable(&self) -> Result<(), PublishError> {
         if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());
@@ -114,7 +115,8 @@ pub(super) fn decode(record: Record) -> Result<(Entry, u64), String> {
     Ok((entry, stored_size(&value)))
 }
 
-/// Reads one message. `batch` caches the values of the last batch, because neighbours are often due together.
+/// Reads one message. `batch` caches the values of the last batch read, because adjacent messages are often due
+/// together.
 fn read_message(
     store: &dyn Store,
     id: PartitionId,

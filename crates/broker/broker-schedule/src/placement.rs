@@ -8,8 +8,9 @@ use wire::partition_for_key;
 
 use super::log::StoredMessage;
 
-/// Splits messages into publishes that share no partition, so that they can run concurrently and keep the order. A
-/// publish names its partition only if a publisher did, so that keys follow a concurrent change of the partition count.
+/// Splits messages into publishes that share no partition, so that the publishes can run concurrently without
+/// reordering messages. A publish specifies its partition only if the original publisher did, so that keyed messages
+/// follow a concurrent change of the partition count.
 pub(super) fn by_partition(
     topic: &Topic,
     messages: Vec<StoredMessage>,

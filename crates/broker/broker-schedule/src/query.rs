@@ -21,7 +21,7 @@ const PAGE_BYTES: usize = 1 << 20;
 /// A node's local log, or `None` for `__scheduled`.
 type LogLocation = Option<NodeId>;
 
-/// A message's place in a list. Sequence numbers count per log, so the holder breaks ties.
+/// A message's position in a listing. Sequence numbers count per log, so the log's location breaks ties.
 type ListPosition = (SchedulePosition, LogLocation);
 
 /// The pages of several logs, merged as they arrive.
@@ -109,7 +109,7 @@ impl Scheduler {
         // Ask `__scheduled` last, because messages move there from the local logs.
         outcomes.push(ask(None).await);
         let is_cancelled = outcomes.iter().any(Result::is_ok);
-        // An edge node that is away matters only if the message is nowhere else.
+        // Ask an offline edge node only if no other log had the message.
         if let Some(edge) = away.first().filter(|_| !is_cancelled) {
             outcomes.push(ask(*edge).await);
         }
@@ -121,7 +121,8 @@ impl Scheduler {
         match errors.min_by_key(|error| *error != ScheduleError::Delivering) {
             None if is_cancelled => Ok(()),
             None => Err(ScheduleError::Unknown),
-            // A retry through another node, or an interrupted transfer, leaves a message in two logs.
+            // Another log may still hold the message: a retry through another node, or an interrupted transfer, leaves
+            // a message in two logs.
             Some(ScheduleError::Publish(error))
                 if is_cancelled || matches!(error, PublishError::OutcomeUnknown(_)) =>
             {
@@ -131,7 +132,8 @@ impl Scheduler {
         }
     }
 
-    /// Returns the nodes whose local logs may hold messages of a topic: all, if it is or was a gossip topic.
+    /// Returns the nodes whose local logs may hold messages of a topic. That is all nodes if the topic is or was a
+    /// gossip topic.
     fn nodes_holding(&self, topic: &Topic) -> Vec<LogLocation> {
         let catalog = self.node.catalog();
         let is_gossip = |id| catalog.topic_by_id(id).map(|it| it.mode) == Some(Mode::Gossip);

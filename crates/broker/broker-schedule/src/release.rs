@@ -333,7 +333,8 @@ impl Scheduler {
             let not_open = TopicError::Unavailable(Outage::TopicNotOpen);
             return topic.map(Some).ok_or(not_open);
         }
-        // A provisional topic may have lost its name to another topic, which then gets its messages.
+        // The name of a provisional topic may have passed to another topic, which then receives the provisional topic's
+        // messages.
         let id = target.id;
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
         let Some(AdoptionStage::Open | AdoptionStage::Merged) = stage.await? else {

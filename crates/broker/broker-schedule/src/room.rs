@@ -1,4 +1,5 @@
-//! Limits the messages that wait on a node, and keeps a reserve for the users who have few.
+//! Limits the number and size of the messages that wait on a node, and keeps a reserve for users who have few waiting
+//! messages.
 
 use broker_api::error::ScheduleError;
 use memory::FairPool;
@@ -6,10 +7,10 @@ use memory::FairPool;
 use super::Scheduler;
 use crate::rpc::TargetTopic;
 
-/// The bytes of its memory limit that a node needs for each waiting message that it accepts.
+/// A node accepts one waiting message for each this many bytes of its memory limit.
 const MEMORY_PER_MESSAGE: u64 = 500;
 const MESSAGES_MAX: u64 = 8_000_000;
-/// Limits the time that a restart or a failover takes to load the messages.
+/// The maximum total size of the waiting messages. It bounds the time that a restart or a failover takes to load them.
 const BYTES_MAX: u64 = 2 << 30;
 /// The reserve for users with few messages is this fraction (1/n) of each limit, on top of the limit.
 const RESERVE_DIVISOR: usize = 16;
@@ -18,8 +19,8 @@ const RESERVE_DIVISOR: usize = 16;
 pub(super) type Amounts = [u64; 2];
 
 impl Scheduler {
-    /// Returns the messages and bytes that a topic may still add. If `wanted` fits without the reserve, the result leaves
-    /// the reserve out.
+    /// Returns the number of messages and bytes that a topic may still add. The result includes the reserve only if
+    /// `wanted` does not fit without it.
     pub(super) fn room(&self, target: &TargetTopic, wanted: Amounts) -> Amounts {
         let shards = self.shards.all();
         let limits = self.limits();

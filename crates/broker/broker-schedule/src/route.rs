@@ -21,7 +21,7 @@ use crate::rpc::{
 };
 
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which a request is repeated while its log changes its leader.
+/// The time for which a request is retried while the leader of its log is changing.
 pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Scheduler {
@@ -200,8 +200,8 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a write to the local log of a drained node. The flag that the log holds messages is set before the check. So
-    /// either a drain sees the flag, or the check sees the drain.
+    /// Rejects a write to the local log of a drained node. The flag that marks the log as holding messages is set
+    /// before this check. So either a concurrent drain sees the flag, or this check sees the drain.
     fn check_drain(&self, log: ScheduleLog, topic: TopicId) -> Result<(), ScheduleError> {
         if log != ScheduleLog::Local {
             return Ok(());

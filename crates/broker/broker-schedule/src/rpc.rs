@@ -70,7 +70,7 @@ pub enum ScheduleOperation {
 #[derive(Debug, Clone, PartialEq)]
 pub enum ScheduleResponse {
     Added {
-        /// For each message, the time of the waiting message that it repeats, if any.
+        /// For each message, the delivery time of the waiting message that it duplicates, if any.
         originals: Vec<Option<Timestamp>>,
         copies: u16,
     },

@@ -38,7 +38,7 @@ impl Scheduler {
         })
     }
 
-    /// Removes from `messages` and returns those that the topic has stored since `since`.
+    /// Finds the messages that the topic has stored since `since`, removes them from `messages`, and returns them.
     pub(super) async fn take_delivered(
         &self,
         topic: &Arc<Topic>,

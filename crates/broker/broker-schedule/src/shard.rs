@@ -40,11 +40,12 @@ pub(super) struct Shard {
     /// The start of the log when it was loaded.
     pub(super) start: Offset,
     pub(super) state: Mutex<State>,
-    /// Follows `State::committed`, and jumps to the maximum when the shard is stopped.
+    /// Mirrors `State::committed`. Set to the maximum value when the shard is stopped.
     pub(super) progress: RevisionCounter,
     /// Held for writing while compaction deletes records, and for reading between an index lookup and its disk read.
     pub(super) deleting: RwLock<()>,
-    /// Held for writing while messages are copied to another log, where a cancellation here would not reach them.
+    /// Held for writing while messages are copied to another log, because a cancellation in this log would not reach
+    /// the copies.
     pub(super) transferring: RwLock<()>,
 }
 
@@ -107,7 +108,8 @@ impl Shard {
         Ok((Arc::new(shard), receiver))
     }
 
-    /// Tracks the commits of the writes, until one fails or the shard is closed and has none in flight.
+    /// Tracks the commits of the writes. Returns when a write fails, or when the shard is closed and has no write in
+    /// flight.
     pub(super) async fn commit(
         &self,
         mut writes: mpsc::UnboundedReceiver<Write>,
@@ -138,8 +140,8 @@ impl Shard {
 
     /// Stores the messages that are neither waiting already nor among the `repeats`.
     ///
-    /// `admit` runs under the shard's lock, and gets the number of new messages and the result of `room`. `room` runs just
-    /// before that lock is taken, because it locks all shards.
+    /// `admit` runs under the shard's lock, and receives the number of new messages and the result of `room`. `room`
+    /// runs just before that lock is taken, because `room` itself locks all shards.
     pub(super) async fn add(
         &self,
         target: &TargetTopic,
@@ -257,7 +259,8 @@ impl Shard {
         let read = self.log.read_messages(offsets, max_bytes, keep).await;
         read.map_err(|error| {
             if !matches!(error, ReadError::Io(_)) {
-                // Loading the log again drops the lost messages from the index, so that they block no others.
+                // Close the shard so that the log is loaded again. That drops the lost messages from the index, so that
+                // they do not block other messages.
                 self.close();
             }
             PublishError::store_failed(error)
@@ -339,7 +342,8 @@ impl Shard {
                 state.next = state.next.saturating_add(1);
             }
             state.log_bytes += header.size as u64;
-            // Without a receiver the shard is about to be stopped, which fails this write's caller.
+            // If the receiver is gone, the shard is about to be stopped, and the caller of this write then gets an
+            // error.
             let _ = writes.send((append, state.next));
         }
 
@@ -375,8 +379,9 @@ impl Coordinator for Shard {
     }
 }
 
-/// Separates repeats from new messages. Returns for each message the delivery time of the message that it repeats, if any,
-/// and the entries for the new ones. `known` must cover all waiting messages that may have one of the ids.
+/// Separates duplicates from new messages. Returns two lists: for each message, the delivery time of the message that
+/// it duplicates, if any; and the entries for the new messages. `known` must cover all waiting messages that may have
+/// one of the ids.
 fn new_entries(
     index: &Index,
     known: &HashMap<Offset, Fingerprint>,

@@ -1,7 +1,7 @@
 //! The time by which messages are scheduled and released.
 //!
-//! The cluster's time is known within bounds. A delay counts from the upper bound, and a message is due by the lower
-//! one, so uncertainty makes a message late but never early.
+//! The cluster's time is known only as a lower and an upper bound. A delay is counted from the upper bound, and a
+//! message is due once the lower bound reaches its time. So clock uncertainty can make a message late, but never early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl ScheduleClock {
     }
 
     /// Returns the time up to which messages are due, or `None` until this node has compared its clock with enough
-    /// others.
+    /// other nodes.
     pub(super) fn earliest(&self) -> Option<Timestamp> {
         self.watchdog.cluster_time().map(|(earliest, _)| earliest)
     }
@@ -54,7 +54,8 @@ impl ScheduleClock {
             || self.node.cluster.has_majority() && !self.node.is_closed() && Instant::now() < until;
 
         let now = loop {
-            // If the clocks compared so far disagree, the message would be late by their difference.
+            // Wait for more comparisons if the clocks compared so far disagree, because the message would be late by
+            // their difference.
             let is_disputed = |earliest: Timestamp, latest| {
                 earliest.after(JITTER) < latest && self.watchdog.awaits_clock()
             };

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::Topics;
 
-/// The memory of a topic or predecessor on every hub.
+/// The memory that each topic or predecessor takes on every hub.
 const LINK_BYTES: usize = 4096;
 /// The additional memory of a topic in gossip mode, including its origin logs.
 const GOSSIP_BYTES: usize = 8192;
@@ -28,9 +28,9 @@ const PARTITION_BYTES: usize = 768;
 /// The additional memory of a replica that has been written to.
 const REPLICA_BYTES: usize = 4096 - PARTITION_BYTES;
 const DELETED_LINK_BYTES: usize = 96;
-/// The time for which a proposal counts if its request is cancelled.
+/// The time for which a proposal still counts against the limits if its request is cancelled.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The prefix of a holder name that stands for a topic. No user name starts with it.
+/// The prefix of a holder name that refers to a topic instead of a user. No user name starts with it.
 const TOPIC_HOLDER_PREFIX: char = '*';
 
 /// A command that this node has admitted, and that the catalog may not have yet.
@@ -120,7 +120,7 @@ impl Topics {
 
         proposals.retain(|it| it.expires > now);
         let [mut pending, mut own] = [TopicTotals::default(); 2];
-        // Of the creations that race for a name, only one succeeds.
+        // Ignore the proposals for the same name, because only one of several concurrent creations of a topic succeeds.
         for other in proposals.iter().filter(|it| it.name != *name) {
             let more = catalog.growth_of(&other.command);
             pending += more;
@@ -176,8 +176,9 @@ impl Topics {
         }
     }
 
-    /// Raises the cluster version once half of all topic ids are used, so that the catalog counts each user's deleted topics.
-    /// It waits that long because raising the version prevents a rollback to the previous release.
+    /// Raises the cluster version once half of all topic ids are used, so that the catalog starts to count each user's
+    /// deleted topics. The version is not raised earlier, because raising it prevents a rollback to the previous
+    /// release.
     pub(crate) async fn start_counting_ids(&self) {
         let totals = self.node.catalog().topic_totals(self.node.id());
         if totals.links + totals.deleted_links > TOPICS_EVER_MAX / 2 {
@@ -186,8 +187,9 @@ impl Topics {
         }
     }
 
-    /// Returns the name to which a topic's message ids, producers and delayed messages are charged: that of its creator.
-    /// A topic that an administrator has created, probably for another user, is charged under its own name.
+    /// Returns the name to which a topic's message ids, producers and delayed messages are charged. That is normally
+    /// the name of the topic's creator. A topic that an administrator has created is charged under its own name,
+    /// because it was probably created for another user.
     pub fn holder_of(&self, id: TopicId, name: &TopicName) -> String {
         let catalog = self.node.catalog();
         match catalog.creator_of(id) {
@@ -257,10 +259,10 @@ impl SharedTopicLimit {
     }
 }
 
-/// Returns the totals that count as the user's for a request, including the `pending` ones.
+/// Returns the totals that are charged to the user of a request, including the `pending` ones.
 ///
-/// The growth of an existing topic is charged to its creator. If the topic has no creator, or a different one, the requesting
-/// user is therefore treated as holding all topics.
+/// The growth of an existing topic is charged to its creator. So if the requesting user is not that creator, or the
+/// topic has none, the user is treated as if it held all topics.
 fn held_by(
     catalog: &Catalog,
     tenant: &Tenant,

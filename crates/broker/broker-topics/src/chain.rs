@@ -69,7 +69,7 @@ impl Topics {
 }
 
 impl Chain {
-    /// Returns the id of the first link, which no change of mode or partition count affects.
+    /// Returns the id of the first link. This id is stable across changes of mode and partition count.
     pub fn id(&self) -> TopicId {
         self.links().first().unwrap_or(&self.current).id
     }
@@ -101,7 +101,8 @@ impl Chain {
         self.links.iter().flat_map(|link| link.replicas())
     }
 
-    /// Returns true if this node has all records of a link and of the later predecessors, and so can read them in isolation.
+    /// Returns true if this node has all records of the link `first` and of all later predecessors, so that it can read
+    /// them without other nodes.
     pub fn is_local_from(&self, first: TopicId) -> bool {
         let links = self.links.iter().skip_while(|it| it.id != first);
         let mut predecessors = links.filter(|it| it.id != self.current.id);
@@ -121,7 +122,8 @@ impl Chain {
             })
     }
 
-    /// Returns the offsets that a cursor in the current link implies for the partitions that it omits.
+    /// Returns the implied offset of each partition, which applies if a cursor in the current link omits that
+    /// partition.
     pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let indexes = (0..self.partitions()).map(PartitionIndex);
         indexes.filter(|_| self.links.len() > 1).map(|index| {
@@ -130,7 +132,8 @@ impl Chain {
                     // The cursor's link may have been closed since.
                     log.span.first()
                 } else {
-                    // The cursor's link lacks the partition, whose last log is therefore finished.
+                    // The cursor's link does not have this partition, so the reader has already finished the
+                    // partition's last log.
                     log.span.end()
                 }
             });
@@ -148,15 +151,16 @@ impl Chain {
         counts.max().unwrap_or_default()
     }
 
-    /// Returns the link in which a reader at `offset` continues: the first that has the partition and does not end at or
-    /// before the offset. Returns the current topic if there is none, even if that lacks the partition.
+    /// Returns the link in which a reader at `offset` continues: the first link that has the partition and does not end
+    /// at or before `offset`. If there is no such link, returns the current topic, even if that does not have the
+    /// partition.
     pub fn link_at(&self, partition: PartitionIndex, offset: Offset) -> &Arc<Topic> {
         let continues = |log: &LinkLog<'_>| log.span.end().is_none_or(|end| offset < end);
         let found = self.logs_in(partition).find(continues);
         found.map_or(&self.current, |log| log.link)
     }
 
-    /// Returns a partition's logs, oldest first. There is at least one. Omits those that have not started.
+    /// Returns a partition's logs, oldest first, omitting the logs that have not started. The result is never empty.
     pub fn logs(&self, index: PartitionIndex) -> Result<Vec<ChainLog>, FetchError> {
         if !self.is_whole {
             return Err(FetchError::Unavailable(Outage::TopicNotOpen));

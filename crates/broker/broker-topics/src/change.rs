@@ -54,7 +54,8 @@ impl Topics {
         }
     }
 
-    /// Finds or creates a topic. If publishers race, on any nodes, one creates the topic and all use it.
+    /// Finds or creates a topic. If several publishers race, even on different nodes, one of them creates the topic and
+    /// all use it.
     fn find_or_create<'a>(
         &'a self,
         name: &'a TopicName,
@@ -205,7 +206,7 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Deletes a topic. If `chain` is given, fails if the name now belongs to a topic with another id.
+    /// Deletes a topic. If `chain` is given, the call fails when the name now belongs to a topic with another id.
     pub async fn delete_topic(
         &self,
         name: &TopicName,
@@ -316,7 +317,7 @@ impl Topics {
         Ok(outcome)
     }
 
-    /// Waits until this node has applied the catalog that it knows.
+    /// Waits until this node has applied the latest catalog revision that it has received.
     pub async fn until_applied(&self) -> Result<(), TopicError> {
         let followed = self.applied.reached(self.node.catalog().revision());
         if timeout(APPLY_TIMEOUT, followed).await.is_err() {

@@ -1,4 +1,5 @@
-//! Logs catalog changes: those of topics and leaders on every node, and those of in-sync sets on the replicas.
+//! Logs catalog changes. Every node logs the changes of topics and leaders. A change of an in-sync set is logged only
+//! on the partition's replicas.
 
 mod partitions;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Creates, repairs and deletes the companion of a topic, which holds its retained MQTT messages.
 //!
-//! One command changes both topics. While a node of release 0.4.0 is in the cluster, the controller instead adjusts the
-//! companion to its topic afterwards.
+//! A topic and its companion are normally changed by a single command. While a node of release 0.4.0 is in the cluster,
+//! the topic is changed first, and the controller then adjusts the companion to match.
 
 use std::sync::Arc;
 
@@ -67,7 +67,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Refuses a claim for a topic whose companion's name belongs to an ordinary topic, because compaction would delete its messages.
+    /// Refuses an MQTT claim if an ordinary topic already has the name that the companion would get, because compaction
+    /// would delete the messages of that ordinary topic.
     pub(super) fn check_companion_name(&self, name: &TopicName) -> Result<(), TopicError> {
         let ordinary = self.companion_by_name(name);
         match ordinary.filter(|it| !self.node.catalog().is_compacted(it.id)) {
@@ -79,7 +80,7 @@ impl Topics {
         }
     }
 
-    /// Refuses to give a companion another mode than its topic has, which the controller would undo.
+    /// Refuses to give a companion a different mode from its topic, because the controller would undo that change.
     pub(super) fn check_companion_mode(
         &self,
         name: &TopicName,
@@ -114,15 +115,16 @@ impl Topics {
         name.as_str() == DEFAULT_TOPIC || self.node.catalog().mqtt_claim_by_name(name).is_some()
     }
 
-    /// Returns true if a new topic is created together with its companion. That is not done until MQTT is in use, so that a
-    /// client can create the companion with its own settings.
+    /// Returns true if a new topic is created together with its companion. This happens only once MQTT is in use, so
+    /// that until then a client can create the companion with its own settings.
     pub(super) fn needs_companion(&self, new: &NewTopic, permit: Permit<'_>) -> bool {
         let has_sessions = self.node.catalog().topic_by_id(MQTT_SESSIONS_ID).is_some();
         let is_in_use = has_sessions || matches!(permit, Permit::Node);
         is_in_use && (new.mqtt_filter.is_some() || self.serves_mqtt(&new.name))
     }
 
-    /// Returns true if one command can change a topic and its companion. Raises the cluster's version for that.
+    /// Returns true if a single command can change both a topic and its companion. Raises the cluster version to enable
+    /// that.
     pub(super) async fn can_change_companion(&self) -> Result<bool, TopicError> {
         match self.remote.require_version(VERSION_OF_COMPANIONS).await {
             Ok(()) => Ok(true),

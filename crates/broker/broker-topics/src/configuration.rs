@@ -143,8 +143,8 @@ impl Topics {
         Ok((new, expected))
     }
 
-    /// Lowers a minimum ISR size to the number of replicas, as Kafka does, and keeps the requested one for display.
-    /// A gossip topic has none, so it keeps only the request, for a later change to leader mode.
+    /// Lowers the minimum ISR size to the number of replicas, as Kafka does, and keeps the requested value for display.
+    /// A gossip topic has no minimum ISR size, so it keeps only the requested value, for a later change to leader mode.
     fn fit_in_sync_min(&self, configuration: &mut TopicConfiguration, copies: Option<u16>) {
         let most = (configuration.mode == Mode::Leader).then(|| self.in_sync_max(copies));
         if let Some(min) = configuration.in_sync_min.filter(|min| Some(*min) > most) {
@@ -241,8 +241,8 @@ impl Topics {
     /// Records that a failed topic receives copies of the messages of `source`, so that the deny rules of `source` apply to
     /// it too.
     ///
-    /// Does nothing on a node that cannot change the catalog, because an isolated site must keep working. The next copy
-    /// tries again.
+    /// Does nothing on a node that cannot change the catalog, because an isolated site must keep working. The call is
+    /// repeated when the next message is copied to the failed topic.
     pub async fn add_failed_source(
         &self,
         failed: &Topic,
@@ -260,7 +260,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Grows a topic to `count` partitions without a successor. `count` must exceed that of every predecessor too.
+    /// Grows a topic to `count` partitions without creating a successor. `count` must also exceed the partition count
+    /// of every predecessor.
     pub async fn add_partitions(
         &self,
         name: &TopicName,
@@ -308,7 +309,8 @@ impl Topics {
         initial.is_some_and(|count| index.0 >= count)
     }
 
-    /// Returns true if all records of a key are in one partition. Added partitions move some keys.
+    /// Returns true if all records of each key are in one partition. That no longer holds once partitions are added in
+    /// place, because some keys then move.
     pub fn keeps_keys_together(&self, topic: &Topic) -> bool {
         topic.places_keys() && self.node.catalog().initial_partitions(topic.id).is_none()
     }

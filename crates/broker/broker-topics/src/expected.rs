@@ -20,7 +20,7 @@ use super::Topics;
 #[derive(Debug, Default)]
 pub struct AwaitedTopics(Mutex<SortedMap<TopicName, (usize, Arc<Waiters>)>>);
 
-/// A reader that waits for a topic. The name is forgotten with its last reader.
+/// A reader that waits for a topic. The topic's name is removed from the awaited names when its last waiter is dropped.
 #[derive(Debug)]
 pub struct TopicWaiter<'a> {
     expected: &'a AwaitedTopics,

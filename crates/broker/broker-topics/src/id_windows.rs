@@ -1,5 +1,5 @@
-//! Saves where each partition's window of message ids starts, and rebuilds the ids from there after a restart. Also saves the ids
-//! of messages that are deleted within their window.
+//! Saves the offset at which each partition's message id window starts, and rebuilds the ids from that offset after a
+//! restart. Also saves the ids of messages that are deleted while still within their deduplication window.
 
 use std::sync::Arc;
 
@@ -51,7 +51,8 @@ impl Topics {
         }
     }
 
-    /// Fetches and saves the ids that another hub remembers of the messages before `end`, for a replica that will begin there.
+    /// Fetches and saves the ids that another hub remembers for the messages before `end`. Used for a replica whose log
+    /// will start at `end`.
     pub async fn fetch_deleted_ids(
         &self,
         source: NodeId,
@@ -83,8 +84,8 @@ impl Topics {
         }
     }
 
-    /// Finds the messages of newly opened origin logs that are duplicated in other logs, and records the pairs again. A crash may
-    /// have lost them.
+    /// Finds the messages of newly opened origin logs that are duplicated in other logs, and records the pairs again,
+    /// because a crash may have lost the pairs.
     pub(super) async fn pair_remembered_ids(&self, topic: &Arc<Topic>, opened: &[PartitionIndex]) {
         let logs = opened.iter().filter_map(|index| topic.replica(*index));
         let logs = Vec::from_iter(logs.filter(|log| log.oldest_id().is_some()));
@@ -103,7 +104,7 @@ impl Topics {
     /// Expires old ids, and saves the windows that have moved.
     pub(super) async fn advance_id_windows(&self) {
         let replicas = self.snapshots.with_ids.live();
-        // Retry the ids that were not saved before a deletion because the disk was full.
+        // Retry saving the ids that could not be saved before a deletion because the disk was full.
         for replica in &replicas {
             self.save_ids_before(replica, replica.start()).await;
         }

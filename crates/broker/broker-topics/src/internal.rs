@@ -1,4 +1,4 @@
-//! Creates Hark's internal gossip topics, and has the settings of all internal topics.
+//! Creates Hark's internal gossip topics, and defines the settings of all internal topics.
 
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, TopicError, TopicRef};

@@ -28,7 +28,8 @@ pub struct ReplicaView {
     ends: SortedMap<PartitionIndex, Offset>,
     /// True if the node has listed all its logs, so that a log missing from `ends` is empty there.
     is_complete: bool,
-    /// The node's last full report, sorted by index. Unlike an end offset, it allows counting records.
+    /// The node's last full report, sorted by log index. Unlike a bare end offset, it has enough detail to count
+    /// records.
     logs: Vec<LogExtent>,
 }
 
@@ -74,7 +75,7 @@ impl ReplicaView {
         }
     }
 
-    /// Records that the node had a log at least up to `end`.
+    /// Records that the node's replica of a log has reached at least `end`.
     pub fn note_end(&mut self, log: PartitionIndex, end: Offset, heard: Timestamp) {
         let known = self.ends.entry(log).or_default();
         *known = end.max(*known);

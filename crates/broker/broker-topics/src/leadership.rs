@@ -22,7 +22,7 @@ impl Topics {
             return Ok(());
         }
         let reached = timeout(CATCH_UP_TIMEOUT, self.applied.reached(revision)).await;
-        // Only requests for partitions fail here. The rest can be served before the revision is fully applied.
+        // Fail only requests for partitions. Other requests can be served before the revision is fully applied.
         match (reached, destination) {
             (Err(_), Destination::Leader(..)) => Err(self.behind()),
             _ => Ok(()),

@@ -20,7 +20,8 @@ pub struct LogExtent {
 
 impl LogExtent {
     pub fn of(replica: &Replica) -> Self {
-        // The last stable offset is read after the end, so it is lower only if a transaction is open.
+        // Read the end before the last stable offset, so that the last stable offset is lower only if a transaction is
+        // open.
         let extent = extent(replica);
         let stable_end = replica.stable_end();
         let mut skipped = replica.offsets_without_messages();

@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 use super::Topics;
 
-/// The time to wait for a revision that is probably about to arrive, before the node asks the cluster for it.
+/// The time to wait for a revision that is probably about to be replicated to this node, before the node asks the
+/// cluster for it.
 const APPLY_WAIT: Duration = Duration::from_millis(200);
 /// The largest clock skew between nodes at which a new topic is never mistaken for an old one.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
@@ -75,7 +76,7 @@ impl Topics {
         (prefix == (*id).into() && !topic.name.is_internal()).then(|| Arc::clone(topic))
     }
 
-    /// Returns the origin of a reader that begins now.
+    /// Returns the `Origin` of a reader that begins now, which later distinguishes new topics from existing ones.
     pub fn origin(&self) -> Origin {
         Origin {
             // At shutdown, the applied revision is infinite.
@@ -103,8 +104,8 @@ impl Topics {
         oldest.unwrap_or_else(|| Arc::clone(topic))
     }
 
-    /// Waits until this node has applied a revision that another node has reported. Succeeds too if the cluster has no
-    /// such revision, as after it was restored from a backup.
+    /// Waits until this node has applied a revision that another node has reported. Also succeeds if the cluster has no
+    /// such revision, which can happen after the cluster was restored from a backup.
     pub async fn catch_up_with(&self, revision: u64) -> Result<(), TopicError> {
         let reached = timeout(APPLY_WAIT, self.applied.reached(revision));
         if reached.await.is_err() {
@@ -128,7 +129,7 @@ impl Topics {
             SortedMap::from_iter(named.filter_map(|name| maps.by_name.get_key_value(name)));
         for pattern in set.patterns() {
             let prefix = pattern.as_str().split('*').next().unwrap_or_default();
-            // Some prefixes, such as ".", are not valid names.
+            // Some prefixes, such as ".", are not valid topic names. In that case, scan from the first topic.
             let first = prefix
                 .parse()
                 .map_or(Bound::Unbounded, Bound::<TopicName>::Included);

@@ -191,7 +191,7 @@ fn available_nodes(catalog: &Catalog) -> usize {
         .count()
 }
 
-/// Replaces the last of `places` by the replicas that a client has chosen.
+/// Replaces the last entries of `places` with the replica lists that a client has chosen in `assignment`.
 pub(super) fn overridden(
     mut places: Vec<Vec<NodeId>>,
     assignment: &[Vec<NodeId>],

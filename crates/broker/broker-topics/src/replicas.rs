@@ -211,7 +211,8 @@ impl Topics {
         if self.may_have_jumped(topic) {
             by_age.max(by_clock)
         } else if first > Offset::ZERO {
-            // A later successor may jump to the clock's offset, so the log must not pass that.
+            // A later successor may jump to the offset that derives from the clock (`by_clock`), so this log must not
+            // start beyond that offset.
             by_age.min(by_clock).max(first)
         } else {
             by_age
@@ -395,7 +396,7 @@ fn find(
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
     let producers = saved.map(|it| replay(store, bounds, &it)).transpose()?;
 
-    // A window beyond the log's end belongs to another log.
+    // An id window that starts beyond the log's end was saved for a different log, so ignore it.
     let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
     if let Some(start) = id_window_start {
         let deleted = metadata.read_deleted_ids(id, bounds.start, |it| ids.restore(it));
@@ -425,7 +426,8 @@ fn replay(
     saved: &SavedProducers,
 ) -> Result<ProducerTable, ReplicaOpenError> {
     let id = saved.partition;
-    // A snapshot beyond the log's end belongs to another log, for example after a backup was restored.
+    // A snapshot beyond the log's end was taken of a different log, so ignore it. That happens, for example, after a
+    // backup was restored.
     let table = (saved.up_to <= bounds.end).then(|| ProducerTable::decode(&saved.table));
     let Some(mut table) = table.flatten() else {
         tracing::warn!(partition = %id, "the producer snapshot is unusable; retries from before this start may be appended twice");

@@ -69,8 +69,9 @@ impl Topics {
         }
     }
 
-    /// Creates the hidden links of a topic, or the missing ones if the same backup has begun it. Returns their ids, and the
-    /// replication settings, which are lowered to what this cluster can hold.
+    /// Creates the hidden links of a topic. If a restore of the same backup has already begun the topic, creates only
+    /// the missing links. Returns the links' ids, and the replication settings, which are lowered to what this cluster
+    /// can hold.
     pub async fn begin_restore(
         &self,
         saved: &SavedTopic,
@@ -129,7 +130,7 @@ impl Topics {
         }
     }
 
-    /// Reveals a restored topic. Does nothing if it is visible.
+    /// Makes a restored topic visible. Does nothing if it is visible already.
     pub async fn finish_restore(&self, id: TopicId) -> Result<(), TopicError> {
         let catalog = self.node.catalog();
         let topic = catalog.topic_by_id(id);
@@ -286,7 +287,8 @@ fn initial_partitions(link: &SavedChainLink) -> u32 {
     }
 }
 
-/// Moves the creation time of a successor forward until its offsets follow the link's, in case this cluster's clock is behind.
+/// Returns `at`, moved forward if necessary so that a successor created at that time starts after the link's offsets.
+/// This matters if this cluster's clock is behind.
 fn later_than_offsets(link: &SavedChainLink, at: Timestamp) -> Timestamp {
     let ends = link.logs.iter().map(|log| log.end);
     let end = ends.max().unwrap_or_default();

@@ -25,14 +25,14 @@ use tokio::time::sleep_until;
 
 use crate::Topics;
 
-/// A segment is rolled after the retention time divided by this.
+/// A segment is rolled once its age reaches the retention time divided by this number.
 const SEGMENT_AGE_DIVISOR: u32 = 4;
 /// The age at which a compacted topic's segment is rolled by default, so that a quiet topic is compacted too.
 pub const COMPACTED_SEGMENT_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The shortest interval between passes that a compacted topic's deadline can ask for.
+/// The minimum interval between passes, even if a compacted topic's deadline calls for a shorter one.
 const DEADLINE_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
-/// Interval between saves of the node's lifetime while no marks change.
+/// The interval between saves of the node's accumulated running time while no age marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
 pub use compaction::SuccessorKeys;
@@ -61,7 +61,7 @@ struct AgeLimits {
     spacing: MarkSpacing,
     /// Records stored before this moment have expired.
     expiry: Option<RunTimePoint>,
-    /// A record stored before this moment rolls its segment.
+    /// A segment is rolled if it holds a record that was stored before this time.
     roll: Option<RunTimePoint>,
 }
 
@@ -72,7 +72,8 @@ impl Retention {
         self.retain_and_roll(None).await;
     }
 
-    /// Runs one retention pass. Also rolls the segment of the log in `rolled`, if the segment has records before that offset.
+    /// Runs one retention pass. `rolled` is a log and an offset: that log's segment is also rolled if it has records
+    /// before the offset.
     async fn retain_and_roll(self: &Arc<Self>, rolled: Option<(PartitionId, Offset)>) {
         self.watchdog.sample_clock();
         let this = Arc::clone(self);
@@ -166,7 +167,8 @@ impl Retention {
                     None => Offset::ZERO,
                 };
                 if log.has_had_ids() {
-                    // Only the store knows how much it deletes of a log that is too large.
+                    // If a log exceeds its size limit, only the store knows how much of it will be deleted, so assume
+                    // that all of it may be.
                     let is_too_large = bytes_max.is_some_and(|max| log.bytes() > max);
                     let end = if is_too_large { log.end() } else { too_old };
                     scan.with_ids.push((Arc::clone(&log), end));
@@ -174,7 +176,8 @@ impl Retention {
 
                 let cutoff = RetentionCutoff {
                     too_old: too_old.max(log.start()),
-                    // A segment that is partly deleted receives no more records, so that it can be removed soon.
+                    // Roll a segment that is partly deleted, so that it receives no more records and can be removed
+                    // soon.
                     ending: limits
                         .roll
                         .map_or(Offset::ZERO, |it| marks.before(it))
@@ -190,7 +193,8 @@ impl Retention {
         scan
     }
 
-    /// Fetches the age marks of logs replicated from `node`. Until that succeeds, ages count from the local arrival.
+    /// Fetches the age marks of logs replicated from `node`. Until that succeeds, a record's age counts from its
+    /// arrival on this node.
     async fn fetch_ages(&self, node: NodeId, logs: &[Arc<Replica>]) {
         for logs in logs.chunks(LOGS_PER_REQUEST_MAX) {
             let ids = logs.iter().map(|log| log.id).collect();
@@ -344,7 +348,7 @@ impl Topics {
     }
 }
 
-/// Returns the age at which a topic's settings close a segment, apart from its retention.
+/// Returns the age at which a topic's settings roll a segment, not counting the limit that its retention time implies.
 pub fn segment_age(catalog: &Catalog, topic: TopicId) -> Option<Duration> {
     let property = |name| duration_property(catalog.properties_of(topic), name);
     if !catalog.is_compacted(topic) {

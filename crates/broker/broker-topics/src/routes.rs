@@ -13,7 +13,7 @@ use sorted::{SortedMap, SortedSet};
 
 use super::Topics;
 
-/// One view of the cluster, from which any number of topics are routed.
+/// A snapshot of the cluster, from which any number of topics can be routed.
 #[derive(Debug)]
 pub struct Router<'a> {
     topics: &'a Topics,
@@ -35,7 +35,8 @@ impl Topics {
 }
 
 impl Router<'_> {
-    /// Lists the nodes by the catalog, not by the failure detector, so that a node that is cut off still names the others.
+    /// Lists the nodes according to the catalog, not the failure detector, so that an isolated node still lists the
+    /// other nodes.
     pub fn nodes(&self) -> NodeRoutes {
         let nodes = self.catalog.nodes().filter(|node| self.has_door(node.id));
         let nodes = nodes.map(|node| NodeRoute {
@@ -85,8 +86,8 @@ impl Router<'_> {
         moves.collect()
     }
 
-    /// Routes a partition in leader mode. One that exists only in a predecessor gets the route of the partition that now receives
-    /// its records.
+    /// Routes a partition in leader mode. A partition that exists only in a predecessor gets the route of the partition
+    /// that now receives its records.
     pub fn led(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
         let index = PartitionIndex(index.0.checked_rem(topic.partition_count())?);
         let state = topic.partition(index)?.agreed();
@@ -99,8 +100,8 @@ impl Router<'_> {
         })
     }
 
-    /// Returns the route of a partition that this node should not serve: one that it does not lead, or any gossip
-    /// partition with a healthy replica while this node is unhealthy.
+    /// Returns the route of a partition if this node should not serve it. In leader mode, that is a partition that this
+    /// node does not lead. In gossip mode, it is any partition that has a healthy replica while this node is unhealthy.
     pub fn elsewhere(&self, topic: &Topic, index: PartitionIndex) -> Option<PartitionRoute> {
         if topic.needs_leaders() {
             return (!topic.is_local(index)).then(|| self.led(topic, index))?;

@@ -20,16 +20,16 @@ use tokio::time::{Instant, sleep};
 use super::Topics;
 use super::change::requesting_in_sync_min;
 
-/// The time that this node has to learn of a topic's successor.
+/// The timeout for this node to learn of a topic's successor.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The maximum time that a successor holds back appends while its predecessor is closing. A node that is down reports
-/// its end offsets later.
+/// The maximum time that a successor delays appends while its predecessor is closing. A node that is down reports its
+/// end offsets later.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Topics {
-    /// Replaces a topic by a successor with this mode and partition count, unless it already has them. By default, a topic
-    /// in leader mode gets as many partitions as Kafka clients have seen.
+    /// Replaces a topic by a successor with this mode and partition count, unless it already has them. In leader mode,
+    /// the partition count defaults to the count that Kafka clients have seen.
     pub async fn switch_mode(
         &self,
         name: &TopicName,
@@ -107,9 +107,9 @@ impl Topics {
         self.switch_mode(name, mode, Some(partitions), permit).await
     }
 
-    /// Gives a successor the minimum ISR size that Kafka has requested, or that of its predecessor, if it has enough replicas.
-    /// A gossip topic keeps it as a request. This takes a second command, because `SwitchMode` must have the same effect in
-    /// all releases.
+    /// Gives a successor the minimum ISR size that a Kafka client has requested, or that of its predecessor, provided
+    /// that the successor has enough replicas. A gossip topic only stores the size as a requested value. This takes a
+    /// second command, because `SwitchMode` must have the same effect in all releases.
     async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
         let catalog = self.node.catalog();
         let requested = catalog.properties_of(topic.id).get(REQUESTED_MIN_ISR);
@@ -143,7 +143,7 @@ impl Topics {
         self.succession(topic).is_some_and(|it| it.is_complete())
     }
 
-    /// Gives the closed partitions of a topic in leader mode their final offsets.
+    /// Applies the final offsets from the catalog to the closed partitions of a topic in leader mode.
     pub fn apply_offsets(&self, topic: &Topic) {
         let catalog = self.node.catalog();
         // A restore closes its predecessors before it fills them.
@@ -156,7 +156,8 @@ impl Topics {
     }
 
     /// Waits until the topic's predecessor is closed on all nodes, and this node has merged its provisional topic of
-    /// that name. New records then follow all acknowledged ones, for readers too. Gives up after [`OPEN_TIMEOUT`].
+    /// the same name. New records then come after all acknowledged records, and readers see them in that order. Gives
+    /// up after [`OPEN_TIMEOUT`].
     pub async fn until_open(&self, topic: &Topic) {
         let until = Instant::now() + OPEN_TIMEOUT;
         while !topic.is_open() {
@@ -179,7 +180,7 @@ impl Topics {
         let mut has_refreshed = false;
         loop {
             if self.is_merged(topic.id).await {
-                // The name leads to the provisional topic until this node has applied the merge.
+                // The name resolves to the provisional topic until this node has applied the merge.
                 let target = self.topic_to_publish(&topic.name, Permit::Node).await?;
                 if target.id != topic.id {
                     return Ok(target);
@@ -237,8 +238,8 @@ fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
         .filter(|_| is_current)
 }
 
-/// Returns a creation time for a successor. It is late enough that the successor's jump offset exceeds the offsets of any origin
-/// log that jumps now.
+/// Returns a creation time for a successor. The time is late enough that the successor's jump offset exceeds the
+/// offsets of any origin log that jumps at `now`.
 pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     catalog::successor_time(before, now.after(Duration::from_secs(1)))
 }

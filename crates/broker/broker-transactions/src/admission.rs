@@ -18,11 +18,13 @@ use wire::transaction::Serial;
 use crate::route::unavailable;
 use crate::{Transactions, rpc};
 
-/// The number of admissions that one append may request. An admission becomes invalid when the leader or the topic changes.
+/// The maximum number of admissions that one append may request. It may need several, because an admission becomes
+/// invalid when the leader or the topic changes.
 const ADMISSIONS_MAX: usize = 3;
 
 impl Transactions {
-    /// Appends a batch to a partition of a chain. It is acknowledged only by all in-sync replicas, whatever the client asks.
+    /// Appends a batch to a partition of a chain. The batch is acknowledged only once all in-sync replicas have it,
+    /// regardless of the level that the client requests.
     pub async fn append(
         &self,
         topic: &Arc<Topic>,

@@ -37,8 +37,8 @@ struct CoordinatorState {
     answers: SortedMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
     id_memory: PoolShare,
-    /// The memory of participants. It is a separate share, which stays small enough to use the pool's reserve when ids have
-    /// filled the rest.
+    /// The memory for participants. It is a separate share of the pool, so that it stays small enough to use the pool's
+    /// reserve when transactional ids have filled the rest.
     participant_memory: PoolShare,
     decisions: mpsc::UnboundedSender<Decision>,
 }
@@ -107,8 +107,8 @@ impl Coordinator {
         }
     }
 
-    /// Submits a request. While commits are paused, hands a commit back as the error instead. The pause is checked under the
-    /// machine's lock, so that it sees every commit that was submitted before it.
+    /// Submits a request. While commits are paused, a commit request is returned as the error instead. The pause is
+    /// checked under the machine's lock, so that a pause sees every commit that was submitted before it began.
     fn submit(
         &self,
         request: Request,

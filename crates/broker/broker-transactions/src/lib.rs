@@ -1,4 +1,4 @@
-//! Transactions: runs their coordinators, and connects those to the logs and groups that take part.
+//! Transactions: runs the transaction coordinators, and connects them to the participating logs and groups.
 //!
 //! ```text
 //! first batch ─► admission at its leader ─► route ─► coordinator: enrolment on disk ─► the leader accepts batches

@@ -1,8 +1,9 @@
-//! Sends the outcome of a transaction to its participants until all have it, and writes the markers that arrive.
+//! Sends the outcome of a transaction to its participants, retrying until all have it. Also writes the markers that
+//! this node receives.
 //!
-//! Each round takes the participants' leader epochs from a catalog in which this node is the coordinator. A deposed
-//! coordinator therefore cannot address a marker to a leader epoch that began after its successor moved on to the next
-//! transaction.
+//! Each round takes the participants' leader epochs from a catalog revision in which this node is the coordinator. A
+//! deposed coordinator therefore cannot address a marker to a leader epoch that began after the new coordinator moved
+//! on to the next transaction.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -145,7 +146,7 @@ impl Transactions {
         }
     }
 
-    /// Sends markers to their leader, and returns the logs that may still lack theirs.
+    /// Sends markers to the leader of their logs, and returns the logs whose marker may still be missing.
     async fn unmarked_at(&self, node: NodeId, revision: u64, markers: Markers) -> Vec<MarkedLog> {
         let mut logs = markers.logs.clone();
         let marked = if node == self.node.id() {
@@ -179,18 +180,18 @@ impl Transactions {
         let _ = self.node.cluster.changes().wait_for(has_moved).await;
     }
 
-    /// Returns for each log whether it has its marker.
+    /// Writes the markers, and returns for each log whether it now has its marker.
     pub(crate) async fn write_markers(&self, markers: &Markers) -> Vec<bool> {
-        // Learn of the sender's epoch first. Otherwise the next admission could ask a deposed coordinator, which still
-        // considers this transaction open.
+        // Refresh the catalog first if it does not have the sender's epoch yet. Otherwise the next admission could ask
+        // a deposed coordinator, which still considers this transaction open.
         let known = TRANSACTIONS
             .state(&self.node.catalog(), markers.coordinator.index)
             .map(|it| it.leader_epoch);
         if known < Some(markers.coordinator.epoch) {
             self.remote.refresh().await;
         }
-        // Accept markers only from the current coordinator. One from a deposed coordinator may be older than an open
-        // transaction, and the log cannot tell if it has lost that transaction's serial in a restart.
+        // Accept markers only from the current coordinator. A marker from a deposed coordinator may be older than an
+        // open transaction. The log cannot detect that if a restart has made it forget the open transaction's serial.
         if known != Some(markers.coordinator.epoch) {
             return Vec::new();
         }
@@ -211,8 +212,8 @@ impl Transactions {
         match replica.mark(store, epoch, log.producer, markers.serial, markers.outcome) {
             Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
             Ok(None) => Some(()),
-            // A closed log without batches of the transaction gets no marker. With no write to prove it, the catalog must
-            // confirm that this node is still the leader.
+            // A closed log that has no batches of the transaction gets no marker. So no committed write proves that
+            // this node is still the leader, and the catalog must confirm it instead.
             Err(PublishError::Superseded) => self
                 .node
                 .is_epoch_now(replica.id, epoch)
@@ -240,7 +241,7 @@ impl MarkedLog {
     }
 }
 
-/// Removes the logs that have a leader from `logs`, and groups them by it.
+/// Removes the logs that have a leader from `logs`, and returns them grouped by leader.
 fn by_leader(
     catalog: &Catalog,
     logs: &mut Vec<(PartitionId, ProducerId)>,

@@ -1,7 +1,8 @@
 //! Aborts orphaned transactions, which no coordinator knows. They would block readers indefinitely.
 //!
-//! A log has an orphan only if the coordinator has lost data. A group also has one if offsets arrived after their marker.
-//! Participants never abort a transaction on their own timeout; they ask the coordinator about each one that stays open.
+//! A log has an orphaned transaction only if the coordinator has lost data. A group also has one if staged offsets
+//! arrived after their marker. Participants never abort a transaction because of a timeout of their own; they ask the
+//! coordinator about each transaction that stays open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Transactions {
         }
     }
 
-    /// Asks about the transactions that were open in the previous round too.
+    /// Asks the coordinators about the transactions that are open now and were already open in the previous round.
     async fn resolve(&self, seen: &mut SortedSet<(Participant, u64)>) {
         if !TRANSACTIONS.exists_in(&self.node.catalog()) {
             return;
@@ -85,8 +86,8 @@ impl Transactions {
         for suspect in suspects.iter().filter(|it| orphans.contains(&it.key().0)) {
             match suspect {
                 OrphanCandidate::Log(log, open) => {
-                    // A deposed leader may merely have missed the real marker. That is safe, because it cannot commit this
-                    // abort.
+                    // This node may be a deposed leader that has merely missed the real marker. Aborting is still safe,
+                    // because a deposed leader cannot commit the abort marker.
                     if let Ok(Some(marked)) = log.abort_orphan(&*self.node.store, *open)
                         && let Ok(Ok(Ok(_))) = timeout(INTERVAL, marked).await
                     {
@@ -110,7 +111,8 @@ impl Transactions {
             let Some(at) = log.damaged_transactions() else {
                 continue;
             };
-            // If the log has other replicas, the repair may have failed because of them, and may succeed later.
+            // If the log has other replicas, the repair may have failed because of a problem on those replicas, and may
+            // succeed later.
             let is_beyond_repair =
                 !self.replication.repair(log.id, at).await && !log.is_replicated();
             let id = log.id;
@@ -127,7 +129,7 @@ impl Transactions {
 }
 
 impl OrphanCandidate {
-    /// Returns the participant, and a number that tells its transactions apart.
+    /// Returns the participant, and a number that distinguishes this transaction from the participant's others.
     fn key(&self) -> (Participant, u64) {
         let (target, producer, number) = match self {
             Self::Log(log, open) => (

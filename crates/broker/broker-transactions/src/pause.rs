@@ -1,7 +1,7 @@
 //! Pauses the commits of a cluster, so that a backup finds each transaction either in all its participants or in none.
 //!
-//! A pause exists only in the memory of the coordinators' nodes, and expires automatically. The caller that requested it
-//! learns on resuming whether it lasted until then.
+//! A pause exists only in the memory of the coordinators' nodes, and expires automatically. When the caller resumes
+//! commits, it learns whether the pause was still in effect.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use wire::transaction::Outcome;
 
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The longest pause. It is shorter than the time that a coordinator has for a reply.
+/// The maximum duration of a pause. It is shorter than the timeout for a coordinator's reply.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The wait for the markers of the commits that precede a pause.
+/// The timeout for writing the markers of the commits that precede a pause.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -31,7 +31,8 @@ pub(crate) struct CommitPauses {
 }
 
 impl Transactions {
-    /// Returns a number that changes with the leader of any coordinator, or `None` before the first transaction.
+    /// Returns a number that changes whenever any coordinator moves to another leader, or `None` before the cluster's
+    /// first transaction.
     pub fn coordinator_epochs(catalog: &Catalog) -> Option<u64> {
         let epochs = TRANSACTIONS
             .states(catalog)
@@ -49,8 +50,8 @@ impl Transactions {
         is_paused
     }
 
-    /// Returns true if the pause has lasted on all nodes. The caller checks that no coordinator has moved during the
-    /// pause.
+    /// Resumes commits. Returns true if the pause was still in effect on all nodes. The caller checks that no
+    /// coordinator has moved during the pause.
     pub async fn resume_commits(&self, catalog: &Catalog, id: u64) -> bool {
         self.set_paused(catalog, id, false).await
     }

@@ -14,7 +14,7 @@ use transactions::{Description, ParticipantTarget, TransactionalId, Transactiona
 use crate::route::{failed, unavailable};
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The transactions and partitions that one node lists at most.
+/// The maximum number of transactions and partitions that one node lists.
 const LISTED_MAX: usize = 50_000;
 
 impl Transactions {

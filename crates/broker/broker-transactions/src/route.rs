@@ -16,12 +16,12 @@ use transactions::{Error, Reply, Request, TransactionalId};
 use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The time that a request is repeated while its coordinator moves. Every request is safe to repeat.
+/// The time for which a request is retried while its coordinator fails over. Every request is safe to retry.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be dropped from the
-/// in-sync set.
+/// The timeout for a coordinator's reply. The coordinator's write may be waiting for a replica that cannot be dropped
+/// from the in-sync set.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Transactions {
@@ -29,7 +29,7 @@ impl Transactions {
     /// this node.
     pub fn coordinator_node(&self, id: &TransactionalId) -> Result<NodeId, TransactionError> {
         let catalog = self.node.catalog();
-        // Clients of an edge node know no other node, so it forwards their requests.
+        // Clients of an edge node know no other node, so the edge node forwards their requests.
         if !TRANSACTIONS.exists_in(&catalog) || self.node.cluster.is_edge() {
             return Ok(self.node.id());
         }
@@ -40,7 +40,8 @@ impl Transactions {
             .ok_or(unavailable(Outage::NoLeader))
     }
 
-    /// Returns true if the id may have a coordinator that this node cannot learn of, because it is cut off from the majority.
+    /// Returns true if this node is cut off from the majority, so that the id may have a coordinator that this node
+    /// cannot discover.
     pub fn is_cut_off_from(&self, id: &str) -> bool {
         TRANSACTIONS.is_cut_off(&self.node, id.as_bytes())
     }
@@ -129,8 +130,8 @@ impl Transactions {
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or_else(|| unavailable(self.why_not_running()))?;
-        // These errors are fatal for clients, so confirm leadership first. A deposed coordinator would return them for
-        // requests that its successor has allowed.
+        // These errors are fatal for clients, so confirm leadership first. A deposed coordinator could return them for
+        // requests that the new coordinator has allowed.
         let is_final = matches!(
             replied,
             Err(Error::Fenced | Error::UnknownProducer | Error::InvalidState | Error::NotOpen)

@@ -61,10 +61,11 @@ pub enum Response {
     Described(Result<Option<TransactionDescription>, TransactionError>),
     Unfinished(TransactionList),
     Admitted(Result<(), TransactionError>),
-    /// True for each log that has its marker. Logs beyond the end of the list have none.
+    /// For each log, true if it has its marker. Logs beyond the end of the list have no marker.
     Marked(Vec<bool>),
     Producers(Vec<(PartitionIndex, Vec<ActiveProducer>)>),
-    /// True if the pause has begun, or has lasted until its end.
+    /// For a request that begins a pause, true if the pause has begun. For a request that ends one, true if the pause
+    /// was still in effect.
     Paused(bool),
 }
 

@@ -37,7 +37,8 @@ struct PartitionBatches {
     batches: Vec<NumberedBatch>,
 }
 
-/// Aborts the transaction when dropped, so that readers do not wait for a client that has gone.
+/// An attempt to run a transaction. Dropping it aborts the transaction, so that readers do not wait for a client that
+/// has disconnected.
 struct Attempt {
     service: Arc<Transactions>,
     id: TransactionalId,
@@ -48,8 +49,9 @@ struct Attempt {
 impl Transactions {
     /// Runs a request as one transaction.
     ///
-    /// `topics` has each topic that a message names, or the reason why the request is invalid now. A repeat of a committed
-    /// transaction gets its receipts even then, because the topics may have changed since the commit.
+    /// `topics` holds each topic that a message names, or the reason why the request is now invalid. A retry of a
+    /// committed transaction gets its original receipts even if the request is now invalid, because the topics may have
+    /// changed since the commit.
     pub async fn transact(
         self: &Arc<Self>,
         id: TransactionalId,
@@ -155,7 +157,8 @@ impl Transactions {
         Ok(parts)
     }
 
-    /// Waits for an earlier attempt with the same id, which ends by its timeout at the latest.
+    /// Begins the transaction. Waits for any earlier attempt with the same id, which ends at the latest when it times
+    /// out.
     async fn begin(&self, begin: BeginRequest) -> Result<Reply, TransactError> {
         let until = Instant::now() + REQUEST_TIMEOUT + HOLD_MAX;
         loop {
@@ -290,7 +293,8 @@ fn timed_out() -> TransactError {
     )
 }
 
-/// Converts errors that would report an unknown outcome or a fatal failure. The transaction was aborted, so a retry is safe.
+/// Converts errors that would report an unknown outcome or a fatal failure into retriable ones. The transaction was
+/// aborted, so a retry is safe.
 fn as_aborted(error: TransactError) -> TransactError {
     use model::ErrorCode::{OutOfOrderSequence, OutcomeUnknown, ProducerFenced};
     match error.code() {

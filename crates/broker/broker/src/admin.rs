@@ -54,7 +54,7 @@ pub(crate) struct Admin {
     pub(crate) trimmer: Arc<crate::trimming::Trimmer>,
     pub(crate) connections: OnceLock<Box<dyn ClientConnections>>,
     pub(crate) history: history::History,
-    /// The state of the upload of a former cluster's messages, until that is complete.
+    /// The status of the upload of a former cluster's messages. `None` once the upload is complete.
     pub(crate) former_upload: parking_lot::Mutex<Option<String>>,
     pub(crate) started: (Timestamp, model::Instant),
 }
@@ -173,8 +173,8 @@ impl Admin {
         }
         // An open transaction must stay whole.
         let before = before.min(replica.stable_end());
-        // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue on
-        // failure: a full disk may reject the snapshot, and needs the space.
+        // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue even if
+        // that fails: a full disk may reject the snapshot, and the deletion is needed to free space.
         self.topics.save_producers().await;
         self.topics.save_ids_before(&replica, before).await;
 

@@ -1,9 +1,10 @@
 //! Frees the connections, transactions, group members, leases and MQTT sessions of deleted users.
 //!
-//! Every node frees the resources that it holds or coordinates. It acts as soon as it sees a deletion, before a new user can get
-//! the same name. It also regularly compares the users that hold resources with the catalog. That finds deletions that it has
-//! missed, and resources that it has taken over from another coordinator. If the name is in use again by then, the coordinators
-//! replay their logs, whose records name the [account](broker_partitions::node::accounts).
+//! Every node frees the resources that it holds or coordinates. It does so as soon as it sees a deletion, before a new
+//! user can get the same name. It also regularly compares the users that hold resources with the catalog. That
+//! comparison finds deletions that the node has missed, and resources that it has taken over from another coordinator.
+//! If a new user has the name by then, the coordinators replay their logs, whose records identify the
+//! [account](broker_partitions::node::accounts).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Uploads the messages that an edge node has from a lost cluster, if the restored cluster lacks them.
+//! Uploads the messages of a lost cluster that an edge node still has, if the restored cluster lacks them.
 //!
-//! A restore keeps the creation times, partitions and offsets of a topic's links, so they show where the backup has ended in
-//! each origin log. The node uploads the rest of every log that it has, also those of the lost hubs. `lost.rs` does the same
-//! in a cluster that has kept its ids.
+//! A restore keeps the creation times, partitions and offsets of a topic's links, so these show the offset at which the
+//! backup ends in each origin log. The node uploads the rest of every log that it has, including the logs of the lost
+//! hubs. `lost.rs` does the same in a cluster that has kept its ids.
 
 mod lost;
 
@@ -77,7 +77,8 @@ impl Services {
             }
 
             for topic in std::mem::take(&mut topics) {
-                // The links of one topic are uploaded in order, so this one waits if an earlier one has failed.
+                // The links of one topic are uploaded in order, so postpone this link if the upload of an earlier one
+                // has failed.
                 if topics.iter().any(|it| it.name == topic.name) {
                     topics.push(topic);
                 } else if let Err(error) = self.upload_topic(&former, &topic).await {
@@ -145,7 +146,8 @@ impl Services {
         }
         let target = self.restored_topic(&topic.name).await?;
         if let Some(same) = self.topics.gossip_by_id(topic.id) {
-            // The cluster has kept its ids, but has started from copies that are older than this node.
+            // The cluster has kept its ids, but was started from copies of its data directories that are older than
+            // this node's data.
             let held = self.gossip.logs_everywhere(&same).await;
             let lacking = ranges.iter().flat_map(|it| lost::lacking(&held, it));
             ranges = lacking.map(|(_, range)| range).collect();

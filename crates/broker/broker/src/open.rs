@@ -138,7 +138,8 @@ impl Restorer {
     /// id. While registration is pending, only the storage id is compared, and [`RegistrationState`] checks the boot id
     /// before any write. Also rejects a newly created `hark.db` beside a store with records.
     fn check_owner(&self, owner: &DatabaseOwner) -> Result<BootId, OpenError> {
-        // Check this before reading the catalog, so that "not waiting" implies that the catalog has this boot.
+        // Check this before reading the catalog. If the node is not waiting, the catalog that is read afterwards is
+        // then certain to list this boot.
         let is_waiting = self.cluster.waits_for().is_some();
         let catalog = self.cluster.catalog();
         let is_mine = |boot| {

@@ -1,4 +1,5 @@
-//! The upkeep of the records that a topic has from before a restore, or a change of mode or partitions.
+//! Maintains the records in a topic's predecessors, which date from before a restore or a change of mode or partition
+//! count.
 
 mod compaction;
 mod copying;

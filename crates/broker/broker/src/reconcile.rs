@@ -329,7 +329,8 @@ impl Reconciler {
             // Waiting readers may now find a local replica.
             topic.waiters.notify_all();
             if has_grown || agreed.name.is_predecessor() {
-                // Groups assign the added partitions. Those still reading a predecessor need its new internal name.
+                // Notify the groups, so that they assign the added partitions. Groups that are still reading a
+                // predecessor also need its new internal name.
                 let partitions = self.topics.partitions_of(agreed);
                 self.groups.partitions_changed(&topic, partitions);
             }
@@ -423,7 +424,7 @@ async fn drain(topic: &Topic) {
     topic.waiters.changes.until(is_written).await;
 }
 
-/// Returns the replicas to create. A partition of a successor gets none until its start offset is known.
+/// Returns the replicas to create. A partition of a successor gets no replica until its start offset is known.
 fn missing_replicas(
     catalog: &Catalog,
     topic: &Topic,

@@ -228,7 +228,7 @@ impl Services {
         Ok((services, tasks))
     }
 
-    /// Starts the tasks that work for each record, or often for each partition.
+    /// Starts the tasks on hot paths: those that run for each record, or frequently for each partition.
     fn start_busy_tasks(self: &Arc<Self>, tasks: &Tasks) {
         tasks.spawn(&self.node.pauses, PauseMeter::run);
         tasks.spawn_graceful(self, Self::expire_regularly);
@@ -284,7 +284,7 @@ impl Services {
             let began = Instant::now();
             self.groups.forget_silent();
             self.publish.publishers.forget_silent(self.node.now());
-            // Before registration, the catalog may be stale and miss a longer retention.
+            // Before registration, the catalog may be stale, and may lack a change that lengthened the retention.
             if self.node.registration.check().is_ok() {
                 self.topics.drop_moved().await;
                 // Snapshot the producers first, because a restart cannot replay deleted batches.

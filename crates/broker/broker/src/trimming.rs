@@ -1,7 +1,8 @@
 //! Deletes the records of this node's replicas that are no longer needed, whatever their age.
 //!
-//! These are the records that all groups and queues have finished, in topics with that retention policy, and those of emptied
-//! gossip topics. Every node trims its own replicas, so one that was away or cannot follow its leaders frees its space too.
+//! Two kinds of records are deleted: those that all groups and queues have finished, in topics with retention by
+//! consumption; and those of emptied gossip topics. Every node trims its own replicas, so a node that was offline or
+//! cannot follow its leaders frees its space too.
 
 mod edge;
 
@@ -137,8 +138,8 @@ impl Trimmer {
         cuts.map(within_link).collect()
     }
 
-    /// Deletes what the leaders have deleted from this node's copies of a topic's predecessors. Returns false if one has
-    /// not answered.
+    /// Deletes the records that the leaders have deleted from this node's copies of a topic's predecessors. Returns
+    /// false if a leader has not responded.
     async fn trim_copies(&self, topic: TopicId) -> bool {
         let links = self
             .topics
@@ -168,7 +169,7 @@ impl Trimmer {
 
     async fn consumed_cuts(&self, topics: &[TopicId], is_disk_full: bool) -> (Vec<Cut>, bool) {
         let catalog = self.node.catalog();
-        // Skip topics that are being restored: their groups are complete only once the topic is revealed.
+        // Skip topics that are being restored, because their groups are complete only once the topic becomes visible.
         let is_due = |id: &&TopicId| {
             let has_records = |it: &Arc<Replica>| it.start() < it.end();
             catalog.restoring(**id).is_none() && self.replicas_of(**id).iter().any(has_records)
@@ -201,7 +202,7 @@ impl Trimmer {
                         self.kept_from(&topic, &replica)
                     };
 
-                    // No other node needs them any more, so they must not count as discarded.
+                    // No other node needs these records any more, so they must not be counted as discarded.
                     self.gossip.note_replicated(replica.id, before.min(kept));
                     cuts.push((replica, before.min(kept)));
                 }
@@ -210,7 +211,7 @@ impl Trimmer {
         (cuts, is_urgent)
     }
 
-    /// Makes room in the logs that only aborted records fill.
+    /// Frees space in the logs that are filled only with aborted records.
     async fn remove_aborted(
         &self,
         topic: &Arc<Topic>,
@@ -220,7 +221,7 @@ impl Trimmer {
         for log in logs.filter(|it| is_short(topic, it)) {
             let from = finished.get(&log.id.index).copied().unwrap_or_default();
             let rest = from.max(log.start())..log.stable_end();
-            // Until the finished records are deleted, they may be what fills the log.
+            // Wait until the finished records are deleted, because they may be the ones that fill the log.
             if from <= log.start()
                 && !rest.is_empty()
                 && log.count_without_messages(&rest) == rest.end.since(rest.start)
@@ -231,8 +232,8 @@ impl Trimmer {
         }
     }
 
-    /// Returns the offset from which finished records stay while there is room: for the retention time, and for as long as a
-    /// restart needs their message ids.
+    /// Returns the offset from which finished records are kept while there is room. They are kept for the retention
+    /// time, and for as long as a restart needs their message ids.
     fn kept_from(&self, topic: &Topic, replica: &Replica) -> Offset {
         let by_age = topic
             .effective()
@@ -242,7 +243,8 @@ impl Trimmer {
         by_age.into_iter().chain(by_id).min().unwrap_or(Offset::MAX)
     }
 
-    /// Asks the leaders for their log start offsets. Followers learn them by fetching, but stop that when their disk is full.
+    /// Asks the leaders for their log start offsets. Followers normally learn these by fetching, but they stop fetching
+    /// when their disk is full.
     async fn leaders_cuts(&self) -> Vec<Cut> {
         let mut cuts = Vec::new();
         let mut topics = self.topics.replicated();

@@ -19,7 +19,7 @@ const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
 /// Prevents an exec loop when the dynamic linker removes [`ARENA_MAX`], as it does for a program with file
 /// capabilities.
 const RESTARTED: &str = "_HARK_RESTARTED";
-/// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
+/// The memory limit at or above which the process does not restart itself to limit glibc's `malloc` arenas.
 const AMPLE_BYTES: u64 = 4 << 30;
 
 /// Sets whether new memory may use transparent huge pages. A node runs without them, because a single live byte keeps a

@@ -20,8 +20,8 @@ pub(crate) struct Delivery {
     /// Received messages that are absent from the sender's complete log.
     pub never_sent: u64,
     pub first_missing: Option<MessageNumber>,
-    /// True if the logs show which messages the receiver had to get, or that it got all of them. If false, only gaps
-    /// between received messages count as missing.
+    /// True if the logs show which messages the receiver was required to get, or show that it got all of the sender's
+    /// messages. If false, only gaps between received messages count as missing.
     pub is_checked: bool,
 }
 

@@ -66,7 +66,7 @@ pub struct Start {
     pub topic: String,
     /// A human-readable summary of the run's options.
     pub setup: String,
-    /// The names of the nodes, by the text that stands for a node in the other events: `node 2`, or an address.
+    /// The node names, keyed by the text that identifies a node in the other events, such as `node 2` or an address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_names: BTreeMap<String, String>,
 }

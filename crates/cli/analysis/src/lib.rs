@@ -29,5 +29,5 @@ pub use report::{Report, Verdict};
 pub use tables::Section;
 pub use tally::Tally;
 
-/// The acknowledgement latency, in microseconds, from which a wait counts as an outage.
+/// The minimum acknowledgement latency that counts as an outage, in microseconds.
 pub const OUTAGE_MIN: u64 = 500_000;

@@ -22,7 +22,8 @@ pub struct Report {
     pub(crate) bytes_per_second: f64,
     pub(crate) acknowledgement_ms: Option<Percentiles>,
     pub(crate) delivery_ms: Option<Percentiles>,
-    /// Total time in which some batch was in an acknowledgement wait longer than half a second.
+    /// Total time during which at least one batch was waiting for an acknowledgement that took longer than half a
+    /// second.
     pub(crate) unavailable_ms: u64,
     pub(crate) outages: Vec<Outage>,
     pub(crate) faults: Vec<FaultRow>,
@@ -93,7 +94,7 @@ pub(crate) struct ReceiverRow {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// The receiver's name as the tables show it. Unlike `name`, it refers to the node by the node's name.
+    /// The receiver's label in the tables. Unlike `name`, it identifies the receiver's node by the node's name.
     #[serde(skip)]
     pub label: String,
     pub received: u64,

@@ -12,13 +12,13 @@ use model::ErrorCode;
 use terminal::exit::{Failure, Outcome};
 use wire::Batch;
 
-/// The retry period of a call. It covers a failover and the restart of a node.
+/// The period for which a call is retried. It covers a failover and the restart of a node.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const BRIEF_RETRY_FOR: Duration = Duration::from_secs(1);
 /// The timeout of a call. It allows for a node that waits for a commit or a repair, or makes many restored topics visible.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Added to the timeout for each user or rule to restore. That call cannot be split or always be retried, because the
-/// first users may lock this client out.
+/// The additional timeout for each user or rule to restore. The call that restores them cannot be split, and cannot
+/// always be retried, because restoring the first users may lock this client out.
 const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
 
 /// The size at which a call is full, and further batches go into the next one.
@@ -52,8 +52,8 @@ pub fn call<'a>(
     transport.send(request, Backoff::lasting(RETRY_FOR))
 }
 
-/// Sends the calls of a backup. It uses the full retry period only until one call has exhausted it, because a node that
-/// has not returned by then may stay down.
+/// Sends the calls of a backup. Once one call has exhausted the full retry period, later calls no longer get that
+/// period, because a node that has not returned by then may stay down.
 #[derive(Debug)]
 pub struct BackupClient {
     transport: Arc<dyn Transport>,
@@ -106,7 +106,8 @@ pub async fn describe_source(client: &Client) -> Outcome<(ClusterSummary, bool)>
     }
 }
 
-/// Makes the first call, which fails quickly if no server answers, or if `has_secrets` and the connection is not safe.
+/// Makes the first call. Fails quickly if no server responds. Also fails if `has_secrets` is set and the connection is
+/// not secure.
 pub async fn describe_cluster(client: &Client, has_secrets: bool) -> Outcome<ClusterSummary> {
     let request = to_http(&Request::DescribeCluster);
     let request = if has_secrets {
@@ -131,7 +132,7 @@ pub fn unexpected() -> Failure {
     Failure::failed("the server sent an unexpected response")
 }
 
-/// Splits batches into the parts for one call each.
+/// Splits batches into parts that each fit in one call.
 pub fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
     let mut parts = Vec::<Vec<Batch>>::new();
     let mut bytes = 0;

@@ -19,7 +19,8 @@ const ID_HEADER: &[u8] = b"hark-id";
 /// A node drops a message whose id it has seen within this time.
 const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
 
-/// The ids of the delayed messages that were delivered while the backup ran, and so are among its records too.
+/// The ids of the delayed messages that were delivered while the backup ran, and so are also among the backup's
+/// records.
 pub type Delivered = SortedSet<String>;
 
 /// The delayed messages that were due, by id, each with the earliest timestamp that its record can have.
@@ -45,7 +46,8 @@ pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Ve
     });
     let checks = checks.buffered(FILES_AT_ONCE).collect::<Vec<_>>();
     let outcomes = meter.during(checks).await;
-    // The first failure is the command's error. The others tell the user which topics can still be restored.
+    // The first failure becomes the command's error. Print the other failures too, so that the user can see which
+    // topics can still be restored.
     for failure in outcomes.iter().filter_map(|it| it.as_ref().err()).skip(1) {
         note(&format!("hark: {failure}"));
     }

@@ -1,5 +1,5 @@
-//! The work of `hark backup`, `restore` and `export` for each batch or record. The commands are in `backup` and
-//! `serve`, which are not optimised.
+//! The per-batch and per-record work of `hark backup`, `restore` and `export`. The commands themselves are in the
+//! crates `backup` and `serve`, which are not optimised.
 //!
 //! [`log`] copies a partition into a [`directory`] through [`calls`], and [`check`] verifies the files before a
 //! restore. [`export`] reads the data directory of a stopped node.

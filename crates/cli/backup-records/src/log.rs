@@ -1,4 +1,4 @@
-//! Copies one partition or origin log, from where an earlier run has left it.
+//! Copies one partition or origin log, continuing where an earlier run stopped.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const COMPACTED_AGE_MAX: Duration = Duration::from_secs(3 * 24 * 3600);
 /// above this value, which no partition reaches by appending.
 const RESTART_OFFSET_MIN: u64 = 1 << 40;
 
-/// The state that the copies of all logs in a run share.
+/// The state that all log copies of one backup run share.
 #[derive(Debug)]
 pub struct LogCopier {
     pub client: BackupClient,
@@ -40,14 +40,14 @@ pub struct LogCopier {
     /// The logs that have new files since that run.
     pub changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
     pub logs_at_once: Semaphore,
-    /// True if compaction has forced the run to copy records beyond its cut. The backup may then hold only a part of a
-    /// transaction.
+    /// True if compaction has forced the run to copy records beyond its consistent cut. The backup may then hold only a
+    /// part of a transaction.
     pub is_past_cut: Cell<bool>,
     /// The ways in which the backup is incomplete or inconsistent.
     pub problems: RefCell<SortedSet<String>>,
 }
 
-/// The reason why the copy of a part of the cluster ends early.
+/// The reason why a part of the cluster was not copied completely.
 #[derive(Debug)]
 pub enum CopyError {
     Deleted,
@@ -78,7 +78,7 @@ pub struct LogPlan {
 struct LogCopy {
     log: CopiedLog,
     pending: PendingBatches,
-    /// The offset up to which the log is in files.
+    /// The offset up to which the log has been written to backup files.
     written: Offset,
     /// True once a batch was left out because the cut excludes its transaction. The next run continues at that batch,
     /// and replaces the later files.
@@ -123,7 +123,7 @@ impl LogCopier {
         self.problems.borrow_mut().insert(problem.into());
     }
 
-    /// Returns the files of the log, and its extent in them.
+    /// Copies a log. Returns its backup files, and the range of offsets that they hold.
     pub fn copy_log<'a>(
         &'a self,
         plan: &'a LogPlan,
@@ -151,7 +151,8 @@ impl LogCopier {
                 it.header().base_offset < next.min(copying.pending.end().unwrap_or(copying.written))
             };
             if page.batches.first().is_some_and(overlaps) {
-                // Compaction has merged batches of which the backup has only some, so the copy starts over.
+                // Compaction has merged batches that are only partly in the backup, so copy the log again from its
+                // start.
                 copying = LogCopy::after(plan.nothing_copied());
                 next = start;
                 continue;
@@ -230,7 +231,8 @@ impl LogCopier {
         Ok(())
     }
 
-    /// Returns what earlier runs have copied, unless it must be copied again. Fails if the cluster has lost some of it.
+    /// Returns the part of the log that earlier runs have copied, or `None` if the log must be copied again. Fails if
+    /// the cluster has lost some of the copied records.
     async fn earlier_copy(&self, plan: &LogPlan) -> Result<Option<CopiedLog>, CopyError> {
         let changed = self.changed.borrow().get(&plan.id).cloned();
         let Some(mut earlier) = changed.or_else(|| self.earlier.get(&plan.id).cloned()) else {
@@ -267,8 +269,8 @@ impl LogCopier {
         let start = plan.log.start.get();
         let is_origin_log = plan.ends.is_some();
         if plan.log.end < earlier.next {
-            // The offsets of an origin log are never reused, so the backup keeps its later records until the nodes that
-            // have them return.
+            // The offsets of an origin log are never reused, so a shorter origin log has not diverged. The backup keeps
+            // its additional records until the nodes that have them return.
             return Ok(is_origin_log);
         }
 

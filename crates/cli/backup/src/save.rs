@@ -1,6 +1,7 @@
 //! `hark backup`: brings a directory up to date with a running cluster.
 //!
-//! A part of the cluster that is unavailable keeps its state from the last run, and the run reports that.
+//! If a part of the cluster is unavailable, the backup keeps that part's state from the last run, and the run reports
+//! this.
 
 mod cut;
 mod delayed;
@@ -157,7 +158,8 @@ async fn update(
     interrupt: LocalBoxFuture<'_, ()>,
 ) -> Outcome<Summary> {
     let (previous, changed) = earlier_runs(directory, cluster.id, pass.is_full)?;
-    // A manifest lists the newest state of a topic first. In reverse order it comes last, and so wins in the maps below.
+    // A manifest lists the newest state of a topic first. Iterate in reverse, so that the newest state comes last and
+    // overwrites the older ones in the maps below.
     let topics = previous
         .iter()
         .flat_map(|it| it.topics.iter().enumerate().rev());
@@ -288,7 +290,7 @@ impl Run {
             self.copier.report("the cluster has no majority of its voters, so the backup may lack the latest changes of topics, users and rules");
         }
 
-        // Sessions and groups come first, so that the records include every cursor and commit.
+        // Copy sessions and groups before the records, so that the copied records reach every saved cursor and commit.
         let sessions = self.copy_sessions().await?;
         let (groups, cut) = self.read_groups_at_cut().await?;
         let cut = cut.as_ref();

@@ -35,7 +35,7 @@ pub(crate) fn bring_up(session: &mut Session<'_>, step: &Step) -> Outcome {
     check_results(&results).and(waited)
 }
 
-/// Runs a step that restarts a node on one host at a time. Stops at the first failure.
+/// Runs a step that restarts the node, on one host at a time. Stops at the first failure.
 pub(crate) fn roll(session: &mut Session<'_>, step: &Step) -> Outcome {
     let hosts = session.selected.clone();
     for (at, host) in hosts.iter().enumerate() {

@@ -23,7 +23,8 @@ pub(crate) struct Host {
     pub env: BTreeMap<String, String>,
     /// The text of the peers file to start the process with, if the fleet was read from one.
     pub peers: Option<String>,
-    /// The node's address for other nodes. This and the following fields are only for its invitation.
+    /// The address at which other nodes reach this node. This field and the following ones are used only for the node's
+    /// invitation.
     pub address: Option<PeerAddress>,
     pub id: Option<NodeId>,
     pub is_edge: bool,
@@ -78,7 +79,8 @@ pub(crate) fn names<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> String {
     Vec::from_iter(hosts.into_iter().map(|host| host.name.as_str())).join(", ")
 }
 
-/// Parses either kind of file. Also returns the text of a peers file, without the comments that earlier releases refuse.
+/// Parses a fleet file or a peers file. For a peers file, also returns its text with the comments removed, because
+/// earlier releases reject comments.
 fn parse(text: &str) -> Result<(FleetFile, Option<String>), String> {
     let mut lines = text.split(['\n', '\r']).map(str::trim_start);
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));

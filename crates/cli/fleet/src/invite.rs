@@ -1,6 +1,6 @@
-//! `hark fleet invite`: gives each machine that has no node yet its invitation.
+//! `hark fleet invite`: installs an invitation on each machine that has no node yet.
 //!
-//! The caller issues the invitations, because that needs the server's crates.
+//! The caller issues the invitations, because issuing them needs the server's crates.
 
 use std::path::{Path, PathBuf};
 
@@ -54,7 +54,7 @@ pub(crate) fn run(
         return session.run_and_print(&selected, &Step::Invite(Default::default()));
     }
 
-    // A machine that is not selected may be unreachable. It then counts as set up.
+    // A machine that is not selected is allowed to be unreachable. It then counts as already set up.
     let is_selected = |host: &Host| selected.contains(&host);
     let states = session.run_step(&session.all.clone(), &Step::Survey, |it| {
         is_selected(it.host) && it.summary() != NEW

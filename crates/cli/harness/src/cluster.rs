@@ -72,7 +72,8 @@ impl Cluster {
         self.nth(0)
     }
 
-    /// Waits until all nodes agree and the voters are chosen. After that, the cluster survives the loss of a minority.
+    /// Waits until all nodes agree on the membership and the voters are chosen. After that, the cluster survives the
+    /// loss of a minority.
     pub async fn formed(&self) -> Outcome {
         self.agreed().await?;
         let all = self.nodes.len();
@@ -83,7 +84,8 @@ impl Cluster {
         self.all_see("the voters chosen", has_formed).await
     }
 
-    /// Waits until the running nodes see exactly each other alive and unfenced. Returns their common controller.
+    /// Waits until every running node sees exactly the running nodes as alive and unfenced. Returns the controller that
+    /// they agree on.
     pub async fn agreed(&self) -> Outcome<usize> {
         let running = self.running().map(|(id, _)| id).collect();
         self.agreed_among(&running).await

@@ -99,7 +99,8 @@ impl Node {
         self.process()?;
         let started = Instant::now();
         loop {
-            // Close the connection: a node with a low limit on open files needs every slot for the test's clients.
+            // Close the connection after the request, because a node with a low limit on open files needs every
+            // connection slot for the test's clients.
             let request = self.request(Method::GET, "/readyz");
             if send(request.header("connection", "close")).await.is_ok() {
                 return Ok(());

@@ -257,7 +257,7 @@ impl LocalNode {
         }
     }
 
-    /// Fails if one of the node's ports is in use. The error message includes `or` as advice.
+    /// Fails if one of the node's ports is in use. The parameter `or` is advice to include in the error message.
     pub(crate) fn check_ports(&self, or: &str) -> Outcome {
         let is_used = |address: &&SocketAddr| {
             let bound = TcpListener::bind(**address);
@@ -284,7 +284,7 @@ impl LocalNode {
         self.process.as_ref().map_or(Ok(()), |it| it.signal(signal))
     }
 
-    /// Waits for the process to exit, and kills it if it has not after `timeout`.
+    /// Waits for the process to exit, and kills it if it is still running after `timeout`.
     pub fn kill_after(&self, timeout: Duration) -> Outcome {
         if !self.wait_for_exit(timeout) {
             self.signal(Signal::KILL)?;

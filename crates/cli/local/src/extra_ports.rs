@@ -15,7 +15,8 @@ pub(crate) fn is_variable(name: &str) -> bool {
     PORTS.iter().any(|(_, variable, _)| *variable == name)
 }
 
-/// Returns the options that open each usual port, unless the user has chosen another or it is in use.
+/// Returns the options that open the standard port of each protocol. Skips a protocol if the user has chosen another
+/// port for it, or if its standard port is in use.
 pub(crate) fn default_options(
     nodes: &[LocalNode],
     options: &[String],
@@ -24,7 +25,7 @@ pub(crate) fn default_options(
     let default = |(option, variable, port): (&str, &str, u16)| {
         let is_chosen = variables.iter().any(|name| name == variable)
             || (options.iter()).any(|it| it.split('=').next() == Some(option));
-        // The other nodes may not have bound their ports yet.
+        // Check the ports of the local nodes too, because those nodes may not have bound them yet.
         let is_reserved = (nodes.iter()).any(|it| [it.http.port(), it.peer.port()].contains(&port));
         (!is_chosen && !is_reserved && !is_in_use(port))
             .then(|| format!("{option}=localhost:{port}"))

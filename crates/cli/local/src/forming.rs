@@ -29,8 +29,8 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
             return Ok(());
         };
         if let Some(node) = cluster.nodes().find(|node| !node.is_running()) {
-            // A node that was removed from the cluster exits too. Report the exit as a failure only when a running
-            // node's status is recent enough to rule that out, or no node runs.
+            // A node also exits if it was removed from the cluster. So report the exit as a failure only if a running
+            // node's status is recent enough to rule out a removal, or if no node is running.
             let is_known = statuses.values().any(|it| is_current(&it.cluster));
             if is_known || !cluster.nodes().any(LocalNode::is_running) {
                 return Err(ended(cluster, node));

@@ -64,7 +64,7 @@ pub(crate) async fn formed(
     out.line(&try_out(cluster, status.as_ref(), took))
 }
 
-/// Waits until a node responds, and briefly for its registration. Then reports the start.
+/// Waits until a node responds, and then briefly for its registration. Then prints that the node has started.
 pub(crate) async fn print_started(cluster: &LocalCluster, id: NodeId, out: &mut Out) -> Outcome {
     let node = cluster.node(id)?;
     let mut text = format!("started node {id} on http://{}", node.http);

@@ -1,4 +1,5 @@
-//! Decides which settings of `hark serve` reach local nodes. Every other setting causes an error or a warning.
+//! Decides which settings of `hark serve` are passed on to local nodes. Every other setting causes an error or a
+//! warning.
 
 use std::path::Path;
 

@@ -113,7 +113,8 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
         check_parent_exists(path)?;
     }
 
-    // Declared before the runtime so that it is dropped after it, when no task can write to it any more.
+    // Declared before the runtime, so that the directory is dropped after the runtime, when no task can write to it any
+    // more.
     let scratch = ScratchDirectory::outer(&args.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

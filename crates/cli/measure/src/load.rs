@@ -99,14 +99,15 @@ impl Routes {
         } else {
             spread(client, false).await?
         };
-        // Receivers are assigned nodes from the end of the list. The nodes without a sender go there, so that receivers
-        // check the delivery to other nodes.
+        // Receivers are assigned nodes from the end of the list. Sort the nodes without a sender to the end, so that
+        // receivers check the delivery to nodes other than the senders'.
         receivers.order_by_key(|node| senders.iter().all(|it| it.name != node.name));
         Ok(Self { senders, receivers })
     }
 }
 
-/// Returns the servers of `--server`, or all nodes if it names one and the user may list them.
+/// Returns all nodes of the cluster if `--server` names a single server, `no_spread` is not set, and the user may list
+/// the nodes. Otherwise returns the servers of `--server`.
 async fn spread(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     if client.named().len() > 1 || no_spread {
         return Ok(nodes::named(client).await);

@@ -98,7 +98,8 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     }
 }
 
-/// Deletes the run's group and topics. A queue is kept with its topic, because it holds the evidence.
+/// Deletes the run's group and topics. If the topics are kept, a queue is kept too, because it holds the evidence of
+/// the run.
 async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Context) {
     if args.queue && is_kept {
         note(&format!("hark: the queue {name} is still there"));
@@ -139,7 +140,7 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: Log) -> Ou
     Ok(run)
 }
 
-/// Closes the log, adding the run's own verdict for problems that `hark analyze` cannot detect.
+/// Closes the log. First adds the run's own verdict, to cover problems that `hark analyze` cannot detect.
 fn end(run: Run, outcome: &Outcome<Report>) -> Outcome {
     let problem = match outcome {
         Ok(report) => (!report.ok).then(|| format!("the run itself found {}", report.verdict())),
@@ -220,7 +221,7 @@ async fn write_under_faults(
     try_join(writing, faults).await.map(drop)
 }
 
-/// Runs the live readers beside `writing`, and then rereads the topic.
+/// Runs the live readers concurrently with `writing`, and then rereads the topic.
 async fn read(
     run: &Run,
     args: &VerifyArgs,

@@ -24,7 +24,7 @@ pub struct EndOffsets {
 #[derive(Debug, Default)]
 pub struct EndsByTopic(pub SortedMap<String, EndOffsets>);
 
-/// The age of the topic id being read, relative to the id that the end offsets belong to.
+/// Whether the topic id being read is older than, equal to, or newer than the id that the end offsets belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The reader is in an older id of the topic, all of whose messages are before the end.
@@ -77,7 +77,7 @@ impl EndOffsets {
         })
     }
 
-    /// Records the topic id of the messages that follow.
+    /// Sets the topic id that the following messages belong to.
     pub fn enter(&mut self, topic: TopicId) {
         let is_it = self.topic.is_none_or(|it| it == topic);
         self.phase = match self.phase {
@@ -106,7 +106,8 @@ impl EndOffsets {
         }
     }
 
-    /// Returns whether a cursor is at or after the end in its own partitions, which are a group member's assignment.
+    /// Returns whether a cursor is at or after the end in each partition that it lists. For a group member, those
+    /// partitions are its assignment.
     fn is_assignment_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
         let mut share = at.positions().iter();
@@ -134,7 +135,8 @@ impl EndOffsets {
 
     /// Returns whether a group has committed this topic up to the end.
     fn is_finished(&self, name: &str, commits: &Commits<'_>) -> bool {
-        // A group reads a newer topic id only after it has finished this one, or after this one was deleted.
+        // A group reads a newer topic id only after it has finished the id that the end offsets belong to, or after
+        // that id was deleted.
         let mut ends = self.ends.iter();
         self.phase == Phase::After
             || ends.all(|(index, end)| commits.get(&(name, *index)) >= Some(end))
@@ -201,7 +203,7 @@ impl EndsByTopic {
         all.all(|(topic, ends)| ends.is_finished(topic, &commits))
     }
 
-    /// Drops the topics that this member and its group have committed up to the end. At least one topic is always kept.
+    /// Drops the topics that this member and its group have committed up to the end. Always keeps at least one topic.
     pub fn drop_finished(&mut self, topics: &Topics, own: &Positions, group: &GroupAnswer) {
         let commits = commits_of(group);
         let mut left = self.0.len();

@@ -1,4 +1,5 @@
-//! The work of `hark pub` and `hark sub` for each record. The commands are in `pubsub`, which is not optimised.
+//! The per-record work of `hark pub` and `hark sub`. The commands themselves are in the crate `pubsub`, which is not
+//! optimised.
 //!
 //! [`publish`] parses the input and sends it. [`printer`] formats received records, up to a [`quota`] or to
 //! [`end_offsets`].

@@ -49,7 +49,7 @@ pub struct Output {
 
 #[derive(Debug)]
 pub struct Printer {
-    /// The topic of records and gaps that do not name one.
+    /// The default topic, for records and gaps that do not name their topic.
     topic: String,
     pub output: Rc<Output>,
     /// The decryption error that stopped the output.

@@ -30,7 +30,7 @@ pub struct LineOptions {
     pub is_raw: bool,
     pub is_csv: bool,
     pub csv_separator: Option<u8>,
-    /// Whether to say which row of CSV is taken as the header.
+    /// Whether to print a notice that says which CSV row is used as the header.
     pub shows_header: bool,
     pub fields: FieldNames,
 }

@@ -172,7 +172,8 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::config(format!("key file {}: {why}", path.display()))
 }
 
-/// Collects the public keys of each source, and the public key of its newest secret key.
+/// Collects the recipients' public keys: all public keys in each source, and the public key of each source's newest
+/// secret key.
 fn recipients(sources: &[String]) -> Outcome<Recipients> {
     let wrong = |why: &dyn std::fmt::Display| Failure::config(format!("--seal: {why}"));
     let mut all = Vec::new();

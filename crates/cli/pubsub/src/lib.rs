@@ -1,6 +1,6 @@
 //! The commands that move messages: `hark pub`, `sub`, `last` and `browse`, and `hark key`.
 //!
-//! This crate is not optimised. Work for each record belongs in [`pubsub_records`].
+//! This crate is not optimised, so per-record work belongs in [`pubsub_records`].
 
 pub mod browse;
 pub mod key;

@@ -21,8 +21,8 @@ pub(crate) fn invalid(text: &str, why: impl Display) -> Failure {
     Failure::usage(format!("invalid value '{text}': {why}{advice}"))
 }
 
-/// Fails at the first option that the user has given. Each row holds whether the option is given, its name, and the
-/// advice for the error message.
+/// Fails if the user has given any of these options, and reports the first one. Each row holds whether the option is
+/// given, its name, and the advice for the error message.
 pub(crate) fn refuse_options(rows: &[(bool, &str, &str)]) -> Outcome {
     match rows.iter().find(|it| it.0) {
         Some((_, option, advice)) => Err(Failure::usage(format!(

@@ -1,9 +1,9 @@
 //! `hark sub`: prints the messages of topics, standalone, as a member of a consumer group, or as a [worker](work_queue).
 //!
-//! Standalone, it fetches stored batches and resumes after the last printed message when a connection breaks. In a
-//! group it polls, and commits the messages that the program reading its output has finished (at least once). With
-//! `--exec` it runs a command for each message. One [`TopicReader`] reads one topic, or several with a [`combined`]
-//! poll. A server of an earlier release needs a reader [for each topic](per_topic).
+//! Without a group, the command fetches stored batches, and resumes after the last printed message when a connection
+//! breaks. In a group, it polls, and commits the messages that the program reading its output has finished (at least
+//! once). With `--exec` it runs a command for each message. One [`TopicReader`] reads one topic, or several with a
+//! [`combined`] poll. A server of an earlier release needs a reader [for each topic](per_topic).
 
 mod args;
 mod batches;

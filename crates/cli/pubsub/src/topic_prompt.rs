@@ -13,8 +13,8 @@ use crate::subscribe::topic_names;
 
 const SUGGESTIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Prompts for a topic, and suggests the existing ones. If they cannot be listed, there are no suggestions and no
-/// error. Once the command has a topic, it reports the cause itself or waits for the node.
+/// Prompts for a topic, and suggests the existing ones. If the topics cannot be listed, the prompt has no suggestions
+/// and reports no error. The command itself then reports the cause, or waits for the node, once it has a topic.
 pub(crate) async fn prompt_topic<T: FromStr<Err: Display>>(client: &Client) -> Outcome<T> {
     let existing = timeout(SUGGESTIONS_TIMEOUT, topic_names(client)).await;
     let existing = existing.ok().and_then(Result::ok);

@@ -111,7 +111,7 @@ pub(crate) struct UnavailableTopics {
 }
 
 impl UnavailableTopics {
-    /// Creates the state for one topic that the warnings name.
+    /// Creates the state for a read of one topic, whose warnings include the topic's name.
     pub(crate) fn of(topic: &str) -> Self {
         Self {
             unnamed: UnavailablePartitions::of(topic),

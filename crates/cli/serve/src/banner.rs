@@ -233,7 +233,7 @@ Hark {version}{name}
         )
     }
 
-    /// Returns the beginning of a command that reaches this node.
+    /// Returns the prefix of a suggested command: `hark` with the options that connect to this node.
     fn program(&self, url: &str) -> String {
         let server = advice::option("server", url);
         format!("hark{server}{}", self.authority_option("ca"))

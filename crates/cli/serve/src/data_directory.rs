@@ -15,8 +15,8 @@ use crate::ServeOptions;
 use crate::exit_code::failure;
 use crate::plan::{DATA_DEFAULT, KeyVariables, plan};
 
-/// Creates the data directory early, for the log file. An existing directory is made private if it is empty; otherwise
-/// a warning says that other users can read it.
+/// Creates the data directory early, because the log file needs it. If the directory already exists and other users can
+/// read it, it is made private if it is empty. If it is not empty, a warning is printed.
 pub(crate) fn create_directory(data: &Path) -> Outcome {
     storage::directory(data).map_err(failure)?;
     let closed = files::text::close_to_others(data);

@@ -5,8 +5,8 @@
 //! running, and can restart, without the service.
 //!
 //! **Losing the map does not create a second cluster.** A service that starts with an empty map cannot know whether a
-//! cluster exists. Members register again within seconds. For that grace period the service marks its map as
-//! incomplete, and new nodes wait.
+//! cluster exists. Existing members register again within seconds. During that grace period the service marks its map
+//! as incomplete, and new nodes wait.
 
 mod node_map;
 mod push;

@@ -74,8 +74,8 @@ fn message(error: &StartError) -> String {
     }
 }
 
-/// Rewords an error about the node's id for a node that was started with an invitation. Its user has given neither
-/// `--id` nor `--cluster-dir`.
+/// Rewords an error about the node's id if the node was started with an invitation. The user of such a node has given
+/// neither `--id` nor `--cluster-dir`, so the message refers to the invitation instead.
 pub(crate) fn of_invited_node(error: &StartError) -> Option<Failure> {
     let another = "get another invitation with `hark node invite`";
     let message = match error {

@@ -1,8 +1,8 @@
 //! Accepts an invitation, and reads its settings again at later starts.
 //!
-//! An invitation is unpacked into a draft folder and checked as `--check` does. Only then the draft becomes the folder
-//! `invitation/` of the data directory, so a refused invitation changes nothing. The key for encryption at rest is never
-//! unpacked, because it must not be stored with the records.
+//! An invitation is unpacked into a draft folder and validated as with `--check`. The draft becomes the folder
+//! `invitation/` of the data directory only if it is valid, so a refused invitation changes nothing. The key for
+//! encryption at rest is never unpacked, because it must not be stored with the records.
 
 pub(crate) mod own;
 mod stored;
@@ -54,7 +54,7 @@ impl ServeOptions {
     }
 }
 
-/// Accepts the invitation of `--join`, unless the data directory already has.
+/// Accepts the invitation of `--join`, unless the data directory has already accepted it.
 pub(crate) async fn accept(given: &ServeOptions) -> Outcome {
     let Some((path, invitation)) = unaccepted(given)? else {
         return Ok(());
@@ -87,7 +87,8 @@ pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invit
     };
     let accepted = fs::read_to_string(given.data_directory().join(FOLDER).join(CERTIFICATE)).ok();
     let is_missing = path.try_exists().is_ok_and(|exists| !exists);
-    // A service keeps starting with `--join` after the invitation file was deleted, which is not an error.
+    // A system service still starts with `--join` after the invitation file has been deleted, so a missing file is not
+    // an error.
     if is_missing && accepted.is_some() {
         return Ok(None);
     }

@@ -46,7 +46,7 @@ pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcom
     let shared_settings = shared::settings(&options);
     let sealer = node_keys(&options, variables)?;
 
-    // The prefix `0d` marks a decimal id, and is not part of the name.
+    // Remove the prefix `0d`, which marks a decimal id and is not part of the name.
     let listed = cluster.entry.as_ref().map(|entry| entry.name.clone());
     let id = listed.or(options.id).map(|id| match id.strip_prefix("0d") {
         Some(digits) => digits.to_owned(),

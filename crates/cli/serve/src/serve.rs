@@ -69,7 +69,8 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
     }
 
     loop {
-        // Dropping the runtime ends all parts of an attempt, and so frees its ports and files.
+        // Use a new runtime for each attempt to start. Dropping it cancels all tasks of the attempt, and so frees their
+        // ports and files.
         let runtime = node_runtime()?;
         match runtime.block_on(supervise(Box::pin(run_node(given, &mut plan, format)))) {
             Ok(Err(StartError::NeedsCertificate { id, .. }))
@@ -97,7 +98,7 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
 enum NodeExit {
     /// The node has stopped. An error here is a failure of the surrounding process, such as a closed standard output.
     Stopped(Outcome),
-    /// The node has accepted an invitation of its own, and must start again.
+    /// The node has accepted an invitation for itself, and must restart.
     Invited { client_port: u16 },
 }
 
@@ -168,7 +169,8 @@ fn node_runtime() -> Outcome<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores)
         .max_blocking_threads(BLOCKING_THREADS_MAX)
-        // When a thread exits, memory that it allocated and other threads freed returns to the system.
+        // Let idle threads exit. Memory that a thread allocated and other threads freed is returned to the system when
+        // that thread exits.
         .thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE)
         .thread_name("hark")
         .enable_all()

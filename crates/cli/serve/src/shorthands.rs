@@ -58,8 +58,8 @@ impl ServeOptions {
         self.id = self.node_id.clone().or_else(|| self.id.take());
         self.adopt_variables(variable)?;
         if let Some(port) = self.address.port.filter(|it| *it != HTTP_DEFAULT.port()) {
-            // The data directory and the peer port depend on the client port, so that two nodes that are started in the
-            // same directory do not collide.
+            // The default data directory and peer port derive from the client port, so that two nodes that are started
+            // in the same directory do not collide.
             self.data
                 .get_or_insert_with(|| format!("{DATA_DEFAULT}-{port}").into());
             self.peer_port.get_or_insert_with(|| peer_port_for(port));

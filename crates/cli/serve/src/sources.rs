@@ -112,7 +112,7 @@ impl Sources {
             let mut rests = message.split(&*path).skip(1);
             rests.any(|rest| rest.is_empty() || rest.starts_with(is_separator))
         };
-        // A name without a hyphen, such as `data`, is also an ordinary word.
+        // Match a bare setting name only if it has a hyphen, because a name such as `data` is also an ordinary word.
         let is_compound = |word: &str| name.contains('-') && word.replace('_', "-") == name;
         message.split(is_separator).next() == Some(name)
             || words.any(|it| it.strip_prefix("--") == Some(name) || is_compound(it))

@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 /// Runs `node` until it ends or background work panics.
 ///
-/// After such a panic the node is neither closed nor dropped, because either could wait for the lost work. The caller
-/// must exit, which is as safe as a crash.
+/// After a panic in background work, the node is neither closed nor dropped, because either could wait forever for the
+/// work that panicked. The caller must exit, which is as safe as a crash.
 pub(crate) async fn supervise<T>(mut node: LocalBoxFuture<'_, T>) -> Outcome<T> {
     let (report, mut panics) = mpsc::channel(1);
     let previous = std::panic::take_hook();

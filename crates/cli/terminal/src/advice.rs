@@ -31,7 +31,7 @@ const CLIENT_COMMANDS: [&str; 18] = [
 ];
 const MIB: usize = 1 << 20;
 
-/// `hark` and its connection options. Global, like the process arguments that it comes from.
+/// `hark` and its connection options. This is a global, because it derives from the process arguments.
 static INVOCATION: OnceLock<String> = OnceLock::new();
 
 /// Records the connection options of this process's command line, each as [`option`] formats it. Only the first call counts.
@@ -54,7 +54,8 @@ pub fn option(name: &str, value: &str) -> String {
     format!(" --{name}{separator}{}", quoted(value))
 }
 
-/// Formats `--server`. A password in a URL is never printed: `--user` replaces that login, and asks for the password.
+/// Formats `--server`. A password in a URL is never printed. Instead, the URL's login is replaced by `--user`, which
+/// prompts for the password.
 pub fn server_options(servers: &UrlText) -> String {
     let masked = servers.to_string();
     let mut user = None;

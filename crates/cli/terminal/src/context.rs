@@ -24,7 +24,7 @@ pub fn delete_command(name: &str) -> String {
     format!("topic delete {}", advice::arguments(&[name], "--yes"))
 }
 
-/// Runs a command on the calling thread. It is boxed so that the runtime is compiled once.
+/// Runs a command on the calling thread. The future is boxed, so that the runtime code is compiled only once.
 pub fn block_on(command: LocalBoxFuture<'_, Outcome>) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -6,7 +6,7 @@ use std::{fmt, io};
 use hark_client::producer::DeliveryError;
 use hark_client::{CallError, InvalidServer, ProxyError, ProxyErrorKind};
 
-/// Exit codes. They never change their meaning; `hark --help` and the README list them.
+/// The exit codes of all commands. The meaning of a code never changes; `hark --help` and the README list the codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -25,8 +25,8 @@ pub enum Exit {
     Timeout = 7,
     /// `hark status`: the node reaches no majority of the voters.
     NoMajority = 8,
-    /// `hark backup` and `hark restore --check`: the backup is usable, but lacks a part of the cluster or is not consistent.
-    /// `hark mqtt import`: some lines were not kept.
+    /// For `hark backup` and `hark restore --check`: the backup is usable, but lacks a part of the cluster or is not
+    /// consistent. For `hark mqtt import`: some lines were not imported.
     Incomplete = 9,
     /// The login failed, a permission is missing, or the connection is not trusted.
     Denied = 77,
@@ -55,7 +55,7 @@ Exit codes:
 pub(crate) const LOST_ADVICE: &str = "\nIf the node runs, check that this is its client port (7070 by default), and not the one for Kafka, MQTT or peers.";
 const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
     --token-file with admin.token from its data directory gives all rights.";
-/// For `ENOENT`, `EACCES` and `ENOSPC`, whose numbers are the same on all supported systems.
+/// Advice for the errors `ENOENT`, `EACCES` and `ENOSPC`, whose numbers are the same on all supported systems.
 const SYSTEM_ADVICE: [(i32, &str); 3] = [
     (2, "check the path"),
     (
@@ -111,7 +111,7 @@ impl Failure {
         Self::new(Exit::Interrupted, "interrupted")
     }
 
-    /// Adds a next step to each line that ends with a common error of the system.
+    /// Appends advice on what to do next to each line of the message that ends with a common operating system error.
     #[must_use]
     pub fn with_system_advice(mut self) -> Self {
         for (error, advice) in SYSTEM_ADVICE {
@@ -128,7 +128,7 @@ impl Failure {
         self
     }
 
-    /// Builds the failure of an attempted action. It takes trait objects, so that the many instances of
+    /// Builds the failure of an attempted action. It takes trait objects, so that all monomorphized copies of
     /// [`FailureContext::while_doing`] share this code.
     fn cannot(what: &dyn fmt::Display, error: &dyn fmt::Display) -> Self {
         Self::failed(format!("cannot {what}: {error}"))
@@ -145,7 +145,8 @@ impl std::error::Error for Failure {}
 
 /// Converts an error into a [`Failure`] that names the attempted action.
 pub trait FailureContext<T> {
-    /// `what` is a verb phrase: `"read the config file"`.
+    /// Converts an error into a failure that names the action. `what` is a verb phrase, such as `"read the config
+    /// file"`.
     fn while_doing(self, what: impl fmt::Display) -> Outcome<T>;
 }
 
@@ -184,8 +185,8 @@ impl From<CallError> for Failure {
     }
 }
 
-/// Returns the text to append to an error that names no next step. A server cannot name most of these, because it does
-/// not know that its client is the command line.
+/// Returns advice to append to an error message that does not say what to do next. The server cannot give most of this
+/// advice, because it does not know that its client is the command line.
 fn next_step(error: &CallError) -> &'static str {
     use model::ErrorCode as Code;
     let message = match error {
@@ -195,12 +196,13 @@ fn next_step(error: &CallError) -> &'static str {
     };
     match error.code() {
         Some(Code::NotAuthenticated) => LOGIN_ADVICE,
-        // Only a missing permission can be fixed with a rule. The other denials have other causes, and carry their own
-        // advice.
+        // Suggest an ACL rule only if a permission is missing. Other `NotAuthorized` errors have other causes, and
+        // their messages already include advice.
         Some(Code::NotAuthorized) if message.contains(" lacks ") => {
             "\nAsk an administrator for a rule that allows it. `hark acl list` shows your rules."
         }
-        // A missing session, retained message or transaction has the same code as an unknown path.
+        // A missing session, retained message or transaction has the same error code as an unknown path, so check the
+        // message to distinguish them.
         Some(Code::NotFound) if message.contains("retained") => {
             "\nList the names with `hark mqtt retained`."
         }
@@ -216,7 +218,7 @@ fn next_step(error: &CallError) -> &'static str {
         Some(Code::UserExists) => {
             "\nChoose another name, or change its password with `hark user password NAME`."
         }
-        // A restore whose topic was deleted has this code too.
+        // A restore whose topic was deleted fails with this code too, but this advice does not apply to a restore.
         Some(Code::TopicReplaced) if !message.contains("restore") => {
             "\nTo use the new topic, run the command again."
         }
@@ -228,8 +230,8 @@ fn next_step(error: &CallError) -> &'static str {
     }
 }
 
-/// Maps a proxy's error to an exit code. Its 404 is not [`Exit::NotFound`], or scripts would conclude that the topic
-/// does not exist.
+/// Maps a proxy's error to an exit code. A proxy's 404 does not map to [`Exit::NotFound`], because scripts would then
+/// conclude that the topic does not exist.
 const fn exit_of_proxy(error: &ProxyError) -> Exit {
     use ProxyErrorKind::*;
     match error.kind {

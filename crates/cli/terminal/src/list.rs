@@ -47,7 +47,7 @@ where
     texts.iter().map(parse).collect()
 }
 
-/// Returns true for a word of the form `host:port`, unless it is a time of day.
+/// Returns true if `word` has the form `host:port` and is not a time of day.
 pub fn is_address(word: &str) -> bool {
     let parts = word.rsplit_once(':');
     parts.is_some_and(|(host, port)| port.parse::<u16>().is_ok() && host.parse::<u8>().is_err())

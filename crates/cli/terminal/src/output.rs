@@ -79,7 +79,8 @@ impl Out {
         self.flush()
     }
 
-    /// Prints a command's result as JSON or as one line, in which even line breaks are escaped, and flushes it.
+    /// Prints a command's result as JSON or as one line of text, and flushes it. Line breaks within the text are
+    /// escaped too.
     pub fn show_line(&mut self, value: &impl Serialize, line: &str) -> Outcome {
         self.show_text(value, || escaped(line).trim_end().to_owned())
     }
@@ -169,8 +170,8 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
     cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
 }
 
-/// Prints an error, a warning or progress on standard error, with secrets masked and control characters escaped.
-/// Suggested commands get the user's connection options.
+/// Prints an error, a warning or progress on standard error, with secrets masked and control characters escaped. The
+/// user's connection options are added to any command that the text suggests.
 pub fn note(text: &str) {
     let text = &advice::adapt(text, advice::program());
     // A closed standard error cannot be reported anywhere.

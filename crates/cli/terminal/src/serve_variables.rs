@@ -1,6 +1,7 @@
 //! The environment variables of `hark serve`, for commands that start nodes but do not link the server.
 
-/// The names without `HARK_`. A test in the crate `serve` keeps this list equal to its options.
+/// The variable names without the prefix `HARK_`. A test in the crate `serve` checks that this list matches the options
+/// of `hark serve`.
 const SUFFIXES: &str = "\
     DATA HTTP KAFKA MQTT MQTT_LINGER MQTT_EVENTS ALLOW_HOST ALLOW_ORIGIN NO_UI TRUSTED_PROXY PROXY_PROTOCOL STORE NODE_NAME ENCRYPTION_KEY_FILE \
     ALLOW_UNENCRYPTED TLS_CERT TLS_KEY \

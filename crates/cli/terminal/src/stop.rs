@@ -26,8 +26,8 @@ pub struct StopSignal {
 /// Time allowed for a final request, such as leaving a group, when a command must exit quickly.
 pub const HURRY: Duration = Duration::from_millis(500);
 
-/// Starts a watchdog thread that exits the process `grace_period` after the first signal, or shortly after a second.
-/// This works even if the command is stuck writing to a pipe that is never read.
+/// Starts a watchdog thread that exits the process `grace_period` after the first signal, or shortly after a second
+/// signal. This works even if the command is stuck writing to a pipe that is never read.
 pub fn end_in_any_case(grace_period: Duration) -> Outcome {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.while_doing("listen for signals")?;
@@ -61,8 +61,8 @@ impl StopSignal {
         })
     }
 
-    /// Waits for the first signal. A second one exits the process at once, which loses no acknowledged data. A repeated
-    /// SIGHUP is ignored, because a closing terminal may send several.
+    /// Waits for the first signal. A second signal exits the process at once, which loses no acknowledged data. A
+    /// repeated SIGHUP is ignored, because a closing terminal may send several.
     pub async fn received(mut self) {
         let name = self.next().await;
         tracing::info!(signal = name, "stopping; a second signal stops at once");

@@ -29,7 +29,7 @@ pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> Stri
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
 }
 
-/// Shortens a text to this many characters and an ellipsis.
+/// Truncates `text` to `chars` characters, and marks a truncation with an ellipsis.
 pub fn excerpt(text: &str, chars: usize) -> String {
     let mut rest = text.chars();
     let start: String = rest.by_ref().take(chars).collect();

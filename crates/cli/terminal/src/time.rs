@@ -21,13 +21,14 @@ pub fn rough(duration: Duration) -> String {
     parts.join(" ")
 }
 
-/// Formats the age of a time in milliseconds since 1970. A time from a clock that is ahead has the age zero.
+/// Formats the time that has passed between `time` and `now`, both in milliseconds since 1970. A `time` in the future,
+/// which clock skew can cause, has the age zero.
 pub fn ago(time: i64, now: i64) -> String {
     let elapsed = u64::try_from(now.saturating_sub(time)).unwrap_or(0);
     format!("{} ago", rough(Duration::from_millis(elapsed)))
 }
 
-/// Returns the whole milliseconds of a duration, or `u64::MAX` if there are more.
+/// Converts a duration to whole milliseconds, saturating at `u64::MAX`.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -8,13 +8,13 @@ use serde::Deserialize;
 
 use crate::output::note;
 
-/// A length of time: a whole number and `ms`, `s`, `m`, `h` or `d`; a number alone is seconds.
+/// A duration, written as a whole number followed by `ms`, `s`, `m`, `h` or `d`. A number without a unit means seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Span(pub Duration);
 
-/// A [`Span`] after which data is deleted. It remembers an ambiguous unit, such as `M`, by which the user may have
-/// meant a longer time.
+/// A [`Span`] after which data is deleted. It records whether the unit was ambiguous, such as `M`, because the user may
+/// have meant a longer time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Retention {
@@ -23,12 +23,12 @@ pub struct Retention {
     unclear_unit: Option<&'static str>,
 }
 
-/// A number of bytes: a whole number, alone or with `B`, `KB`, `MB`, `GB`, `KiB`, `MiB`, `GiB`.
+/// A size in bytes, written as a whole number, optionally followed by `B`, `KB`, `MB`, `GB`, `KiB`, `MiB` or `GiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Size(pub u64);
 
-/// A value in the settings file, where a plain number needs no quotes.
+/// A duration or size in the settings file: either a string, or a plain number without quotes.
 #[derive(Deserialize)]
 #[serde(
     untagged,

@@ -1,8 +1,9 @@
 //! Sending, receiving and logging of numbered messages, shared by `hark load` and `hark verify`. All tasks of a run
 //! share one thread. [`mod@bench`] has the timed loops of `hark bench`.
 //!
-//! The commands are in `measure`, which is not optimised. An `async fn` is compiled in the crate that awaits it, so the
-//! loops here return boxed futures in order to be optimised.
+//! The commands themselves are in the crate `measure`, which is compiled without optimisation. An `async fn` is
+//! compiled in the crate that awaits it, so the loops here return boxed futures to be compiled, and optimised, in this
+//! crate.
 
 pub mod bench;
 pub mod histogram;

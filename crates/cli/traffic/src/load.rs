@@ -20,7 +20,7 @@ pub struct LoadRun {
     /// The number of messages after which the run ends.
     pub count: Option<u64>,
     pub duration: Option<Duration>,
-    /// True if receivers start at new messages, and so can measure latencies.
+    /// True if the receivers start at the end of the topic. They then see only new messages, and can measure latencies.
     pub is_live: bool,
     pub traffic: Traffic,
     pub log: RefCell<Log>,

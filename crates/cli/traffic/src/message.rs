@@ -24,7 +24,7 @@ const SIZE_MAX: usize = 512 * 1024;
 
 const MAGIC: &str = "hark-test";
 const CHECKSUM_DIGITS: usize = 8;
-/// Number of start offsets into the filler, so that consecutive messages differ.
+/// The number of different start offsets into the padding text, so that consecutive messages differ.
 const FILLER_PLACES: usize = 64;
 
 /// The messages of one writer in one partition.
@@ -84,7 +84,7 @@ impl MessageTemplate {
         self.key.clone().unwrap_or_else(varied)
     }
 
-    /// Returns the only partition of a writer whose messages have no key.
+    /// Returns the partition to which a writer without keys sends all its messages.
     pub(crate) fn unkeyed_partition(&self, writer: u32) -> Option<PartitionIndex> {
         let is_unkeyed = self.has_unkeyed_writers && writer % 2 == 1;
         is_unkeyed.then(|| PartitionIndex(writer / 2 % self.partitions))

@@ -16,7 +16,7 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// The text that stands for the node in logs and in JSON: `node 2`, or an address.
+    /// The node's label in logs and in JSON: `node 2`, or an address.
     pub name: String,
     /// The name that the node was started with.
     given_name: Option<String>,
@@ -46,7 +46,8 @@ impl Node {
     }
 }
 
-/// Returns the servers of `--server`. A server that does not report its name promptly is shown by its address.
+/// Returns the servers given with `--server`. A server that does not report its name promptly is labelled with its
+/// address.
 pub async fn named(client: &Client) -> Vec<Node> {
     let nodes = client.named().into_iter().map(async |url| {
         let mut node = Node::new(url.place().to_owned(), url, client);
@@ -92,7 +93,7 @@ fn resolve<'a>(text: &str, cluster: &'a ClusterAnswer) -> Outcome<&'a NodeAnswer
     )))
 }
 
-/// Returns the names of the nodes that have one, by [`Node::name`].
+/// Returns a map from each node's label ([`Node::name`]) to the name that it was given. Omits nodes without a name.
 pub fn names(nodes: &[Node]) -> BTreeMap<String, String> {
     let named = nodes
         .iter()
@@ -145,7 +146,8 @@ async fn reach_or_note(client: &Client, node: &NodeAnswer, of: &StatusAnswer) ->
     reached.inspect_err(left_out).ok()
 }
 
-/// Connects to a node at its advertised address, or at a `--server` address. Fails with the first obstacle.
+/// Connects to a node at its advertised address, or else at a `--server` address. If all attempts fail, returns the
+/// first error.
 async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Result<Node, String> {
     let mut first_obstacle = None;
     for url in client.url_of(&node.http).into_iter().chain(client.named()) {
@@ -153,7 +155,8 @@ async fn reach(client: &Client, node: &NodeAnswer, of: &StatusAnswer) -> Result<
         let obstacle = match found.status().await.map(|answer| answer.cluster) {
             Ok(it) if it.cluster == of.cluster.cluster && it.id == node.id => return Ok(found),
             Ok(_) => format!("{} is another node here", node.http),
-            // Keep only the first line. The others give advice about `--server`, which is not the problem here.
+            // Keep only the first line of the error. The remaining lines give advice about `--server`, which is not the
+            // problem here.
             Err(error) => error.to_string().lines().take(1).collect(),
         };
         first_obstacle.get_or_insert(obstacle);

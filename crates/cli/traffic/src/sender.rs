@@ -21,7 +21,8 @@ use super::nodes::{self, Node};
 
 /// A sender pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 8 << 20;
-/// Replaces `BYTES_AHEAD_MAX` for a sender without a rate limit, where a larger buffer only adds queueing delay.
+/// The limit that replaces `BYTES_AHEAD_MAX` for a sender without a rate limit. For such a sender, a larger buffer
+/// would only add queueing delay.
 const BYTES_AHEAD_UNPACED: usize = 1 << 20;
 /// Number of messages that a sender generates before it yields.
 const MESSAGES_PER_TURN: u32 = 1_000;
@@ -56,8 +57,8 @@ struct PartitionProgress {
 /// A batch, the time of its first attempt, and its outcome.
 type Delivery = (ClosedBatch, u64, Result<BatchReceipt, DeliveryError>);
 
-/// Sends up to `share` messages or until the run ends, then waits for outstanding acknowledgements. The sender's `id`
-/// selects its first node, round-robin.
+/// Sends messages until `share` have been sent or the run ends, then waits for outstanding acknowledgements. The
+/// sender's `id` selects its first node, round-robin.
 pub fn send<'a>(
     run: &'a Traffic,
     id: u32,
@@ -132,7 +133,7 @@ impl Sender<'_> {
         };
         for _ in 0..MESSAGES_PER_TURN {
             if self.lanes.bytes() >= ahead_max {
-                // Skip the slots missed under backpressure instead of sending a burst later.
+                // Skip the send times that were missed under backpressure, instead of catching up with a burst later.
                 self.due = self.due.max(now);
                 return Ok(false);
             }

@@ -154,7 +154,8 @@ impl AccessOptions {
             .into_iter()
             .filter_map(|(origin, method)| Some((origin?, method)))
             .max();
-        // If the only login is a password without a user, select it, so that the missing user is reported as an error.
+        // If a password without a user is the only login given, select it anyway, so that the missing user is reported
+        // as an error.
         best.or_else(|| Some((password?, Method::Password)))
     }
 
@@ -180,7 +181,8 @@ impl AccessOptions {
             (None, ..) => {
                 "there is a password, but no user: set HARK_USER, or use --user".to_owned()
             }
-            // A name may contain colons, but without a password this is more likely NAME:PASSWORD.
+            // A user name may contain colons. But if no password was given, the user has more likely written
+            // `NAME:PASSWORD`.
             (Some(user), None, None) if user.contains(':') => {
                 format!("--user takes only a name; the password goes in {PASSWORD_VARIABLE}")
             }
@@ -188,7 +190,8 @@ impl AccessOptions {
             (Some(user), None, Some(password)) => {
                 return Ok((Some(Login::Password(user, password)), None));
             }
-            // Check standard error: the prompt works even when standard input is a pipe.
+            // Check whether standard error is a terminal, not standard input: the prompt works even when standard input
+            // is a pipe.
             (Some(user), None, None) if stderr().is_terminal() => {
                 let password = prompt_password(&format!("Password of {user}:"), false)?;
                 return Ok((Some(Login::Password(user, password)), None));

@@ -1,7 +1,7 @@
 //! Reads files that users edit: settings, fleet files and maps of nodes.
 //!
-//! Such a file may contain secrets, or be a secret's file named by mistake. So errors give a position, and never quote
-//! the line.
+//! Such a file may contain secrets, or the user may have passed the path of a secret file by mistake. So errors give a
+//! position, and never quote the line.
 
 use std::fmt;
 use std::path::Path;
@@ -10,7 +10,7 @@ use redact::SecretRegistry;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-/// A larger file was probably named by mistake: a map of a thousand nodes has 50 KB.
+/// The maximum file size. A larger file was probably passed by mistake: even a map of a thousand nodes has only 50 KB.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Reads a file in any common encoding, and parses its text. The caller adds the name of the file to an error.
@@ -40,7 +40,8 @@ pub fn plain_json(text: &str) -> Result<String, String> {
     let mut last_changed_line = 1;
     for (byte, written) in plain.iter_mut().zip(text.bytes()) {
         if written == b'\n' {
-            // Restore the line end, because the library also replaces those within a block comment by spaces.
+            // Restore the line break. The library replaces the line breaks within a block comment with spaces, which
+            // would change the line numbers.
             *byte = written;
             line += 1;
         } else if *byte != written {
@@ -67,7 +68,7 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<(T, Table), String>
     Ok((parsed, table))
 }
 
-/// Returns all strings in a table and below it, each with its own key.
+/// Returns all strings in a table and in its nested tables and arrays, each with its innermost key.
 pub fn strings(table: &Table) -> Vec<(&str, &str)> {
     let mut found = Vec::new();
     let mut pending = Vec::from_iter(table);
@@ -83,7 +84,7 @@ pub fn strings(table: &Table) -> Vec<(&str, &str)> {
 }
 
 /// Formats an error with its line and column. If the text is valid TOML (`is_toml`), the message also names the key,
-/// which is the text before `=` in that line.
+/// which is taken from the text before `=` in that line.
 fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
     let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
         return error.message().to_owned();
@@ -103,7 +104,8 @@ fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
     )
 }
 
-/// Names the cause of a syntax error in a line that was typed from memory, or copied from a web page.
+/// Returns the likely cause of a syntax error, for mistakes that are common in lines typed from memory or copied from a
+/// web page.
 fn syntax_hint(line: &str) -> Option<&'static str> {
     let value = line.split_once('=').map_or("", |(_, it)| it.trim());
     if line.trim_start().starts_with("```") {

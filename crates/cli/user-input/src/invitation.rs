@@ -1,4 +1,4 @@
-//! The invitation: one file with all that a new node needs. `docs/formats.md` describes it.
+//! The invitation: one file with everything that a new node needs to join. `docs/formats.md` describes its format.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,8 @@ use crate::hand_written;
 
 const FORMAT: i64 = 1;
 const BYTES_MAX: usize = 1 << 20;
-/// The files that an invitation may hold. Their names become paths, so no others are accepted.
+/// The names of the files that an invitation may contain. No other name is accepted, because the names are used as
+/// paths.
 const FILES: [&str; 7] = [
     "ca.crt",
     "client-ca.crt",
@@ -22,10 +23,10 @@ const FILES: [&str; 7] = [
     "server.key",
 ];
 
-/// The file that is put into the data directory of a running node, to give that node certificates and an address. The
-/// node deletes it.
+/// The name of the invitation file that is placed in the data directory of a running node, to give that node
+/// certificates and an address. The node deletes the file.
 pub const OWN_INVITATION: &str = "own.invite";
-/// Replaces [`OWN_INVITATION`] if the node cannot accept it, and holds the reason.
+/// The name of the file that replaces [`OWN_INVITATION`] if the node rejects that invitation. It contains the reason.
 pub const OWN_REFUSAL: &str = "own.refusal";
 
 #[derive(Clone, PartialEq, Deserialize)]
@@ -33,7 +34,7 @@ pub const OWN_REFUSAL: &str = "own.refusal";
 pub struct Invitation {
     /// The id in the node's certificate.
     pub id: u16,
-    /// The id of the cluster to join, or `None` if the invited nodes are to found a new cluster.
+    /// The id of the cluster to join, or `None` if the invited nodes will create a new cluster.
     pub cluster: Option<String>,
     /// The key for encryption at rest, which no other node has.
     pub storage_key: Option<String>,
@@ -43,7 +44,7 @@ pub struct Invitation {
 }
 
 impl Invitation {
-    /// Reads a private file. The caller adds its name to an error.
+    /// Reads an invitation from a private file. The caller adds the file's name to an error.
     pub fn read(path: &Path) -> Result<Self, String> {
         let text = files::text::read_secret(path, BYTES_MAX).map_err(|it| it.to_string())?;
         Self::parse(&text)
@@ -132,7 +133,7 @@ fn key(name: &str) -> String {
     }
 }
 
-/// TOML's strings are those of JSON, except that DEL must be escaped too.
+/// Quotes a string for TOML, whose string syntax is the same as JSON's, except that DEL must be escaped too.
 fn quoted(text: &str) -> String {
     let json = serde_json::Value::from(text).to_string();
     json.replace('\x7f', "\\u007f")

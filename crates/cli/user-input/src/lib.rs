@@ -1,6 +1,7 @@
 //! Reads the user's input to all commands: login options, settings files, invitations and prompts.
 //!
-//! This crate and its parsers are not optimised, so the crates that handle records use only `terminal`.
+//! This crate and its parsers are compiled without optimisation, so the crates that handle records depend on `terminal`
+//! instead of this crate.
 
 pub mod access;
 pub mod hand_written;

@@ -45,8 +45,9 @@ impl PeersFile {
         nodes.map(|(name, address)| (name.as_str(), address))
     }
 
-    /// Returns the id and address of the named node. If all names in the file are ids, the name is the id. Otherwise
-    /// the id is the name's index in sorted order, which holds only in a new cluster: an edit of the file shifts it.
+    /// Returns the id and address of the named node. If all names in the file are node ids, the name is used as the id.
+    /// Otherwise the id is the name's index in sorted order. That index is reliable only in a new cluster, because
+    /// editing the file can shift it.
     pub fn node(&self, name: &str) -> Option<(NodeId, &PeerAddress)> {
         let address = self.nodes.get(name)?;
         let id = match name.parse() {
@@ -173,7 +174,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
     ))
 }
 
-/// Returns the one known name that differs from `name` at most in case, or else `name`.
+/// Returns the known name that equals `name` when case is ignored. Returns `name` itself if there is no such name, or
+/// more than one.
 pub fn spelling<'a>(name: &'a str, known: impl Iterator<Item = &'a str>) -> &'a str {
     match Vec::from_iter(known.filter(|it| it.eq_ignore_ascii_case(name)))[..] {
         [only] => only,

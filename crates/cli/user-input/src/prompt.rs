@@ -32,7 +32,8 @@ pub fn prompt_password(question: &str, is_new: bool) -> Outcome<SecretText> {
     answered(prompt.prompt()).map(SecretText)
 }
 
-/// Prompts for a name until it is valid. Enter accepts the name as typed; `existing` names are only suggested.
+/// Prompts for a name, repeating until it is valid. Enter accepts the name as typed; the `existing` names are only
+/// suggestions.
 pub fn prompt_name<T>(question: &str, existing: Vec<String>) -> Outcome<T>
 where
     T: FromStr<Err: Display>,

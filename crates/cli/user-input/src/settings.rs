@@ -12,10 +12,11 @@ use crate::access::AccessOptions;
 #[derive(Debug, Default)]
 pub struct Settings {
     pub server: UrlText,
-    /// Set only if `--server` was on the command line. Dangerous commands use this, so that they never hit a default
-    /// from the environment or settings file.
+    /// The value of `--server`, only if it was given on the command line. Dangerous commands use this, so that they
+    /// never act on a default server from the environment or the settings file.
     pub server_on_command_line: Option<UrlText>,
-    /// The keys in `[serve]` of the settings file. Commands that start nodes without that file warn about them.
+    /// The keys in the `[serve]` table of the settings file. Commands that start nodes without passing that file on
+    /// warn that these keys are ignored.
     pub serve_keys: Vec<String>,
     pub access: AccessOptions,
     pub format: Format,

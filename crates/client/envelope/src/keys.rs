@@ -40,7 +40,7 @@ pub struct Keys {
 pub enum KeyError {
     #[error("there is no key in it")]
     Empty,
-    /// The line with this number (from 1) has neither key prefix.
+    /// The line with this number, counted from 1, starts with the prefix of neither a public nor a secret key.
     #[error(
         "line {0} is no key for sealed messages, which begin with hark-public- or hark-secret-"
     )]

@@ -28,7 +28,7 @@ type Kem = hpke::kem::X25519HkdfSha256;
 type Kdf = hpke::kdf::HkdfSha256;
 type Aead = hpke::aead::AesGcm256;
 
-/// Invalid as the start of UTF-8, so no text message is mistaken for an envelope.
+/// The first bytes of an envelope. They are not valid UTF-8, so no text message is mistaken for an envelope.
 const MAGIC: [u8; 3] = [0x89, b'H', b'S'];
 const VERSION: u8 = 1;
 /// The HPKE `info` parameter.

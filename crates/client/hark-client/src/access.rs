@@ -16,7 +16,7 @@ pub struct Access {
     pub login: Option<Login>,
     /// The source of `login`, if it can be reloaded.
     pub login_file: Option<Arc<dyn LoginFile>>,
-    /// If true, logins in server URLs are ignored. Otherwise they take precedence over `login`.
+    /// If true, logins in server URLs are ignored. If false, they take precedence over `login`.
     pub overrides_url_login: bool,
     /// A PEM file with the certificate authorities to trust.
     pub authorities: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub trait LoginFile: Debug + Send + Sync {
 }
 
 impl Access {
-    /// Returns the URL scheme for a server address that has none.
+    /// Returns the URL scheme to use for a server address that does not specify one.
     pub const fn default_scheme(&self) -> &'static str {
         if self.authorities.is_some() || self.identity.is_some() {
             "https"
@@ -95,8 +95,9 @@ pub fn plain_http() -> ClientBuilder {
 fn builder() -> ClientBuilder {
     // Ignores proxy environment variables, because a forward proxy would delay long polls.
     let builder = reqwest::Client::builder().no_proxy();
-    // Resolve `localhost` here. Without `/etc/hosts`, the system would ask DNS, and secrets could leave the machine. IPv4 comes
-    // last, because the error of the last address is the one reported, and IPv6 may be disabled.
+    // Resolve `localhost` without the system resolver. If `/etc/hosts` is missing, the resolver would ask DNS, and
+    // secrets could leave the machine. IPv4 comes last, because only the error of the last address is reported, and
+    // IPv6 may be disabled.
     let loopback: [IpAddr; 2] = [Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()];
     builder.resolve_to_addrs("localhost", &loopback.map(|ip| (ip, 0).into()))
 }
@@ -108,7 +109,8 @@ pub(crate) fn is_safe_for_secrets(url: &Url) -> bool {
     url.scheme() == "https" || host == "localhost" || address.is_ok_and(is_local_address)
 }
 
-/// Detects a local address: the kernel selects it as its own source address. Connecting a UDP socket sends no packet.
+/// Returns whether an address belongs to this machine. For such an address, the kernel selects that same address as the
+/// source of a connected UDP socket. Connecting the socket sends no packet.
 fn is_local_address(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let source = || {

@@ -11,7 +11,7 @@ use crate::{
     TopicSummary, TopicUpdate,
 };
 
-/// The retry period, which covers the election of a new controller.
+/// The time for which admin requests are retried. It is long enough for the election of a new controller.
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
 impl Client {
@@ -48,13 +48,14 @@ impl Client {
         self.administer::<DeletedAnswer>(request).await.map(drop)
     }
 
-    /// Deletes all messages of a topic, and returns their number.
+    /// Deletes all messages of a topic, and returns the number of deleted messages.
     pub async fn empty_topic(&self, name: &str) -> Result<u64, Error> {
         let request = Request::post(&["admin", "topics", topic_name(name)?.as_str(), "empty"]);
         Ok(self.administer::<EmptiedAnswer>(request).await?.records)
     }
 
-    /// Returns how many records each node lacks of a topic, and how far its latest change of mode has come.
+    /// Returns how many of a topic's records each node is missing, and the progress of the topic's latest change of
+    /// mode.
     pub async fn topic_progress(&self, name: &str) -> Result<TopicProgress, Error> {
         let request = Request::get(&["admin", "topics", topic_name(name)?.as_str(), "progress"]);
         self.administer(request).await

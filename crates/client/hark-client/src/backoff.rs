@@ -23,7 +23,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Creates a backoff for interactive use: 0.6 s for an unreachable server, 5 s for a busy one.
+    /// Creates a backoff for interactive use. It gives up after 0.6 s if the server is unreachable, and after 5 s if it
+    /// is busy.
     pub const fn brief() -> Self {
         Self::new(Duration::from_millis(600), Duration::from_secs(5))
     }
@@ -44,7 +45,7 @@ impl Backoff {
         }
     }
 
-    /// Creates a backoff without a time limit whose delay doubles from `first` to `max`.
+    /// Creates a backoff that has no time limit. Its delay doubles from `first` up to `max`.
     pub const fn exponential(first: Duration, max: Duration) -> Self {
         Self {
             pause: first,
@@ -74,7 +75,7 @@ impl Backoff {
         self.pause = self.pause_first;
     }
 
-    /// Sleeps before the next attempt. Returns `false` at once if the time limit leaves no room for one.
+    /// Sleeps before the next attempt. Returns `false` at once if the time limit does not allow another attempt.
     pub async fn pause(&mut self, error: &CallError) -> bool {
         let Some(pause) = self.next_pause(error) else {
             return false;

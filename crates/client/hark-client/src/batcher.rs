@@ -26,7 +26,8 @@ use super::ranges::Ranges;
 /// The size at which a batch is full. Only a batch with a single record may be larger.
 const BATCH_BYTES: usize = 512 * 1024;
 
-/// The maximum number of batches in flight per partition. The server deduplicates only a producer's last five.
+/// The maximum number of batches in flight per partition. The server deduplicates only the last five batches of a
+/// producer.
 const IN_FLIGHT_MAX: usize = 4;
 const _: () = assert!(IN_FLIGHT_MAX < PRODUCER_BATCHES_REMEMBERED);
 
@@ -77,7 +78,7 @@ pub struct Batcher {
     /// The partition of the last batch sent, for round-robin.
     last: PartitionIndex,
     bytes: usize,
-    /// The topic's new number of partitions, until the batches in flight have ended.
+    /// The topic's new partition count, if it has grown. It takes effect once no batch is in flight.
     grown_to: Option<u32>,
 }
 
@@ -87,10 +88,11 @@ struct PartitionQueue {
     open: Option<OpenBatch>,
     full: VecDeque<ClosedBatch>,
     in_flight: usize,
-    /// Whether a batch was acknowledged. Until then nothing is pipelined, because the server accepts any sequence
-    /// number from a new producer.
+    /// True once a batch has been acknowledged. Until then nothing is pipelined, because the server accepts any
+    /// sequence number from a new producer.
     is_known: bool,
-    /// Whether the batch in flight has a message id. It has no sequence number to keep its order, so it must be sent alone.
+    /// True if the batch in flight has a message id. Such a batch has no sequence number that would keep it in order,
+    /// so it must be the partition's only batch in flight.
     is_exclusive: bool,
     /// The size of the last batch, used to preallocate the next one.
     last_bytes: usize,
@@ -109,7 +111,7 @@ struct OpenBatch {
 pub struct ClosedBatch {
     /// The destination partition.
     pub partition: PartitionIndex,
-    /// The batch in wire format, or JSON if it has an id.
+    /// The batch in wire format, or as JSON if it is a single record with a message id.
     pub bytes: Bytes,
     /// The numbers that the caller gave its records, such as input line numbers.
     pub lines: Arc<Ranges>,
@@ -159,11 +161,12 @@ impl Batcher {
         Ok(())
     }
 
-    /// Returns the next batch to send, round-robin over the partitions. Batches that are not full are included only if
-    /// `all`. The caller must report each acknowledgement to [`Self::done`].
+    /// Returns the next batch to send, round-robin over the partitions. Batches that are not full are returned only if
+    /// `all` is true. The caller must report each acknowledgement to [`Self::done`].
     pub fn next(&mut self, all: bool) -> Option<ClosedBatch> {
         if let Some(partitions) = self.grown_to {
-            // A key that moves to a new partition must not overtake its own records that are still in flight to the old one.
+            // Adding partitions moves some keys. Wait until nothing is in flight, so that a key's records in its new
+            // partition cannot overtake those that were sent to the old one.
             if self.queues.values().any(|it| it.in_flight > 0) {
                 return None;
             }
@@ -303,7 +306,7 @@ impl OpenBatch {
     }
 
     fn push(&mut self, record: &Record, max: usize) -> Result<(), RecordError> {
-        // A tombstone stays null, or compaction could not delete its key.
+        // A tombstone is not sealed: its value must stay null, or compaction could not delete its key.
         let sealed = self.key.as_mut().zip(record.value.as_ref());
         let sealed = sealed.map(|(key, message)| Record {
             value: Some(key.seal(record.key.as_deref(), message).into()),

@@ -26,7 +26,8 @@ pub struct BrowseOptions {
 }
 
 impl Client {
-    /// Returns one page of a topic's messages. With a search, a page may be empty although it has a `next`.
+    /// Returns one page of a topic's messages. With a search, a page may be empty even though its `next` points to
+    /// further pages.
     pub async fn browse(
         &self,
         topic: &str,
@@ -35,7 +36,8 @@ impl Client {
         Ok(self.call(&options.request(&topic_name(topic)?)).await?)
     }
 
-    /// Returns the newest message of a topic, or of one of its keys. Returns `None` also if that is a tombstone.
+    /// Returns the newest message of a topic, or the newest one with a given key. Returns `None` if there is no such
+    /// message, or if it is a tombstone.
     pub async fn last(
         &self,
         topic: &str,

@@ -24,7 +24,7 @@ impl Client {
         Self::builder(servers).connect().await
     }
 
-    /// Starts to configure a client. `servers` is a comma-separated list of `HOST`, `HOST:PORT` or URLs. One node is
+    /// Returns a builder for a client. `servers` is a comma-separated list of `HOST`, `HOST:PORT` or URLs. One node is
     /// enough, because the client discovers the others.
     pub fn builder(servers: &str) -> ClientBuilder {
         ClientBuilder {

@@ -41,7 +41,8 @@ pub(crate) type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 pub struct Client {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) servers: Arc<Mutex<Servers>>,
-    /// Held by the one request that is being hedged. Otherwise a slow cluster would receive every request twice.
+    /// A lock that allows only one request to be hedged at a time. Without it, a slow cluster would receive every
+    /// request twice.
     pub(crate) hedging: Arc<tokio::sync::Mutex<()>>,
     pub(crate) wait_limit: Arc<Mutex<Option<WaitLimit>>>,
     pub(crate) probe_timeout: Arc<ProbeTimeout>,
@@ -215,7 +216,7 @@ impl Client {
         })
     }
 
-    /// Reports that a response broke off, so that the next request goes to another server.
+    /// Reports that a response body ended prematurely, so that the next request goes to another server.
     pub fn give_up(&self, response: &Response) {
         let url = ServerUrl::from(response.url().clone());
         self.servers.lock().failed(&url);
@@ -281,7 +282,8 @@ impl Client {
         }
     }
 
-    /// Spawns the refresh task, which ends when it holds the last clone. Two such tasks would keep each other alive.
+    /// Spawns the refresh task, which ends when it holds the last clone of the client. There must be only one such
+    /// task, because two would keep each other alive.
     fn spawn_refresh_task(&self) {
         let client = self.clone();
         tasks::spawn(async move {
@@ -345,10 +347,12 @@ fn parse_servers(text: &UrlText, scheme: &str) -> Result<Vec<ServerUrl>, Invalid
     Ok(servers)
 }
 
-/// Parses a list such as `a:1,b@c`, and hides its entries, because it may be one address whose password has commas.
+/// Parses a list such as `a:1,b@c`, which is ambiguous: it may be a single address whose password contains commas. The
+/// entries are therefore hidden when they are displayed.
 fn parse_ambiguous(list: &str, shown: &str, scheme: &str) -> Result<Vec<ServerUrl>, InvalidServer> {
     let wrong = || InvalidServer(format!("server '{shown}': {}", redact::ESCAPING_ADVICE));
-    // The last host is shown, so it must be the one after the last `@`.
+    // The host of the last entry is displayed, so it must be the text after the last `@` and not a part of the
+    // password.
     let login = list.rsplit_once('@').map_or("", |(login, _)| login);
     let last = login.rsplit(',').next().unwrap_or_default();
     if last.contains(['/', '?', '#', '\\']) {
@@ -385,7 +389,7 @@ fn parse_server(name: &str, shown: &str, scheme: &str) -> Result<ServerUrl, Inva
         "https" => ":443",
         _ => return Err(wrong("write http://HOST:PORT or https://HOST:PORT")),
     };
-    // The URL parser drops a port that is the default of its scheme, so the text must be checked too.
+    // The URL parser drops a port that is the default of its scheme, so check the original text for a port too.
     let needs_default_port = !name.contains("://")
         && !name.trim_end_matches('/').ends_with(implied)
         && url.port().is_none();

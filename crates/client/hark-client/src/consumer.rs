@@ -35,9 +35,9 @@ use crate::{Client, Gap};
 
 /// The duration of a long poll: short enough to detect a dead connection, long enough to keep idle traffic low.
 pub const POLL_WAIT: Duration = Duration::from_secs(20);
-/// The duration of a poll that must return soon: the first one, a retry, or one that precedes a commit.
+/// The wait time of a poll that must return soon: the first poll, a retry, or a poll that precedes a commit.
 pub const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
-/// The number of gaps kept for an application that does not collect them.
+/// The maximum number of gaps that a consumer keeps if the application does not collect them.
 const GAPS_MAX: usize = 1024;
 
 /// The position at which a consumer starts.
@@ -69,9 +69,9 @@ pub struct ConsumerBuilder {
 }
 
 impl Client {
-    /// Starts to configure a consumer of this topic. The topic need not exist yet.
+    /// Returns a builder for a consumer of this topic. The topic need not exist yet.
     ///
-    /// For a [`MultiTopicConsumer`], `topic` is names and patterns separated by commas, such as `orders.*,audit`.
+    /// For a [`MultiTopicConsumer`], `topic` is a comma-separated list of names and patterns, such as `orders.*,audit`.
     pub fn consumer(&self, topic: &str) -> ConsumerBuilder {
         ConsumerBuilder {
             client: self.clone(),
@@ -87,8 +87,8 @@ impl Client {
 }
 
 impl ConsumerBuilder {
-    /// Sets the start position. The default is [`Start::Latest`]. A group uses it only for partitions without a commit, and
-    /// defaults to [`Start::Earliest`].
+    /// Sets the start position. The default is [`Start::Latest`] without a group, and [`Start::Earliest`] in a group. A
+    /// group uses the start position only for partitions without a committed offset.
     pub const fn start(mut self, start: Start) -> Self {
         self.start = Some(start);
         self.last = None;

@@ -1,7 +1,7 @@
 //! The login and the certificates that a client currently uses.
 //!
-//! Their files are reloaded only after a server rejects them, because a replacement may be half written or not valid
-//! yet. A token function is called again at the same point.
+//! Credential files are reloaded only after a server has rejected the current credentials, because a replacement file
+//! may be half written or not valid yet. A token function is likewise called again only after a rejection.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -23,11 +23,12 @@ pub(crate) struct Credentials {
     access: Access,
     uses_tls: bool,
     current: Mutex<CurrentCredentials>,
-    /// Locked during a call, so that requests which were refused together share one new token.
+    /// The lock is held while the function runs, so that requests that were refused at the same time share one new
+    /// token.
     token_function: OnceLock<tokio::sync::Mutex<TokenFunction>>,
 }
 
-/// A function of the application that returns a current token, or the text of its error.
+/// An application callback that returns a current token, or an error message.
 #[derive(Clone)]
 pub(crate) struct TokenFunction(pub(crate) Arc<dyn Fn() -> TokenFuture + Send + Sync>);
 
@@ -83,7 +84,8 @@ impl Credentials {
         self.current.lock().http = http;
     }
 
-    /// Calls the token function, unless another request has replaced the `refused` generation.
+    /// Calls the token function, unless another request has already replaced the credentials of the `refused`
+    /// generation.
     async fn renew_token(&self, refused: Generation) -> Result<(), CallError> {
         let Some(function) = self.token_function.get() else {
             return Ok(());
@@ -142,7 +144,8 @@ impl Credentials {
 }
 
 impl TokenFunction {
-    /// Calls the function. Its failure is reported as a transient error, so that readers survive an outage of the token's issuer.
+    /// Calls the token function. A failure is reported as a transient error, so that readers survive an outage of the
+    /// token's issuer.
     pub(crate) async fn login(&self) -> Result<Login, CallError> {
         let token = tokio::time::timeout(RESPONSE_TIMEOUT, (self.0)()).await;
         match token.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
@@ -189,7 +192,8 @@ impl Client {
         }
     }
 
-    /// Returns whether `error` ended this stream because of credentials that have since been replaced.
+    /// Returns true if `error` ended this stream because its credentials were rejected, and those credentials have
+    /// since been replaced.
     pub fn has_renewed(&self, stream: &Response, error: &CallError) -> bool {
         let generation = stream.extensions().get();
         is_about_credentials(error) && generation.is_some_and(|it| self.credentials.renew(*it))

@@ -43,7 +43,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the error code. Connection failures have none, and neither have codes that this release does not know.
+    /// Returns the error code. Returns `None` for connection failures, and for codes that this release does not know.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::InvalidTopicName(_) => Some(ErrorCode::InvalidTopicName),

@@ -46,8 +46,8 @@ impl Client {
                     Ok(answer) => return Ok(answer),
                     Err(error) if !error.is_retryable() && !matches!(error, CallError::Insecure(_)) => return Err(error),
                     Err(error) => {
-                        // Keep an earlier error if its request may have been executed, or if the new one is a
-                        // certificate error, which would stop the caller from retrying.
+                        // Keep the earlier error in two cases: if its request may have been executed, or if the new
+                        // error is a certificate error, which would stop the caller from retrying.
                         let is_kept = |it: &CallError| it.may_have_executed() || !error.is_retryable();
                         let error = failure.take().filter(is_kept).unwrap_or(error);
                         if answers.is_empty() {
@@ -64,8 +64,8 @@ impl Client {
                     }
 
                     let turn = self.servers.lock().in_order();
-                    // If another request has already switched the current server, try that server without a hedging
-                    // permit.
+                    // If another request has already failed over to a new current server, try that server without
+                    // taking the hedging lock.
                     let has_failed_over = !asked.contains(&first_of(&turn));
                     if !has_failed_over && permit.is_none() {
                         permit = self.hedging.try_lock().ok();

@@ -17,15 +17,15 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(24);
-/// The factor by which a probe may take longer than the previous one. It allows for lost packets.
+/// The ratio of a probe's timeout to the measured latency. It allows for lost packets.
 const LATENCIES: u32 = 4;
 /// The maximum number of other servers that are probed to measure the link's latency.
 const WITNESSES_MAX: usize = 8;
 /// The highest probe latency at which the link counts as idle. An upload that saturates the link causes a longer delay.
 const IDLE_LINK_LATENCY: Duration = Duration::from_millis(80);
-/// The bytes per second of the slowest supported link, which has 64 kbit/s.
+/// The throughput of the slowest supported link (64 kbit/s), in bytes per second.
 const SLOW_LINK_BYTES: usize = 8_000;
-/// The number of requests that may share the link: as many as a producer sends at once.
+/// The number of requests that are assumed to share the link. It equals the number that a producer sends concurrently.
 const UPLOADS_AT_ONCE: u32 = 16;
 
 /// The adaptive timeout of health probes: four times their latency, with exponential backoff after a timeout.
@@ -37,7 +37,8 @@ impl ProbeTimeout {
         (*self.0.lock()).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX)
     }
 
-    /// Decreases by half at most, because the queueing delay of a saturated link varies.
+    /// Adapts the timeout to the latency of an answered probe. The timeout decreases by at most half, because the
+    /// queueing delay of a saturated link varies.
     fn answered(&self, after: Duration) {
         let timeout = (self.get() / 2).max(after * LATENCIES);
         *self.0.lock() = timeout;
@@ -66,7 +67,7 @@ impl Client {
         }
     }
 
-    /// Returns when the server ignores health probes and there is another server to try.
+    /// Completes when the server has stopped responding to health probes and there is another server to try.
     fn until_hung<'a>(&'a self, server: &'a ServerUrl) -> BoxFuture<'a, ()> {
         let mut backoff = Backoff::exponential(PROBE_AFTER, PROBE_INTERVAL_MAX);
         Box::pin(async move {
@@ -87,7 +88,8 @@ impl Client {
         })
     }
 
-    /// Probes a server until it answers. A probe can time out early, while it connects.
+    /// Probes a server until it responds. A single probe is not enough, because it can time out early while it
+    /// connects.
     async fn until_alive(&self, server: &ServerUrl) {
         while !self.is_alive(server, PROBE_TIMEOUT_MAX).await {}
     }
@@ -109,13 +111,14 @@ impl Client {
         sleep((latency * LATENCIES).saturating_sub(timeout + latency)).await;
     }
 
-    /// Returns whether the link is fast and idle enough to carry a request a second time, to `server`.
+    /// Returns whether the link is fast and idle enough to send a second copy of `request`, to `server`.
     pub(crate) async fn has_room_for(&self, request: &Request, server: &ServerUrl) -> bool {
         request.body_bytes() <= SLOW_LINK_BYTES || self.is_alive(server, IDLE_LINK_LATENCY).await
     }
 
-    /// Waits until the deadline for the response headers. Socket buffers hide the progress of an upload, so the deadline is
-    /// extended by the upload time on the slowest link, as long as the server answers health probes.
+    /// Completes at the deadline for the response headers. As long as the server responds to health probes, the
+    /// deadline is extended by the time that the upload would take on the slowest supported link. The actual progress
+    /// of an upload cannot be measured, because socket buffers hide it.
     pub(crate) fn until_overdue<'a>(
         &'a self,
         server: &'a ServerUrl,

@@ -32,7 +32,7 @@ pub struct ReceivedMessage {
     pub key: Option<Bytes>,
     /// The payload, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// The headers. A name may occur more than once; a group consumer returns its values together.
+    /// The headers. A name may occur more than once. A group consumer returns all values of one name together.
     pub headers: Vec<Header>,
 }
 
@@ -56,9 +56,10 @@ impl Message {
         self
     }
 
-    /// Sets the message id. A repeat within five minutes, by any producer, gets the first receipt and is not stored.
+    /// Sets the message id. If any producer publishes the same id again within five minutes, the duplicate is not
+    /// stored, and gets the receipt of the original.
     ///
-    /// Each such message takes a request of its own, and cannot be sealed.
+    /// Each message with an id is sent in a request of its own, and cannot be sealed.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = Some(id.into());
         self
@@ -73,7 +74,8 @@ impl Message {
         self
     }
 
-    /// Sets the creation time, in milliseconds since 1970. The default, also for a negative time, is the time of sending.
+    /// Sets the creation time, in milliseconds since 1970. If it is not set or is negative, the time of sending is
+    /// used.
     pub fn timestamp_ms(mut self, millis: i64) -> Self {
         self.record.timestamp = Timestamp::from_millis(millis);
         self

@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Client {
-    /// Returns one page of MQTT sessions, by client id.
+    /// Returns one page of MQTT sessions, ordered by client id.
     pub async fn mqtt_sessions(
         &self,
         page: &MqttSessionsRequest,
@@ -18,7 +18,7 @@ impl Client {
         Ok(self.call(&request.harmless()).await?)
     }
 
-    /// Returns one page of the MQTT sessions that meet some conditions, by client id.
+    /// Returns one page of the MQTT sessions that meet the given conditions, ordered by client id.
     pub async fn find_mqtt_sessions(
         &self,
         query: &MqttSessionQuery,
@@ -27,8 +27,8 @@ impl Client {
         Ok(self.call(&request.harmless()).await?)
     }
 
-    /// Ends one page of the MQTT sessions that meet some conditions, without their wills. Repeat it with the
-    /// result's `next` as `after`, until there is none.
+    /// Ends one page of the MQTT sessions that meet the given conditions, without publishing their wills. To end all of
+    /// them, repeat the call with the result's `next` as `after`, until there is no `next`.
     pub async fn delete_mqtt_sessions(
         &self,
         query: &MqttSessionQuery,
@@ -43,12 +43,13 @@ impl Client {
         Ok(self.call(&request).await?)
     }
 
-    /// Ends an MQTT session without its will, and closes its connection.
+    /// Ends an MQTT session without publishing its will, and closes its connection.
     pub async fn delete_mqtt_session(&self, client_id: &str) -> Result<MqttSessionDeleted, Error> {
         Ok(self.call(&session_request("delete", client_id)).await?)
     }
 
-    /// Returns one page of the retained MQTT messages that the user may read, by name and without their payloads.
+    /// Returns one page of the retained MQTT messages that the user may read, ordered by name and without their
+    /// payloads.
     pub async fn mqtt_retained(
         &self,
         page: &MqttRetainedRequest,
@@ -66,8 +67,8 @@ impl Client {
             .await?)
     }
 
-    /// Deletes one page of the retained MQTT messages that match a filter. Repeat it with the result's `next` as `after`, until
-    /// there is none.
+    /// Deletes one page of the retained MQTT messages that match a filter. To delete all of them, repeat the call with
+    /// the result's `next` as `after`, until there is no `next`.
     pub async fn delete_mqtt_retained(
         &self,
         page: &MqttRetainedRequest,
@@ -76,7 +77,8 @@ impl Client {
         Ok(self.call(&request).await?)
     }
 
-    /// Publishes messages to an MQTT name, as an MQTT client would. It is retried after a lost response only if it has an `id`.
+    /// Publishes messages to an MQTT name, as an MQTT client would. After a lost response, the request is retried only
+    /// if it has an `id`.
     pub async fn publish_mqtt(&self, publish: &MqttPublish) -> Result<MqttPublished, Error> {
         let mut request = Request::post(&["mqtt", "publish"]).json(publish);
         request.is_idempotent = publish.id.is_some();

@@ -43,9 +43,9 @@ pub struct ProducerBuilder {
 
 /// An idempotent producer for one topic. Clones share one queue.
 ///
-/// Messages are batched and retried in the background. A retry never duplicates messages, and keeps their order except
-/// in a gossip topic. If a batch fails for good, all messages queued at that time fail too, so that none of them overtakes
-/// it. The producer remains usable.
+/// Messages are batched and retried in the background. A retry never duplicates messages. It also keeps their order,
+/// except in a gossip topic. If a batch fails permanently, all messages queued at that time fail too, so that none of
+/// them overtakes the failed batch. The producer remains usable.
 ///
 /// Queued messages are still sent after the producer is dropped, but only while the runtime runs: call
 /// [`flush`](Self::flush) before the program exits.
@@ -57,7 +57,7 @@ pub struct Producer {
     first_error: Arc<Mutex<Option<Error>>>,
 }
 
-/// The future receipt of a queued message. Dropping it does not cancel the message.
+/// A future that resolves to the receipt of a queued message. Dropping it does not cancel the message.
 #[derive(Debug)]
 pub struct PendingReceipt(oneshot::Receiver<Result<Receipt, Error>>);
 
@@ -116,7 +116,8 @@ impl ProducerBuilder {
     /// Obtains a producer id and starts the producer. A missing topic is created, if the cluster allows that.
     pub async fn connect(mut self) -> Result<Producer, Error> {
         let parts = self.connect_parts().await?;
-        // A server has responded, so the address is right. Later reconnects use the full retry period.
+        // A server has responded, so the address is correct. Later reconnects therefore retry for the full period
+        // instead of failing fast.
         self.retry.is_explicit = true;
         let (queue, queued) = mpsc::unbounded_channel();
         tasks::spawn(task::run(self, parts, queued));

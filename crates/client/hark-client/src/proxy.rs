@@ -14,10 +14,11 @@ use crate::url::ServerUrl;
 
 /// The number of bytes of an error page that are searched for known phrases.
 const PAGE_BYTES_MAX: usize = 8192;
-/// The longest text that a message quotes from a response.
+/// The maximum length of the text that an error message quotes from a response.
 const QUOTE_CHARS_MAX: usize = 160;
-/// Phrases in the 503 pages of HAProxy, Envoy, Traefik and nginx, in lower case, that mean the request was not forwarded.
-/// The status alone does not: Envoy and Varnish also send 503 when a node closes the connection in mid-request.
+/// Phrases in the 503 pages of HAProxy, Envoy, Traefik and nginx, in lower case, that mean the request was not
+/// forwarded. The status alone does not prove that: Envoy and Varnish also send 503 when a node closes the connection
+/// in mid-request.
 const NOT_FORWARDED: [&str; 4] = [
     "no server is available",
     "no healthy upstream",
@@ -182,7 +183,7 @@ impl fmt::Display for ProxyError {
 
 impl std::error::Error for ProxyError {}
 
-/// Returns whether only proxies send this status, whatever the body says. 520 to 530 are Cloudflare's.
+/// Returns true for a status that only proxies send, regardless of the body. The statuses 520 to 530 are Cloudflare's.
 pub(crate) fn is_gateway_status(status: StatusCode) -> bool {
     matches!(status.as_u16(), 502 | 504 | 520..=530)
 }
@@ -211,8 +212,8 @@ fn classify(status: StatusCode, page: &str) -> ProxyErrorKind {
     }
 }
 
-/// Parses `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date`, and only without one
-/// with the local clock.
+/// Parses `Retry-After` (RFC 9110, section 10.2.3). A date is converted to a delay by comparing it with the response's
+/// `Date` header. The local clock is used only if that header is missing.
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = text(headers, &RETRY_AFTER)?.trim();
     if let Ok(seconds) = value.parse::<u32>() {

@@ -45,7 +45,8 @@ impl Client {
             .await
     }
 
-    /// Deletes a queue without leases and waiting takes, or a consumer group without members.
+    /// Deletes a queue or a consumer group. A queue must have no leases and no waiting takes, and a consumer group must
+    /// have no members.
     pub async fn delete_group(&self, name: &str) -> Result<(), Error> {
         let request = Request::group(name, Request::delete, &[]);
         self.administer::<DeletedAnswer>(request).await.map(drop)
@@ -65,8 +66,8 @@ impl Client {
             .await
     }
 
-    /// Delivers up to `max` failed messages again, to this queue only. One call stops when the queue is full, and after a
-    /// few seconds.
+    /// Delivers up to `max` failed messages again, to this queue only. A call stops early if the queue is full, or
+    /// after a few seconds.
     pub async fn redrive(&self, name: &str, max: Option<u64>) -> Result<Redriven, Error> {
         let request = Request::group(name, Request::post, &["redrive"]);
         self.administer(request.json(&RedriveRequest {
@@ -76,7 +77,7 @@ impl Client {
         .await
     }
 
-    /// Delivers up to 1,000 chosen failed or waiting messages again.
+    /// Delivers the selected failed or waiting messages again, up to 1,000 per call.
     pub async fn redrive_messages(
         &self,
         name: &str,
@@ -89,7 +90,7 @@ impl Client {
             .await
     }
 
-    /// Gives up as many as 1,000 chosen messages that are open or failed, and not leased.
+    /// Discards the selected messages, up to 1,000 per call. The messages must be open or failed, and not leased.
     pub async fn discard_messages(
         &self,
         name: &str,
@@ -101,7 +102,7 @@ impl Client {
             .await
     }
 
-    /// Gives up all failed messages of a queue. Their records are not deleted.
+    /// Discards all failed messages of a queue. Their records are not deleted from the topic.
     pub async fn discard_failed(&self, name: &str) -> Result<Redriven, Error> {
         self.administer(Request::group(name, Request::delete, &["failed"]))
             .await

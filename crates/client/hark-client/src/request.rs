@@ -15,8 +15,8 @@ use crate::url::ServerUrl;
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time added to a long poll's duration to get its timeout.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
-/// The limit on the total time of a transfer. It ends a response that never stops arriving, and one whose body the caller of
-/// `Client::open` reads without a timeout.
+/// The limit on the total time of a transfer. It ends a response that never stops arriving. It also protects a caller
+/// of `Client::open` that reads the body without a timeout.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The query parameters that become JSON numbers when the query is sent as a body.
 const NUMBERS: [&str; 4] = ["max", "prefer", "session_timeout_ms", "timeout_ms"];
@@ -110,8 +110,8 @@ impl Request {
         }
     }
 
-    /// Sends the query as the JSON body of a POST to `path` if it is too long for a URL. Cursors grow with the number
-    /// of partitions.
+    /// If the query is too long for a URL, sends it as the JSON body of a POST to `path` instead. That can happen
+    /// because cursors grow with the number of partitions.
     pub fn or_post(mut self, path: &[&str]) -> Self {
         self.long_path = Some(owned(path));
         self

@@ -20,7 +20,8 @@ type SharedDecoders = (
     Decoder<TopicAnswer>,
 );
 
-/// Makes this crate compile the decoders of the large responses that several crates read.
+/// Forces this crate to instantiate the decoders for the large response types that several crates read, so that those
+/// crates can share them.
 #[used]
 static SHARED_DECODERS: SharedDecoders = (decode, decode, decode, decode, decode);
 
@@ -34,7 +35,7 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
 }
 
 impl Client {
-    /// Reads a body for as long as it keeps arriving.
+    /// Reads a response body. It continues for as long as data keeps arriving.
     pub(crate) async fn read_body(
         &self,
         mut response: Response,

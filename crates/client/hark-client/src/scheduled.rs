@@ -16,7 +16,7 @@ use crate::{Acks, Backoff, Client, Error, Message, Request, ScheduleReceipt, Sch
 /// The retry period, which covers a failover.
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
-/// The time at which messages are to be delivered, and the options of their publish.
+/// The delivery time of scheduled messages, and the options for publishing them.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Schedule {
@@ -28,7 +28,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Delivers this long after the cluster has accepted a message.
+    /// Schedules each message for delivery `delay` after the cluster has accepted it.
     pub fn after(delay: Duration) -> Self {
         Self::new(Some(millis(delay)), None)
     }
@@ -38,7 +38,7 @@ impl Schedule {
         Self::new(None, Some(DeliverAt(millis)))
     }
 
-    /// Sets the partition. By default the key selects it, or else the id.
+    /// Sets the partition. By default the message's key selects the partition, or its id if it has no key.
     pub const fn partition(mut self, partition: u32) -> Self {
         self.partition = Some(partition);
         self
@@ -66,7 +66,7 @@ impl Schedule {
         }
     }
 
-    /// Appends a message as a line of JSON. It gets an id if it has none, which makes retries safe.
+    /// Appends a message as a line of JSON. A message without an id is given one, which makes retries safe.
     fn write(&self, topic: &str, Message { record, id }: Message, to: &mut Vec<u8>) {
         let has_header = record.headers.iter().any(|it| it.name == "hark-id");
         let id = id.or_else(|| (!has_header).then(random_id));
@@ -84,7 +84,8 @@ impl Schedule {
 }
 
 impl Client {
-    /// Publishes a message later. Returns once the cluster has it on disk; the receipt's id can cancel it.
+    /// Schedules a message for later delivery. Returns once the cluster has it on disk. The id in the receipt can be
+    /// used to cancel the message.
     pub async fn schedule(
         &self,
         topic: &str,
@@ -97,7 +98,8 @@ impl Client {
         self.send_scheduled(request, schedule).await
     }
 
-    /// Publishes many messages later, in order and with one request. After an error, some may be scheduled.
+    /// Schedules several messages for later delivery, in order and with one request. After an error, some of them may
+    /// have been scheduled.
     pub async fn schedule_all(
         &self,
         topic: &str,
@@ -146,7 +148,7 @@ impl Client {
     }
 }
 
-/// Returns 128 bits in hexadecimal, from a hash whose random key differs for each call.
+/// Returns a random 128-bit id in hexadecimal. It is the output of a hash whose random key differs for each call.
 pub(crate) fn random_id() -> String {
     let key = RandomState::new();
     format!("{:016x}{:016x}", key.hash_one(0), key.hash_one(1))

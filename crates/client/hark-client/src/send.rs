@@ -42,7 +42,8 @@ impl Client {
         Err(error)
     }
 
-    /// Sends the login of an `http://` URL only after a proxy has challenged for it, and never to a node.
+    /// Sends a request to an `http://` URL that contains a login. The first attempt omits the login. It is sent only if
+    /// a proxy challenges for it, and never to a node.
     async fn send_to_proxy(
         &self,
         server: &ServerUrl,

@@ -3,8 +3,8 @@
 //! Configured servers come first, then those discovered from the cluster. A discovered address may resolve to a
 //! different machine on the client's network, so its cluster id is verified before it receives a request.
 //!
-//! Nodes behind a proxy are often not directly reachable, and each attempt would cost a timeout. So a failed proxy
-//! fails over only to configured or verified servers.
+//! Nodes behind a proxy are often not directly reachable, and each attempt would cost a timeout. So when a proxy fails,
+//! the client fails over only to configured or verified servers.
 
 use reqwest::Url;
 
@@ -27,7 +27,7 @@ pub(super) struct Servers {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Server {
     pub url: ServerUrl,
-    /// Whether its cluster id must be verified before the next request.
+    /// True if the server's cluster id must be verified before the next request.
     pub is_unverified: bool,
     /// Whether a proxy has responded at this address.
     pub is_proxy: bool,
@@ -55,7 +55,7 @@ impl Servers {
         from.iter().chain(before).cloned().collect()
     }
 
-    /// Returns all servers but the one that a request URL belongs to.
+    /// Returns all servers except the one that the request URL `url` belongs to.
     pub(super) fn others(&self, url: &ServerUrl) -> Vec<ServerUrl> {
         let own = self.base_of(url);
         let urls = self.in_order().into_iter().map(|server| server.url);
@@ -74,14 +74,16 @@ impl Servers {
         }
     }
 
-    /// Moves on to the next server if the current one has failed. Concurrent failures of one server advance only once.
+    /// Switches to the next server if the current one has failed. Several concurrent failures of the same server cause
+    /// only one switch.
     pub(super) fn failed(&mut self, url: &ServerUrl) {
         let Some(at) = self.position(url) else {
             return;
         };
         self.is_stale = true;
         if let Some(server) = self.list.get_mut(at) {
-            // Another cluster's node may take over the address, so it must be verified again.
+            // A node of another cluster may take over a discovered address, so verify the server again before it is
+            // used.
             server.is_unverified = !server.is_configured;
         }
         if at == self.current {
@@ -165,7 +167,8 @@ impl Servers {
         }
     }
 
-    /// Finds the server of a request's URL: the one with its origin and the longest matching path prefix.
+    /// Finds the server that a request URL belongs to: among the servers with the same origin, the one with the longest
+    /// matching path prefix.
     fn position(&self, url: &ServerUrl) -> Option<usize> {
         let origin = url.exposed().origin();
         let path = url.exposed().path();
@@ -185,7 +188,7 @@ fn prefix(server: &ServerUrl) -> &str {
 
 fn url(advertised: &str) -> Option<ServerUrl> {
     let url = Url::parse(advertised).ok()?;
-    // An advertised address has only a host and a port.
+    // Accept an advertised address only if it has no path, query or login.
     (url.path() == "/" && url.query().is_none() && url.username().is_empty()).then(|| url.into())
 }
 

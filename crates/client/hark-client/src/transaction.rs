@@ -1,4 +1,4 @@
-//! Transactions: messages for several topics that are published together with the commit of their input, or not at all.
+//! Transactions, which publish messages to several topics and commit the input that they came from, atomically.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use crate::{Backoff, Client, Error, Lease, Message, Request, Transacted};
 
 /// The default retry period, which covers a failover.
 const RETRY_FOR: Duration = Duration::from_secs(60);
-/// The longest retry period. It stays below the five minutes for which the server recognizes a retry.
+/// The maximum retry period. It is shorter than the five minutes during which the server recognizes a retry as a
+/// duplicate.
 const RETRY_FOR_MAX: Duration = Duration::from_secs(240);
 
 /// Up to 10,000 messages for topics in leader mode. Readers get all of them, or none.
 ///
-/// Run it with [`Client::transact`], or together with the end of its input with
+/// Run it with [`Client::transact`]. To commit or acknowledge its input messages in the same transaction, use
 /// [`GroupConsumer::transact`](crate::GroupConsumer::transact) or [`Worker::transact`](crate::Worker::transact).
 #[derive(Debug, Clone)]
 #[must_use]
@@ -30,7 +31,8 @@ impl Transaction {
         Self::with_id(random_id())
     }
 
-    /// Creates an empty transaction. A repeat with the same id within five minutes changes nothing.
+    /// Creates an empty transaction with this id. Running a transaction with the same id again within five minutes has
+    /// no effect.
     pub fn with_id(id: impl Into<String>) -> Self {
         let request = TransactRequest {
             id: id.into(),
@@ -108,8 +110,9 @@ impl Default for Transaction {
 }
 
 impl Client {
-    /// Commits a transaction, and returns once its messages can be read. It is retried through an outage, and takes effect
-    /// once. If the outage lasts longer, the outcome is unknown: run a clone of the transaction to learn it.
+    /// Commits a transaction, and returns once its messages can be read. The request is retried during an outage, and
+    /// takes effect only once. If the outage outlasts the retry period, the outcome is unknown: run a clone of the
+    /// transaction to find it out.
     pub async fn transact(
         &self,
         Transaction { request, retry_for }: Transaction,

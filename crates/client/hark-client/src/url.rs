@@ -17,7 +17,8 @@ pub struct UrlText(String);
 #[derive(Clone)]
 pub struct ServerUrl {
     url: Url,
-    /// The text to show instead of the URL, if the URL may really be a fragment of a password that contains commas.
+    /// The text to display instead of the URL. It is set if the URL may really be a fragment of a password that
+    /// contains commas.
     alias: Option<Arc<str>>,
 }
 

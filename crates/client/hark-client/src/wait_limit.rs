@@ -1,4 +1,4 @@
-//! Shortens long polls after one has hit the read timeout of a proxy.
+//! Shortens long polls after a poll has hit the read timeout of a proxy.
 
 use std::time::Duration;
 
@@ -6,9 +6,10 @@ use tokio::time::Instant;
 
 use crate::{CallError, Client, ProxyErrorKind, Request};
 
-/// A poll that failed sooner than this did not hit a read timeout.
+/// A poll that fails sooner than this is assumed not to have hit a read timeout.
 const TIMEOUT_MIN: Duration = Duration::from_millis(500);
-/// The lifetime of a limit. It expires because the timeout may have had another cause, such as a node that was down.
+/// The time for which a lowered limit applies. The limit expires because the timeout may have had another cause, such
+/// as a node that was down.
 const LIFETIME: Duration = Duration::from_secs(600);
 
 /// The longest poll duration that the proxy is assumed to allow.

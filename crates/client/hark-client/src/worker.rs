@@ -1,4 +1,4 @@
-//! The worker of a queue: takes single messages, and answers for their leases.
+//! The worker of a queue. It leases individual messages, and then acks, nacks, releases, extends or rejects each lease.
 
 mod handler;
 
@@ -23,11 +23,13 @@ use crate::{
     Transaction,
 };
 
-/// The number of extensions within the duration of a lease, so that a lease survives one failed extension.
+/// The number of times that a lease is extended within its duration. It is high enough for a lease to survive one
+/// failed extension.
 const EXTENSIONS_PER_LEASE: u32 = 3;
 const FIRST_ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
-/// A worker of a queue. Created by [`Client::worker`]. Clones are cheap, and any of them can answer for a lease.
+/// A worker of a queue. Created by [`Client::worker`]. Clones are cheap, and any clone can ack or otherwise answer a
+/// lease.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Worker {
@@ -59,12 +61,13 @@ pub struct Lease {
     pub duration: Duration,
 }
 
-/// A worker's answer for leased messages. A reason is meant for operators. Above 512 bytes, its middle is cut out.
+/// A worker's answer for leased messages. A reason is meant for operators. If a reason is longer than 512 bytes, its
+/// middle is removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The messages are done.
     Ack,
-    /// The attempt has failed. The messages are delivered again, unless it was their last.
+    /// The attempt has failed. The messages are delivered again, unless this was their last attempt.
     Nack {
         /// The delay before the next attempt. `None` uses the queue's backoff.
         delay: Option<Duration>,
@@ -73,14 +76,15 @@ pub enum Verdict {
     },
     /// The messages are delivered again at once, and this attempt does not count.
     Release,
-    /// The leases restart, with this duration or else with their current one.
+    /// The lease timers restart with this duration, or with their current duration if it is `None`.
     Extend(Option<Duration>),
     /// The messages have failed for this reason, regardless of their remaining attempts.
     Reject(String),
 }
 
 impl Client {
-    /// Creates a worker of the queue that reads `topic`. The first take creates the queue, and may precede the topic.
+    /// Creates a worker for `queue`, which reads `topic`. The first take creates the queue, even if the topic does not
+    /// exist yet.
     pub fn worker(&self, topic: &str, queue: &str) -> Worker {
         let take = TakeRequest {
             topic: topic.to_owned(),
@@ -124,12 +128,14 @@ impl Worker {
 
     /// Waits for at least one message, and leases up to `max`.
     ///
-    /// Cancelling it loses nothing. But a message whose response was already sent returns only when its lease expires.
+    /// Cancelling the future loses no message. However, a message that the server has already sent in a response is
+    /// redelivered only when its lease expires.
     pub async fn take(&self, max: usize) -> Result<Vec<LeasedMessage>, Error> {
         self.take_within(max, Duration::MAX).await
     }
 
-    /// Leases up to `max` messages. Returns none if `wait` passes first. During an outage it retries beyond `wait`.
+    /// Leases up to `max` messages. Returns an empty list if none is available within `wait`. During an outage it keeps
+    /// retrying after `wait` has passed.
     pub async fn take_within(
         &self,
         max: usize,
@@ -153,7 +159,7 @@ impl Worker {
         }
     }
 
-    /// Builds one long poll for a `TakeAnswer`, for programs that need their own retries.
+    /// Builds a single long-poll request whose response is a `TakeAnswer`, for programs that do their own retries.
     pub fn take_request(&self, max: usize, wait: Duration) -> Request {
         let wait = self.client.poll_wait(wait.min(POLL_WAIT));
         let take = TakeRequest {
@@ -169,13 +175,14 @@ impl Worker {
         std::mem::take(&mut self.gaps.lock())
     }
 
-    /// Marks a message as done. Like all answers, it returns once that is on disk, and may fail with `lease_lost`.
+    /// Marks a message as done. Like all answers, it returns once the change is on disk, and may fail with
+    /// `lease_lost`.
     pub async fn ack(&self, lease: &Lease) -> Result<(), Error> {
         self.answer_one(lease, Verdict::Ack).await
     }
 
-    /// Publishes a transaction's messages and marks up to 1,000 leased ones as done, all or nothing. Fails with `lease_lost`
-    /// if another worker has received or finished one of them.
+    /// Atomically publishes a transaction's messages and marks up to 1,000 leased messages as done. Fails with
+    /// `lease_lost` if another worker has received or finished one of the leased messages.
     pub async fn transact(
         &self,
         leases: &[Lease],
@@ -198,7 +205,8 @@ impl Worker {
             .await
     }
 
-    /// Gives a message back without using an attempt, as a worker that shuts down should.
+    /// Returns a message to the queue without using up a delivery attempt. A worker should call this when it shuts
+    /// down.
     pub async fn release(&self, lease: &Lease) -> Result<(), Error> {
         self.answer_one(lease, Verdict::Release).await
     }
@@ -215,7 +223,8 @@ impl Worker {
             .await
     }
 
-    /// Answers for many leases, with one request for every 1,000. Returns a result for each, in order.
+    /// Sends the same answer for many leases, in requests of up to 1,000 leases. Returns a result for each lease, in
+    /// order.
     pub async fn answer(
         &self,
         leases: &[Lease],
@@ -237,7 +246,8 @@ impl Worker {
         Ok(results)
     }
 
-    /// Extends leases periodically until the future is dropped. Returns the error only once none can be extended.
+    /// Extends the leases periodically until the future is dropped. Completes, with the error, only when none of the
+    /// leases can be extended any more.
     pub async fn keep_alive(&self, leases: &[Lease]) -> CallError {
         let shortest = leases.iter().map(|it| it.duration).min();
         let duration = shortest.unwrap_or(Duration::MAX).max(LEASE_MIN);
@@ -251,7 +261,7 @@ impl Worker {
                         return lost;
                     }
                 }
-                // Leases restart after a failover, so they may outlast an outage.
+                // Keep trying: lease timers restart after a failover, so the leases may outlast the outage.
                 Err(error) if error.is_retryable() => {}
                 Err(error) => return error,
             }
@@ -263,7 +273,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends an answer, which is safe to repeat. Fails if the queue refuses all leases.
+    /// Sends an answer for the leases. The request is idempotent. Fails if the queue refuses all leases.
     ///
     /// A node that is cut off from its cluster may respond only after the lease has ended. So the first attempt has a short
     /// timeout, and the next one goes to another node. The timeout doubles, so that a slow cluster still succeeds.
@@ -295,7 +305,8 @@ impl From<&LeasedRecordAnswer<'_>> for Lease {
 
 impl Verdict {
     fn request(&self, group: String, leases: Vec<String>) -> Request {
-        // A long reason would make the request too large. The node keeps only a part of each end.
+        // A long reason would make the request too large, so send only its beginning and its end. The node keeps no
+        // more than that anyway.
         let truncated = |text: &str| {
             let (start, rest) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
             let (_, end) = rest
@@ -347,7 +358,7 @@ fn is_about_lease(error: &CallError) -> bool {
     )
 }
 
-/// Rounds up, so that a wait does not end early.
+/// Converts a duration to milliseconds. Rounds up, so that a wait does not end early.
 pub(crate) fn millis(duration: Duration) -> u64 {
     let millis = duration.as_nanos().div_ceil(1_000_000);
     millis.try_into().unwrap_or(u64::MAX)

@@ -1,9 +1,9 @@
 //! Redacts the applied state for edge nodes that are confined to certain users.
 //!
-//! Such a node cannot evaluate a command that depends on credentials which it lacks. So the leader sends it an entry only
-//! after applying that entry itself. An entry that has changed the catalog is sent redacted, and any other command is sent
-//! as a blank entry. When the node's list of users changes, it receives a snapshot instead of the entries up to that
-//! change.
+//! A confined node cannot evaluate a command that depends on credentials which it does not have. So the leader sends it
+//! an entry only after applying that entry itself. An entry that has changed the catalog is sent redacted, and any
+//! other command is sent as a blank entry. When the node's list of users changes, the node receives a snapshot instead
+//! of the entries up to that change.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,11 +24,11 @@ const REVISIONS_MAX: usize = 8192;
 pub(crate) struct AppliedState {
     catalog: Arc<Catalog>,
     meta: SnapshotMeta,
-    /// The catalog's revision after each of the last entries.
+    /// The catalog's revision after each of the most recently applied entries.
     revisions: VecDeque<u64>,
 }
 
-/// The reason why the leader cannot tell what a node may receive.
+/// The reason why the leader cannot determine which data a node may receive.
 #[derive(Debug, Error)]
 pub(crate) enum RedactionError {
     #[error("the leader has not applied the entries or the node's registration yet")]
@@ -84,7 +84,8 @@ impl AppliedState {
         Ok(Some(redacted))
     }
 
-    /// Returns a function that builds the node's snapshot, or `None` if the node may have the usual one.
+    /// Returns a function that builds a redacted snapshot for `node`, or `None` if the node may receive the normal
+    /// snapshot.
     pub(crate) fn redacted_snapshot(
         &self,
         node: NodeId,

@@ -32,8 +32,8 @@ use crate::{ControlDeps, Entropy, OpenError, Status, Store, StoreError, Timings,
 /// The timeout for each phase of a graceful shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node is leaderless after this multiple of `Timings::quorum_timeout` without a leader, which is long enough for an
-/// election.
+/// A node counts as leaderless once it has had no leader for this multiple of `Timings::quorum_timeout`. That is long
+/// enough for an election.
 const LEADERLESS_FACTOR: u32 = 3;
 
 /// A handle to this node's member of the Raft group that replicates the catalog. Clones share the state.
@@ -55,11 +55,11 @@ pub struct ControlOptions {
     pub timings: Timings,
     /// The number of log entries between snapshots, or `None` for the default.
     pub snapshot_after: Option<u64>,
-    /// The encryption of this node's records, which its boot id announces.
+    /// The encryption of this node's records. It is encoded in the node's boot id, which announces it to the cluster.
     pub encryption: catalog::Encryption,
-    /// True for an edge node. The boot id announces this too.
+    /// True for an edge node. This is encoded in the boot id too.
     pub is_edge: bool,
-    /// The memory that this node has for topics, in bytes. The boot id announces it unless it is zero.
+    /// The memory that this node has for topics, in bytes. Unless it is zero, it is encoded in the boot id.
     pub topic_memory: usize,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Inner {
     pub(crate) history: HistoryCheck,
     pub(crate) edge_refusal_log: LogRateLimiter,
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
-    /// The last time that this node led a quorum or received a message from the leader.
+    /// The last time at which this node received a message from the leader, or was itself the leader with a quorum.
     leader_contact: Mutex<tokio::time::Instant>,
     pub(crate) identity: Arc<Mutex<Identity>>,
     snapshot_after: Option<u64>,
@@ -142,7 +142,8 @@ impl Control {
 
     /// Shuts down Raft, and closes the store.
     ///
-    /// Each step gets 5 s. Aborting one is as safe as a power failure: a pending write was never acknowledged.
+    /// Each step has a timeout of 5 s. Aborting a step is as safe as a power failure, because a pending write has not
+    /// been acknowledged yet.
     pub async fn close(&self) {
         if let Some(running) = self.inner.engine.get()
             && tokio::time::timeout(CLOSE_TIMEOUT, running.raft.shutdown())
@@ -239,7 +240,7 @@ impl Inner {
         learners: &SortedSet<RaftId>,
     ) {
         let farthest = |nodes: &SortedSet<RaftId>| {
-            // A distant edge node must not slow down the detection of failures among the others.
+            // Ignore edge nodes here: a distant edge node must not slow down failure detection among the other nodes.
             let catalog = self.views.catalog.borrow().clone();
             let round_trips = nodes.iter().filter(|node| !catalog.is_edge(node.node()));
             let round_trips = round_trips.filter_map(|node| self.deps.network.round_trip(*node));

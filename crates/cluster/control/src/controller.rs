@@ -41,7 +41,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             Event::Done => work = None,
             Event::Failed => {
                 work = None;
-                // Wait for the next tick, or an action that fails immediately would be retried in a busy loop.
+                // Wait for the next tick. Otherwise an action that fails immediately would be retried in a busy loop.
                 continue;
             }
         }
@@ -140,7 +140,7 @@ impl Inner {
             Action::Silence(silent) => {
                 let before = self.gate.close(*silent);
                 match (before, *silent) {
-                    // Debug level, because this repeats for as long as there is no quorum.
+                    // Log at debug level, because this message repeats for as long as there is no quorum.
                     (false, true) => tracing::debug!(
                         "the Raft leader pauses its heartbeats to allow an election"
                     ),
@@ -205,7 +205,8 @@ async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Resul
                 fenced,
             };
             return match (Control { inner }).propose(command).await {
-                // A refusal means that the node's catalog entry has changed. Later actions still apply.
+                // A refusal means that the node's catalog entry has changed in the meantime. It does not count as a
+                // failure, so the remaining actions still run.
                 Ok(_) | Err(ProposeError::Refused(_)) => Ok(()),
                 Err(error @ ProposeError::Unavailable(_)) => Err(error.to_string()),
             };

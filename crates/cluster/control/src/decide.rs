@@ -9,8 +9,9 @@
 //!   minute. In a two-node cluster, the single vote moves in the same way.
 //! - A leader without a quorum periodically stops sending, so that its followers can elect another leader.
 //!
-//! Voters change through joint consensus, one change at a time. A change requires a responsive majority of the old set,
-//! and of the new set even after one more failure. A joint configuration left by an earlier leader is completed first.
+//! Voters change through joint consensus, one change at a time. A change requires a responsive majority of the old set.
+//! The new set must keep a responsive majority even after one more failure. A joint configuration left by an earlier
+//! leader is completed first.
 
 mod evaluate;
 mod voters;
@@ -71,13 +72,15 @@ pub struct NodeFacts {
     /// True if the node's disk was declared lost and no replacement has registered yet.
     pub awaits_disk: bool,
     pub is_edge: bool,
-    /// True if the node has replicas of partitions. An edge node has some only for a while after it was a hub.
+    /// True if the node holds replicas of partitions. An edge node holds replicas only for a short time after it was
+    /// converted from a hub.
     pub has_replicas: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Stop (`true`) or resume sending as the leader. Always the first action.
+    /// Stop (`true`) or resume (`false`) sending Raft messages as the leader. This is always the first action in the
+    /// list.
     Silence(bool),
     /// Mark a node as down (`fenced`) or up in the catalog.
     Fence {
@@ -145,7 +148,8 @@ pub fn decide(
         actions.push(change);
     } else if let Some(step) = evaluation.hand_over() {
         memory.last_transfer = Some(facts.now);
-        // During a leadership transfer openraft rejects proposals, so the leader goes silent if one is stuck.
+        // Record when the transfer started. openraft rejects proposals during a leadership transfer, so if the transfer
+        // gets stuck, the leader stops sending heartbeats.
         memory.transfer_started = matches!(step, Action::Transfer(_)).then_some(facts.now);
         actions.push(step);
     }

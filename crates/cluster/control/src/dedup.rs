@@ -24,7 +24,7 @@ pub(crate) struct DedupCache {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CachedResult {
-    /// An outcome with a topic. Only the id is stored, because the catalog has the rest.
+    /// An outcome that contains a topic. Only the topic id is cached, because the catalog has the rest.
     Topic(TopicId),
     /// The output of [`catalog::encode_result`].
     Other(Bytes),

@@ -1,9 +1,9 @@
 //! Detects a second process that runs on a copy of a live node's data directory.
 //!
-//! Such a process presents the same history as the node would after a restart. Raft cannot wait for it to register,
-//! because a cluster that restarts as a whole needs Raft in order to register anyone. So when a Raft message comes from
-//! an unregistered boot, the receiver checks whether the registered boot still responds at its address. Normally that
-//! happens only briefly, between a restart and its registration.
+//! Such a process presents the same boot history as the node would after a restart. Raft cannot ignore a process until
+//! it has registered, because a cluster that restarts as a whole needs Raft in order to register any node. So when a
+//! Raft message comes from an unregistered boot, the receiver checks whether the registered boot still responds at its
+//! address. Normally such messages arrive only briefly, between a restart and its registration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,8 +81,8 @@ impl Inner {
         outcome
     }
 
-    /// Checks whether the `registered` boot responds. Spawned, so that a caller that times out finds the result on its
-    /// retry.
+    /// Checks whether the `registered` boot responds. The check runs in its own task, so that a caller that times out
+    /// finds the result when it retries.
     fn runs(
         self: &Arc<Self>,
         node: RaftId,

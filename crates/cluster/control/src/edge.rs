@@ -1,4 +1,5 @@
-//! Refuses the requests that an edge node may not make, and erases the credentials that it may no longer have.
+//! Restrictions on edge nodes: refuses requests that an edge node may not make, and erases credentials that it may no
+//! longer store.
 
 use catalog::{Command, EdgeRefusal, RaftId, Refusal, is_edge_boot};
 use model::BootId;
@@ -41,7 +42,7 @@ impl Inner {
                 Response::Failed(EdgeRefusal::HubOnly.to_string())
             }
             Request::Propose(proposal) => {
-                // The leader refuses a command that it cannot decode.
+                // Let an undecodable command pass here, because the leader refuses it later.
                 let command = Command::decode(&proposal.command).ok()?;
                 let rights = catalog.edge_rights(from.node());
                 // Index 0, because a refused proposal has no entry to wait for.
@@ -59,7 +60,8 @@ impl Inner {
         Some(response)
     }
 
-    /// Refuses to confine a former hub to users while it votes, because a voter needs the whole log.
+    /// Refuses to confine a former hub to certain users while it is still a voter, because a voter needs the whole,
+    /// unredacted log.
     pub(crate) fn check_confinement(&self, command: &Command) -> Option<Refusal> {
         let Command::ConfineNode { id, changes } = command.unguarded() else {
             return None;
@@ -73,10 +75,11 @@ impl Inner {
         })
     }
 
-    /// Erases the remains of purged log entries and replaced snapshots from the store, if this node is confined to users.
+    /// If this node is confined to certain users, erases the remains of purged log entries and replaced snapshots from
+    /// the store's files.
     ///
-    /// `erased` is the purged position at the last erasure. It is `None` after a start, so the node erases again in case
-    /// the previous process ended before it could.
+    /// `erased` is the position up to which the log had been purged at the last erasure. It is `None` after startup, so
+    /// the node always erases once, in case the previous process exited before it could.
     pub(crate) fn erase_withheld(&self, erased: &mut Option<Position>) {
         let Some(running) = self.engine.get() else {
             return;
@@ -90,8 +93,8 @@ impl Inner {
         }
     }
 
-    /// Returns whether a node is a voter or the leader. A hub that restarts as an edge node keeps its vote until the
-    /// controller has moved it.
+    /// Returns whether a node is a voter or the leader. A hub that restarts as an edge node remains a voter until the
+    /// controller has demoted it.
     fn votes_or_leads(&self, node: RaftId) -> bool {
         self.engine.get().is_some_and(|running| {
             let metrics = running.raft.server_metrics();

@@ -1,8 +1,8 @@
 //! Fast failover when the leader's process is known to have exited, and slow failover when it may only be stalled.
 //!
-//! Voters normally refuse to elect a new leader until the old leader's lease expires. An exited process cannot use its
-//! lease, so each voter feeds itself a leadership transfer request in the old leader's name, which starts an election
-//! immediately.
+//! Voters normally refuse to elect a new leader until the old leader's lease expires. A process that has exited cannot
+//! use its lease, so there is no need to wait. Each voter then passes its own Raft instance a leadership transfer
+//! request in the old leader's name, which starts an election immediately.
 
 use catalog::RaftId;
 use model::NodeId;

@@ -1,6 +1,7 @@
 //! Detects that the cluster got its first user while this node was down.
 //!
-//! A catalog without users lets every client in, so such a node must not serve clients before it has caught up.
+//! A catalog without users allows every client to connect, so such a node must not serve clients before it has caught
+//! up.
 
 use catalog::RaftId;
 use model::NodeId;
@@ -20,7 +21,8 @@ impl Control {
         }
         let me = self.identity().node();
         let timeout = self.inner.timings().call;
-        // A peer missing from the catalog joined while this node was down. Assume that its disk was never replaced.
+        // A peer that is missing from the catalog has joined while this node was down. To derive its Raft id, assume
+        // that its disk was never replaced.
         let raft_id = |id| {
             catalog
                 .node(id)

@@ -1,8 +1,9 @@
 //! Throttles heartbeats to learners.
 //!
 //! openraft sends heartbeats to every node, periodically and for each linearizable read. Voters need them to suppress
-//! elections. Learners do not, so an unchanged heartbeat is repeated only often enough for both sides to detect a
-//! failure. An edge node gets one only if it differs from the last, so that an idle link stays silent.
+//! elections. Learners do not, so an unchanged heartbeat is sent to a learner only often enough for both sides to
+//! detect a failure. An edge node gets a heartbeat only if it differs from the previous one, so that an idle link stays
+//! silent.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -85,8 +86,9 @@ impl HeartbeatThrottle {
     }
 }
 
-/// The state of the heartbeats to an edge node. Their only purpose is to deliver a commit index that replication has failed
-/// to deliver. Each is sent from a background task, because openraft would expect the response as quickly as from a voter.
+/// The state of the heartbeats to an edge node. Their only purpose is to deliver a commit index that replication has
+/// failed to deliver. Each heartbeat is sent from a background task, because openraft would otherwise expect the
+/// response as quickly as from a voter.
 #[derive(Debug, Default)]
 pub(crate) struct EdgeHeartbeats {
     acknowledged: Option<Heartbeat>,

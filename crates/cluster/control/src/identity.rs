@@ -8,9 +8,9 @@ use crate::codec::{RaftFormat, Reader, Writer, seal, unseal};
 
 /// A node's identity. Changes are persisted before they are visible to other nodes.
 ///
-/// Every boot draws a new [`BootId`]. It is stored as *tried* before the cluster is asked to register it, and as
-/// *confirmed* afterwards. If two processes run on copies of one directory, the cluster admits only the one whose
-/// history contains the last registered boot.
+/// Every boot generates a new random [`BootId`]. It is stored as *tried* before the cluster is asked to register it,
+/// and as *confirmed* afterwards. If two processes run on copies of one directory, the cluster admits only the process
+/// whose history contains the last registered boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The id of the data directory, assigned at its creation.
@@ -21,7 +21,7 @@ pub struct Identity {
     pub(crate) founding: bool,
     /// The last boot that the cluster is known to have registered.
     pub confirmed: Option<ConfirmedBoot>,
-    /// Later boots whose registration has an unknown outcome, oldest first.
+    /// The boots after `confirmed` whose registration has an unknown outcome, oldest first.
     pub(crate) tried: Vec<BootId>,
 }
 
@@ -92,8 +92,8 @@ impl Identity {
         self.tried.clear();
     }
 
-    /// Moves the identity to a recovered cluster, whose catalog may know the node by any of `boots` (oldest first).
-    /// Keeps as many of the newest as fit.
+    /// Moves the identity to a recovered cluster. That cluster's catalog may have any of `boots` (oldest first) as this
+    /// node's latest boot, so the identity keeps as many of the newest ones as it can hold.
     pub(crate) fn moved_to(
         mut self,
         cluster: ClusterId,
@@ -146,7 +146,8 @@ impl Identity {
 
 const VERSION: u8 = 1;
 
-/// A registration may list `KNOWN_BOOTS_MAX` boots, and one of them is the confirmed boot.
+/// The maximum number of tried boots. A registration may list `KNOWN_BOOTS_MAX` boots, and one of them is the confirmed
+/// boot.
 const TRIED_MAX: usize = limits::KNOWN_BOOTS_MAX - 1;
 
 wire::coded! { RaftFormat:

@@ -71,7 +71,7 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Starts with an empty buffer, so that the announced length alone allocates nothing.
+    /// Starts with an empty buffer, so that no memory is allocated merely because the sender announces a length.
     fn new(now: Instant, from: RaftId, chunk: &SnapshotChunk) -> Self {
         Self {
             from,

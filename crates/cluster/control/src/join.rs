@@ -11,12 +11,12 @@ use crate::{Control, ProposeError};
 #[derive(Debug)]
 pub struct JoiningNode<'a> {
     pub claim: &'a PeerIdentity,
-    /// True if the sender's certificate is valid for the requested node id (for any id, if it requests none), or if no
-    /// certificate is required.
+    /// True if no certificate is required, or if the sender's certificate is valid for the requested node id. If the
+    /// sender requests no id, its certificate must be valid for any id.
     pub is_named: bool,
 }
 
-/// The catalog's verdict on a registration, or the reason why there is none.
+/// The catalog's decision on a registration, or the error that prevented a decision.
 pub type JoinResult = Result<Result<CommandOutcome, Refusal>, JoinFailure>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -29,7 +29,8 @@ pub enum JoinFailure {
 
 impl Control {
     /// Proposes the registration of a new node, or of a new boot of a member. A process may register only itself, and
-    /// only under an id that its certificate allows. A new node must encrypt its records if a member does.
+    /// only under an id that its certificate allows. If any member encrypts its records, a new node must encrypt its
+    /// records too.
     ///
     /// # Errors
     /// After [`JoinFailure::NotNow`] the registration may still take effect. Retrying is safe.
@@ -56,8 +57,8 @@ impl Control {
         }
     }
 
-    /// Raises the cluster's version before the first edge node registers. A release without edge nodes then refuses the
-    /// catalog, instead of giving that node a vote.
+    /// Raises the cluster's version before the first edge node registers. A release that does not support edge nodes
+    /// then refuses the catalog, instead of making that node a voter.
     pub(crate) async fn enable_edges_for(
         &self,
         registration: &Registration,

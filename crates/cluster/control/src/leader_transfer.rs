@@ -19,8 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl Control {
     /// Transfers leadership to the most up-to-date responsive voter, and waits until this node has stepped down.
     ///
-    /// A sole voter moves its vote to a learner instead, so that the cluster stays available. Does nothing if this node
-    /// is not the leader or has no live successor. `timeout` is scaled up for distant nodes.
+    /// If this node is the sole voter, it makes a learner the sole voter instead, so that the cluster stays available.
+    /// Does nothing if this node is not the leader or has no live successor. `timeout` is scaled up for distant nodes.
     pub async fn hand_over(&self, timeout: Duration) {
         let Some(running) = self.inner.engine.get() else {
             return;
@@ -33,8 +33,8 @@ impl Control {
 
         let handed_over = async {
             if votes_alone(&begin) {
-                // Check that the successor still runs. If the sole vote moved to a stopped node, this node could not
-                // restart without it.
+                // Check that the successor is still running. If a stopped node became the sole voter, this node could
+                // not restart until that node is back.
                 let asked = self
                     .inner
                     .send_request(successor, &Request::Status, timeout);
@@ -58,8 +58,8 @@ impl Control {
         }
     }
 
-    /// Picks the successor, or `None` if this node is not the leader. Responsiveness ranks above log length, because
-    /// gossip can be wrong about which nodes the leader reaches.
+    /// Picks the successor, or returns `None` if this node is not the leader. A node that responds to Raft is preferred
+    /// to one with a longer log, because gossip can be wrong about which nodes the leader can reach.
     fn successor(&self, metrics: &Metrics) -> Option<RaftId> {
         if !metrics.state.is_leader() {
             return None;
@@ -80,7 +80,7 @@ impl Control {
             (answering.contains(&id), has, id)
         });
         let candidates = rated.filter(|(answers, has, id)| match &takes_vote {
-            // Moving the vote needs both nodes and cannot be undone, so the successor must be responsive.
+            // Changing the sole voter needs both nodes and cannot be undone, so the successor must be responsive.
             Some(takes_vote) => *answers && takes_vote(*id, *has),
             None => voters.voter_ids().any(|it| it == id.0) && (*answers || is_seen(*id)),
         });

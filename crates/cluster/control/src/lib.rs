@@ -4,8 +4,8 @@
 //! A standalone node is a cluster of one and runs the same code.
 //!
 //! Start with [`Control`], the node's handle. [`traits`] defines its dependencies. The Raft leader is also the
-//! cluster's *controller*: `controller` manages voters, fences and leadership according to the pure rules in
-//! [`decide`].
+//! cluster's *controller*: the module `controller` changes voters, fences nodes and moves leadership according to the
+//! pure rules in [`decide`].
 //!
 //! **Invariant**: sockets, the wall clock and randomness are reached only through [`traits`]. With the in-memory store
 //! of [`testing`] there are no threads either, so a simulator can replay a run from a seed.

@@ -21,7 +21,7 @@ use crate::runtime::watch;
 use crate::writer::Writer;
 use crate::{Change, Key, SavedState, StoreError};
 
-/// The time for which a change of the catalog waits for its commit index to reach the disk.
+/// The maximum time that applying a catalog change waits for its commit index to reach the disk.
 const COMMIT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// openraft's log storage. Clones share the state.
@@ -31,7 +31,7 @@ pub(crate) struct LogStore {
     pub(crate) writer: Writer,
     /// The number of appends that the writer has finished.
     finished: watch::Sender<u64>,
-    /// The last commit index that the writer has finished.
+    /// The last commit index that the writer has finished writing.
     written_commit: watch::Sender<Option<u64>>,
 }
 
@@ -68,8 +68,8 @@ impl LogStore {
 
     /// Waits until the commit index is on disk, so that a restart without a majority applies the same entries.
     ///
-    /// If the disk is full or hangs, only the first call waits for the timeout. Later calls return at once until that write
-    /// completes, because the node must still learn of failovers and deletions.
+    /// If the disk is full or hangs, only the first call waits until the timeout. Later calls return at once until the
+    /// overdue write completes, because the node must keep applying entries to learn of failovers and deletions.
     pub(crate) async fn until_commit_written(&self) {
         if *self.written_commit.borrow() < self.cache.lock().overdue_commit {
             return;

@@ -1,8 +1,9 @@
-//! Protects a node that was away while the other nodes were restored, so that it does not mix their history with its own.
+//! Protects a node that was offline while the other nodes were restored, so that it does not mix their Raft history
+//! with its own.
 //!
 //! The log of such a node has committed entries that the restored voters lack. Those voters may since have written
-//! different entries with the same terms and indexes. So before a node accepts entries from a boot that it does not know,
-//! it asks the sender for its last rollback.
+//! different entries with the same terms and indexes. So before a node accepts entries from a boot that it does not
+//! know, it asks the sender for the last rollback that the sender's catalog records.
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,7 +19,8 @@ use crate::control::{Inner, RaftNode};
 use crate::rpc::{Request, Response};
 use crate::{BoxFuture, Control};
 
-/// Whether a leader continues this node's history. `None` if it did not answer.
+/// The result of checking whether a leader's log continues this node's history. It is `None` if the leader did not
+/// respond.
 type Answer = Shared<BoxFuture<'static, Option<bool>>>;
 
 #[derive(Debug, Default)]
@@ -42,9 +44,9 @@ impl Control {
     /// Returns true if this node must stop because `by` has rejected its data directory as a stale copy. `refusing` lists
     /// all nodes that have done so.
     ///
-    /// The rejecting nodes may themselves have missed a restore of the cluster, which the voters would know about. So a
-    /// rejection by a non-voter counts only if the cluster has a sole voter and was never restored. After a restore, only
-    /// rejections by a majority of the voters count.
+    /// The rejecting nodes may themselves have missed a restore of the cluster, whereas the voters would know about it.
+    /// So a rejection by a non-voter counts only if the cluster has a sole voter and was never restored. After a
+    /// restore, this node stops only if a majority of the voters rejects it.
     pub fn yields_to(&self, by: NodeId, refusing: &SortedSet<NodeId>) -> bool {
         let catalog = self.view();
         let voters = self.status().voters;
@@ -68,10 +70,11 @@ fn is_majority(nodes: &SortedSet<NodeId>, voters: &SortedSet<RaftId>) -> bool {
 }
 
 impl Inner {
-    /// Returns false if the leader's log may not continue this node's history.
+    /// Returns whether this node may accept entries from the leader. Returns false if the leader's log might not be a
+    /// continuation of this node's history.
     ///
-    /// If the leader does not answer the check, only a voter follows it. A cluster that restarts as a whole must not depend
-    /// on links that work in both directions.
+    /// If the leader does not respond to the check, a voter follows it anyway, and a learner does not. Otherwise a
+    /// cluster that restarts as a whole would depend on links that work in both directions.
     pub(crate) async fn may_follow(
         self: &Arc<Self>,
         running: &RaftNode,
@@ -112,8 +115,8 @@ impl Inner {
         answer.await.unwrap_or_else(is_voter)
     }
 
-    /// Asks the leader for its last rollback. The request runs in its own task, so that a caller that times out finds the
-    /// answer on its retry.
+    /// Asks the leader for the last rollback in its catalog. The request runs in its own task, so that a caller that
+    /// times out finds the answer when it retries.
     fn ask_for_rollback(self: &Arc<Self>, leader: RaftId) -> Answer {
         let inner = Arc::clone(self);
         let asking = self.scope.spawn(async move {

@@ -40,8 +40,8 @@ impl Control {
         });
         match self.inner.send_to_leader(request).await? {
             Response::Proposed(index, result) => {
-                // Do not wait for a refusal to be applied. It changed nothing, and a node that was refused as a
-                // duplicate may never receive the entry.
+                // If the command was refused, return without waiting until its entry is applied. The entry changed
+                // nothing, and a node that was refused as a duplicate process may never receive it.
                 let outcome = result?;
                 self.inner.catch_up(index).await?;
                 Ok(outcome)
@@ -76,7 +76,7 @@ impl Control {
 }
 
 impl Inner {
-    /// Returns the index that a fresh read must have applied (`ReadIndex`).
+    /// Returns the log index that this node must have applied before it serves a linearizable read (`ReadIndex`).
     async fn read_index(self: &Arc<Self>) -> Result<u64, ProposeError> {
         match self.send_to_leader(Request::Read).await? {
             Response::ReadIndex(index) => Ok(index),
@@ -84,8 +84,9 @@ impl Inner {
         }
     }
 
-    /// Requests new read indexes until one is applied. An index may never be reached: it can name a leader's
-    /// uncommitted entry, which the next leader discards and an idle cluster does not refill.
+    /// Keeps requesting new read indexes until this node has applied one of them. A single read index may never be
+    /// reached: it can refer to an uncommitted entry that the next leader discards, and an idle cluster writes no new
+    /// entry at that index.
     async fn repeat_read(self: &Arc<Self>) {
         let interval = self.timings().election_min;
         loop {
@@ -127,7 +128,7 @@ impl Inner {
                 {
                     Ok(Response::NotLeader(other)) => {
                         why = format!("node {} does not lead", leader.node());
-                        // A redirect is followed without a pause, but not twice in a row.
+                        // Follow a redirect without a pause, unless the previous attempt has already followed one.
                         hint = other.filter(|other| *other != leader && !was_hinted);
                     }
                     Ok(Response::Failed(reason)) | Err(reason) => {
@@ -159,7 +160,8 @@ impl Inner {
         tokio::select! {
             biased;
             answer = self.send_request(node, request, timeout) => answer,
-            // A paused or isolated leader does not close its connections, so stop waiting once it is replaced.
+            // A paused or isolated leader does not close its connections, so stop waiting for its response once another
+            // node has become the leader.
             () = until_replaced(running, node) => Err("another node leads now".to_owned()),
         }
     }
@@ -199,10 +201,11 @@ impl Inner {
     }
 }
 
-/// Returns when this node learns of a new leader other than `leader`.
+/// Completes when this node learns of a new leader other than `leader`.
 async fn until_replaced(running: &RaftNode, leader: RaftId) {
     let mut changes = running.raft.server_metrics();
-    // After a redirect to `leader`, this node may still know an older leader, which is no replacement.
+    // After a redirect to `leader`, this node may still have an older leader on record. That older leader must not
+    // count as a replacement.
     let known = leader_of(running);
     while leader_of(running).is_none_or(|now| now == leader || Some(now) == known) {
         if changes.changed().await.is_err() {

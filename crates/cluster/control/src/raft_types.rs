@@ -53,7 +53,8 @@ impl fmt::Display for Proposal {
 pub(crate) type ApplyResult = Option<Result<CommandOutcome, Refusal>>;
 
 const ENTRIES_PER_SNAPSHOT: u64 = 4096;
-/// The entries retained after a snapshot, so that a slightly lagging node does not need the snapshot.
+/// The number of log entries retained after a snapshot, so that a slightly lagging node can catch up without the
+/// snapshot.
 const ENTRIES_KEPT: u64 = 1024;
 const ENTRIES_PER_APPEND: u64 = 128;
 
@@ -76,8 +77,8 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because it may have been replaced.
         enable_leader_restore: Some(false),
-        // A learner discards its log when it rejoins after a restore. A voter cannot go back like that, because the check
-        // of its boot history rejects a stale data directory.
+        // Allow a follower's log to shrink, because a learner discards its log when it rejoins after a restore. A
+        // voter's log cannot shrink like that, because the check of its boot history rejects a stale data directory.
         allow_log_reversion: Some(true),
         backoff: Some("100ms 200ms ...1000ms".to_owned()),
         ..Config::default()

@@ -44,8 +44,8 @@ pub struct StoppedNode {
     boots: Vec<BootId>,
 }
 
-/// The id of a log's last entry. Of two survivors, the one with the greater id has every committed entry that the other
-/// has.
+/// The id of a log's last entry. Of two survivors, the one whose last entry has the greater id has every committed
+/// entry that the other has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastEntry {
     pub term: u64,
@@ -175,8 +175,8 @@ impl StoppedNode {
         let Member { cluster, raft_id } = self.member;
         let cluster = cluster.recovered(random);
         let catalog = Catalog::clone(&self.catalog).recovered(raft_id.node(), cluster);
-        // The node's last registration may have been lost. Keep the boot that the catalog knows, or the node would be
-        // rejected as a stale copy.
+        // The node's last registration may be missing from the recovered log. Keep the boot that the catalog has for it
+        // in the identity, or the node would be rejected as a stale copy.
         let start = catalog.node(raft_id.node()).map(|node| node.boot);
         let identity = self.identity.moved_to(cluster, start);
         let snapshot = Snapshot {
@@ -215,15 +215,15 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Returns true if this is an edge node and `cluster` is unrelated to its own. The node can then belong to `cluster`
-    /// only if that was restored from a backup of its own cluster.
+    /// Returns true if this is an edge node and `cluster` is unrelated to the node's own cluster. The node can then
+    /// belong to `cluster` only if `cluster` was restored from a backup of the node's own cluster.
     pub fn is_stranded_from(&self, cluster: ClusterId) -> bool {
         self.catalog.is_edge(self.member.raft_id.node())
             && self.member.cluster.lineage(cluster) == ClusterLineage::Unrelated
     }
 
-    /// Checks that `wanted` is a recovery of this node's cluster, or of a common ancestor. A node that does not vote may
-    /// also rejoin its own cluster, because its log counts towards no majority.
+    /// Checks that the cluster `wanted` was recovered from this node's cluster, or from a common ancestor of both. A
+    /// node that is not a voter may also rejoin its own cluster, because no majority depends on its log.
     pub fn check_rejoin(&self, wanted: ClusterId) -> Result<(), RecoverError> {
         let mine = self.member.cluster;
         match mine.lineage(wanted) {
@@ -255,8 +255,8 @@ fn read_identity(saved: &SavedState) -> Result<Identity, RecoverError> {
     Ok(Identity::decode(bytes.clone()).map_err(damaged)?)
 }
 
-/// Returns this node's boots in the snapshot and the log. Another survivor's catalog may have any of them as the
-/// latest.
+/// Returns this node's boots that appear in the snapshot and the log. Another survivor's catalog may have any of them
+/// as this node's latest boot.
 fn boots(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<BootId> {
     let first = snapshot.node_of_storage(identity.storage);
     let later = entries.iter().filter_map(|entry| match &entry.payload {

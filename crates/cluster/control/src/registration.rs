@@ -38,8 +38,9 @@ impl Control {
         self.finish_founding(member, introduction).await
     }
 
-    /// Persists this boot's id in the identity, and returns the claim. Call it before writing the boot id to any other
-    /// file, or after a crash that file would seem to come from another data directory.
+    /// Persists this boot's id in the identity, and returns the identity to present in handshakes. Call it before
+    /// writing the boot id to any other file. Otherwise, after a crash, that file would seem to come from another data
+    /// directory.
     pub async fn begin(&self) -> Result<PeerIdentity, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.begin_boot().await?;
@@ -141,8 +142,8 @@ impl Control {
         Ok(identity)
     }
 
-    /// Persists the registered boot. This precedes serving, so the node never acknowledges anything under a boot that
-    /// its directory does not record.
+    /// Persists the registered boot as confirmed. This happens before the node starts serving, so the node never
+    /// acknowledges anything under a boot that its data directory does not record.
     async fn confirm(&self, outcome: &CommandOutcome) -> Result<(), ControlError> {
         let CommandOutcome::Registered {
             cluster,

@@ -24,11 +24,12 @@ impl Inner {
         })
     }
 
-    /// Returns whether the other voters lack a responsive majority. A removed node or forgotten disk is cut off
-    /// immediately, so it could not vote for its own replacement.
+    /// Returns true if the voters other than `id` have no responsive majority. Node `id` itself does not count: a node
+    /// that is removed, or whose disk is forgotten, is cut off immediately, so it could not vote for its own
+    /// replacement.
     ///
-    /// It does not matter whether the node itself is up. A command proposed without a quorum stays in the log, and
-    /// would commit with this node's vote when it returns.
+    /// It does not matter whether node `id` is up. A command that is proposed without a quorum stays in the log, and
+    /// would commit with that node's vote when it returns.
     fn is_needed(&self, running: &RaftNode, id: NodeId) -> bool {
         let catalog = self.views.catalog.borrow().clone();
         let is_last = catalog.nodes().count() <= 1;
@@ -38,7 +39,8 @@ impl Inner {
         let given_up = node.raft_id();
         let metrics = running.raft.metrics().borrow_watched().clone();
         let answering = answering(&metrics, self.timings().election_max);
-        // A voter that was removed earlier may still respond and still be in the configuration.
+        // Do not count a voter that was removed earlier, although it may still respond and still be in the Raft
+        // configuration.
         let is_current = |voter: RaftId| {
             let node = catalog.node(voter.node());
             node.is_some_and(|node| node.raft_id() == voter)

@@ -99,7 +99,8 @@ pub(crate) struct VoteRequest {
     pub(crate) leadership_transfer: bool,
 }
 
-/// An [`AppendResult`] without the conflict hint, and without the positions that the request implies.
+/// The wire form of an [`AppendResult`]. It omits the conflict hint, and the log positions that the sender can derive
+/// from its request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum AppendEntriesResponse {
     Success,
@@ -130,7 +131,8 @@ impl From<AppendResult<TypeConfig>> for AppendEntriesResponse {
 }
 
 impl AppendEntriesResponse {
-    /// Returns the result of `request`, or `None` if no correct follower responds to it like this.
+    /// Converts this response into the result of `request`. Returns `None` if a correct follower could not have sent
+    /// this response to that request.
     pub(crate) fn result_of(
         self,
         request: &AppendEntriesRequest<TypeConfig>,

@@ -140,7 +140,7 @@ impl RpcClient {
             .network
             .call(self.to, request.encode(), deadline);
 
-        // Entries and snapshots take as long as the link needs, whereas a late vote or heartbeat is useless.
+        // Entries and snapshots may take as long as the link needs, whereas a late vote or heartbeat is useless.
         let is_bulk = match request {
             Request::Append(append) => !append.entries.is_empty() || self.is_to_edge(),
             other => matches!(other, Request::Snapshot(_)),
@@ -181,8 +181,8 @@ impl RpcClient {
         Ok(())
     }
 
-    /// Skips a redundant heartbeat to a learner. It is reported as undelivered, because only a real response may count
-    /// as an acknowledgement.
+    /// Skips a redundant heartbeat to a learner. The heartbeat is reported to openraft as undelivered, because only a
+    /// real response may count as an acknowledgement.
     fn throttle_heartbeat(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -210,7 +210,7 @@ impl RpcClient {
     ) -> Result<SnapshotResponse<TypeConfig>, RPCError<TypeConfig>> {
         let checksum = crc32c::crc32c(&snapshot.snapshot);
         let mut offset = 0;
-        // Bound the attempts, with room for the receiver to start over once.
+        // Bound the total amount sent, leaving enough for the receiver to restart the transfer once.
         let mut budget = 2 * snapshot.snapshot.len() + 8 * limits::SNAPSHOT_CHUNK_BYTES;
         while budget > 0 {
             self.pass_gate()?;
@@ -254,8 +254,8 @@ impl RpcClient {
     }
 }
 
-/// Returns true if a response would make the leader step down. Such a response from an edge node is not trusted: a leader
-/// that was really deposed learns that from the voters.
+/// Returns true if a response would make the leader step down. Such a response is not trusted if it comes from an edge
+/// node. A leader that has really been deposed learns that from the voters.
 fn deposes(request: &Request, response: &Response) -> bool {
     match response {
         Response::Appended(AppendEntriesResponse::HigherVote(_)) => true,
@@ -264,9 +264,9 @@ fn deposes(request: &Request, response: &Response) -> bool {
     }
 }
 
-/// Returns the timeout for the last chunk, as a multiple of the call timeout. Its response waits for the whole snapshot
-/// to be decoded and synced. The timeout grows with the size and no further, because a lost response stalls replication
-/// to that node.
+/// Returns the timeout for the last chunk of a snapshot, as a multiple of the call timeout. The receiver responds to
+/// that chunk only after it has decoded and synced the whole snapshot, so the timeout grows with the snapshot's size.
+/// It is no longer than that requires, because a lost response stalls replication to that node.
 fn install_timeout_factor(length: usize) -> u32 {
     let share = limits::SNAPSHOT_BYTES_MAX / INSTALL_TIMEOUT_FACTOR as usize;
     let more = u32::try_from(length / share).unwrap_or(u32::MAX);

@@ -74,8 +74,8 @@ impl Inner {
         self.scope.run(self.dispatch(running, from, request)).await
     }
 
-    /// Returns the reason to reject a Raft message: its vote is implausible, or the sender or this process is a
-    /// duplicate.
+    /// Returns the reason to reject a Raft message, if there is one. A message is rejected if its vote is implausible,
+    /// or if either the sender or this process is a duplicate of a running node.
     async fn check_sender(
         self: &Arc<Self>,
         running: &RaftNode,
@@ -145,8 +145,9 @@ impl Inner {
         let earlier_appends = self.log.appends_finished();
         let answer = raft.append_entries(request).await;
         if matches!(answer, Ok(Ok(_))) {
-            // openraft acknowledges a heartbeat even if the disk has stalled. The leader would then consider this node
-            // responsive, and could start a change of voters that cannot commit without it.
+            // Wait for earlier appends to finish, because openraft acknowledges a heartbeat even if the disk has
+            // stalled. The leader would then consider this node responsive, and could start a change of voters that
+            // cannot commit without this node.
             earlier_appends.await;
         }
         if matches!(answer, Ok(Ok(_) | Err(AppendError::Conflict { .. }))) {
@@ -249,7 +250,8 @@ impl Inner {
 
     /// Returns whether the *holder*, the process registered with the requested id or the same disk, is still running.
     ///
-    /// If the holder does not respond, gossip decides. Until then this returns an error, and the new process retries.
+    /// If the holder does not respond, gossip decides whether it is alive. Until gossip has decided, this returns an
+    /// error, and the new process retries.
     async fn holder_is_alive(
         &self,
         me: RaftId,
@@ -281,8 +283,8 @@ impl Inner {
 
         let members = self.deps.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
-        // The holder did not respond. It is dead if gossip says so, or if it is fenced and gossip has not seen it.
-        // An edge node is never fenced.
+        // The holder did not respond. It counts as dead if gossip reports it as down. If gossip has not seen it, it
+        // counts as dead if it is fenced, or if it is an edge node, because edge nodes are never fenced.
         match seen {
             Some((_, status)) if !status.alive => Ok(false),
             None if holder.fenced || holder.is_edge() => Ok(false),
@@ -319,7 +321,8 @@ impl Inner {
 async fn handle_vote(raft: &Raft, received: rpc::VoteRequest) -> Response {
     let mut request = VoteRequest::new(received.vote, received.last_log_id);
     if received.leadership_transfer {
-        // The vote in the metrics may lag. If Raft has stopped, the call below reports it.
+        // Read the vote from Raft's state, because the vote in the metrics may lag. An error can be ignored here: if
+        // Raft has stopped, the call below reports it.
         let vote = raft.with_raft_state(|state| *state.vote_ref()).await;
         request.leadership_transfer_from = vote.ok();
     }

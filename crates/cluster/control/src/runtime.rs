@@ -79,8 +79,8 @@ impl Scope {
         self.spawn_boxed(Box::pin(future))
     }
 
-    /// Spawns a boxed future. tokio's task code is compiled for each type of future, and boxing reduces that to once per
-    /// output type.
+    /// Spawns a boxed future. tokio's task code is compiled once for each type of future. With boxing, it is compiled
+    /// only once for each output type.
     fn spawn_boxed<T: Send + 'static>(&self, future: BoxFuture<'static, T>) -> JoinHandle<T> {
         let future = SCOPE.scope(self.clone(), future);
         #[cfg(any(test, feature = "testing"))]
@@ -162,7 +162,7 @@ impl TryRng for ScopeRng {
     }
 }
 
-/// Draws from the caller's scope. Only openraft's test suites run outside a scope.
+/// Returns a random number from the calling task's scope. Only openraft's test suites run outside a scope.
 fn draw() -> u64 {
     SCOPE
         .try_with(Scope::draw)

@@ -52,7 +52,7 @@ pub(crate) struct AppliedViews {
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     /// The last applied index, published after the catalog. Its many waiters are woken in a deterministic order.
     pub(crate) applied: runtime::watch::Sender<Option<u64>>,
-    /// The state for redacting what edge nodes receive. It is never behind `applied`.
+    /// The state from which the entries and snapshots for edge nodes are redacted. It is never older than `applied`.
     pub(crate) state: Arc<Mutex<AppliedState>>,
 }
 
@@ -124,8 +124,8 @@ impl StateMachine {
         Ok(answer)
     }
 
-    /// Applies a command once. Fails on a command from a later release, because skipping it would make this replica
-    /// diverge.
+    /// Applies a proposal's command, unless the proposal is a retry. Fails on a command from a later release, because
+    /// skipping it would make this replica diverge.
     fn apply_proposal(
         &mut self,
         proposal: &Proposal,
@@ -244,7 +244,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// Queues the snapshot for the disk at once, unless a newer one is current. The future completes when it is written.
+/// Queues the snapshot for writing immediately, unless the current snapshot is newer. The future completes when the
+/// snapshot has been written.
 fn save(
     snapshot: Snapshot,
     current: &CurrentSnapshot,

@@ -20,8 +20,8 @@ pub struct Status {
     pub me: Option<RaftId>,
     pub role: Role,
     pub term: u64,
-    /// The known leader. `None` on a leader whose lease has expired without a quorum, because it may have been
-    /// replaced.
+    /// The known leader. It is `None` on a leader that has had no quorum for longer than its lease, because that leader
+    /// may have been replaced.
     pub controller: Option<RaftId>,
     pub voters: SortedSet<RaftId>,
     pub learners: SortedSet<RaftId>,

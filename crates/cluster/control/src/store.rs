@@ -18,8 +18,8 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// Reads the whole contents. Called once, before the first commit.
     fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>>;
 
-    /// Applies the changes in order and atomically, and returns once they are synced. Never called concurrently, or
-    /// after any error other than [`StoreError::Full`].
+    /// Applies the changes in order and atomically, and returns once they are synced. It is never called concurrently.
+    /// After an error it is never called again, unless that error was [`StoreError::Full`].
     fn commit(&self, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Closes the store. No other method is called afterwards.
@@ -109,7 +109,7 @@ impl SavedState {
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum StoreError {
-    /// The disk is full. Nothing was changed, and the commit can be retried.
+    /// The disk is full. The commit changed nothing, and can be retried.
     #[error("the disk is full")]
     Full,
     #[error("the control database failed: {0}")]

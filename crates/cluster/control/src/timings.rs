@@ -11,8 +11,8 @@ pub struct Timings {
     pub heartbeat: Duration,
     /// The minimum election timeout, counted from the expiry of the last leader's lease.
     pub election_min: Duration,
-    /// The maximum election timeout, and the length of the leader lease. A dead leader is replaced within twice this
-    /// plus a round trip.
+    /// The maximum election timeout, which is also the length of the leader lease. A dead leader is replaced within
+    /// twice this time plus a round trip.
     pub election_max: Duration,
     /// The interval at which the controller evaluates the cluster.
     pub look: Duration,
@@ -20,8 +20,8 @@ pub struct Timings {
     pub fence_after: Duration,
     /// The time after which a node that gossip has never seen is fenced.
     pub unknown_after: Duration,
-    /// The time for which a voter must be alive and caught up, and the current leader must have led, before leadership
-    /// moves.
+    /// The time that must pass before leadership moves to a voter. The voter must have been alive and caught up for
+    /// this long, and the current leader must have led for this long.
     pub steady: Duration,
     /// The minimum interval between leadership transfers.
     pub between_transfers: Duration,
@@ -30,8 +30,9 @@ pub struct Timings {
     /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
     pub propose: Duration,
     pub call: Duration,
-    /// The time by which the failure timeout exceeds its default. A silent leader keeps its role that much longer. The
-    /// election timeouts stay short, so that a start or a split vote takes no longer.
+    /// The time by which the configured failure timeout exceeds its default. An unresponsive leader keeps its role that
+    /// much longer. The election timeouts are not extended, so that elections at startup or after a split vote stay
+    /// fast.
     pub failure_grace: Duration,
 }
 
@@ -65,8 +66,8 @@ impl Timings {
         }
     }
 
-    /// Returns the minimum interval between identical heartbeats to a learner. It is below `election_max`, after which
-    /// the learner would count as unresponsive.
+    /// Returns the minimum interval between identical heartbeats to a learner. It is shorter than `election_max`, the
+    /// time after which the learner would count as unresponsive.
     pub(crate) fn learner_interval(&self) -> Duration {
         self.election_max.saturating_sub(self.heartbeat * 2)
     }

@@ -20,9 +20,9 @@ pub struct ControlDeps {
 }
 
 pub trait Network: fmt::Debug + Send + Sync + 'static {
-    /// Delivers `request` to `Control::handle` on node `to`, and returns the response. Must verify the receiver's full
-    /// Raft id, which changes when a node's disk is replaced. Must enforce `deadline`, but may leave out the time
-    /// that a message spends on a slow link.
+    /// Delivers `request` to `Control::handle` on node `to`, and returns the response. An implementation must verify
+    /// the receiver's full Raft id, which changes when a node's disk is replaced. It must enforce `deadline`, but need
+    /// not count the time that a message spends on a slow link.
     fn call(
         &self,
         to: RaftId,
@@ -36,7 +36,7 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns the size of a request that the link to a node carries without delaying heartbeats for long.
+    /// Returns the largest request size that the link to a node can carry without delaying heartbeats for long.
     fn request_bytes_max(&self, to: RaftId) -> usize {
         let _ = to;
         usize::MAX
@@ -62,7 +62,7 @@ pub trait Liveness: fmt::Debug + Send + Sync + 'static {
 /// The failure detector's opinion of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberLiveness {
-    /// True if the node is alive or only suspected.
+    /// True if the node is alive, or is suspected but not yet declared down.
     pub alive: bool,
     /// The time at which `alive` last changed.
     pub since: Instant,

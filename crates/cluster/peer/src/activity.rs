@@ -1,4 +1,4 @@
-//! Tracks how long the peer on a connection has been silent, and whether a backlog is moving.
+//! Tracks how long the peer on a connection has been silent, and whether queued data is still making progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ pub(crate) struct Activity {
 struct State {
     /// The time at which the peer last sent data or unblocked a write.
     last: Instant,
-    /// The time of the first request since `last`, on a connection that is silent while idle.
+    /// The time of the first request that was sent after `last`. Used on connections that send no pings while they are
+    /// idle.
     first_unanswered: Option<Instant>,
     pauses: usize,
     /// True while the reader waits for the rest of a frame.
@@ -55,7 +56,7 @@ impl Activity {
             .get_or_insert_with(Instant::now);
     }
 
-    /// Returns the time for which the peer has been silent although it was sent a request.
+    /// Returns how long the peer has stayed silent since it was sent a request.
     pub(crate) fn unanswered_for(&self) -> Duration {
         let since = self.state.lock().first_unanswered;
         since.map_or(Duration::ZERO, |it| it.elapsed())

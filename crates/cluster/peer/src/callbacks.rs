@@ -40,11 +40,12 @@ struct Entry {
     state: CallbackState,
     /// The open connection, on a hub.
     connection: Option<Arc<Connection>>,
-    /// On an edge node, the signal that closes the latest connection.
+    /// On an edge node, the signal that closes the most recent callback connection.
     close: Arc<Notify>,
 }
 
-/// Marks one connection as closed when it is dropped, unless a later one has replaced it.
+/// A guard that marks its callback connection as closed when it is dropped, unless a later connection has replaced that
+/// one.
 struct OpenCallback<'a> {
     callbacks: &'a Callbacks,
     node: NodeId,
@@ -170,7 +171,7 @@ pub(crate) async fn accept(shared: &PeerContext, session: Session, transport: Tr
     closed.await;
 }
 
-/// Connects to a hub, and serves its calls until the connection closes. Returns the reason for that.
+/// Connects to a hub, and serves the hub's calls until the connection closes. Returns the reason why it closed.
 pub(crate) async fn serve(
     shared: &PeerContext,
     server: &Server,

@@ -15,8 +15,8 @@
 //! Invalid datagrams are counted and dropped without a response. To detect replays, each sender numbers its datagrams,
 //! and each receiver tracks the last 1,024 sequence numbers per sender.
 //!
-//! A cluster without a key uses a fixed public key. That only guards against accidents, such as datagrams from another
-//! cluster that used this port earlier.
+//! A cluster without a key uses a fixed, publicly known key. That only guards against accidents, such as datagrams from
+//! another cluster that used this port earlier.
 
 mod replay;
 
@@ -87,7 +87,7 @@ struct Key {
 }
 
 impl Sealer {
-    /// Creates the sealer for one boot of a node. Uses the fixed public key if `keys` is `None`.
+    /// Creates the sealer for one boot of a node. Uses the fixed, publicly known key if `keys` is `None`.
     pub fn new(cluster: ClusterId, boot: BootId, keys: Option<&ClusterKeys>) -> Self {
         Self {
             keys: key_ring(keys),

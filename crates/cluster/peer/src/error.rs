@@ -69,7 +69,8 @@ pub enum DeliveryState {
     Unknown,
 }
 
-/// Records whether a call in progress may have sent its request, for a caller that drops the call.
+/// A flag that records whether a call in progress may have sent its request. A caller that drops the call can still
+/// read it.
 #[derive(Debug, Default)]
 pub struct SentFlag(AtomicBool);
 
@@ -94,7 +95,7 @@ pub struct Rejection {
     pub code: RejectionCode,
     pub reason: String,
     pub by: RejectingSide,
-    /// The other node's cluster, if this node has refused it for that.
+    /// The other node's cluster id, if this node has rejected that node for belonging to another cluster.
     pub other_cluster: Option<ClusterId>,
 }
 
@@ -181,8 +182,8 @@ numbered! {
         Closing = 11,
         /// Only one side uses TLS, or plaintext is not allowed for the address.
         Transport = 12,
-        /// The rejected node's cluster is a recovery of the rejecting node's, or both are recoveries of the same
-        /// cluster.
+        /// The rejected node's cluster was recovered from the rejecting node's cluster, or both were recovered from the
+        /// same cluster.
         Recovered = 13,
     }
 }

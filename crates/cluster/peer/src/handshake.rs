@@ -8,7 +8,7 @@
 //!                              <-  welcome
 //! ```
 //!
-//! Any message but the first may be replaced by a refusal, after which its sender closes the connection. Each side
+//! Either side may send a refusal in place of any message except the first, and then closes the connection. Each side
 //! checks, in this order:
 //!
 //! 1. that there is a common protocol version;
@@ -71,7 +71,7 @@ impl Session {
         self.we.is_edge() || self.they.is_edge()
     }
 
-    /// Returns the idle time after which the caller sends a ping, if one end is an edge node. Returns `None` for other
+    /// If one end is an edge node, returns the idle time after which the caller sends a ping. Returns `None` for other
     /// connections, which ping continuously.
     pub(crate) fn keep_alive(&self, timings: &PeerTimings) -> Option<Duration> {
         self.has_edge().then_some(match self.lane {
@@ -210,7 +210,7 @@ impl LocalSide<'_> {
         Err(Rejection::ours(RejectionCode::Certificate, reason))
     }
 
-    /// Checks the peer with [`Admission`], and compares the cluster ids, because an empty catalog admits every node.
+    /// Checks the peer with [`Admission`]. Also compares the cluster ids, because an empty catalog admits every node.
     fn admit(&self, we: &PeerIdentity, they: &PeerIdentity) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;
@@ -219,7 +219,7 @@ impl LocalSide<'_> {
 }
 
 /// Downgrades a refusal from a peer that has not authenticated yet. Codes such as `Removed` make this node exit, so
-/// only a proven member may send them.
+/// they are accepted only from an authenticated member.
 fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     use RejectionCode::{Certificate, Closing, Key, Protocol, Transport, Version};
     match error {
@@ -239,7 +239,8 @@ fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     }
 }
 
-/// Rejects a peer whose release is too old. Both nodes log the reason, so it names the node that must be upgraded.
+/// Rejects a peer whose release is too old. Both nodes log the same reason, so the reason names the node that must be
+/// upgraded.
 fn check_release(release: Option<Release>, node: Option<NodeId>) -> Result<Release, Rejection> {
     release
         .filter(|it| it.commands >= OLDEST_PEER_VERSION)
@@ -310,7 +311,7 @@ async fn read_header<S: Duplex>(
     let mut unfilled = header.as_mut_slice();
     while !unfilled.is_empty() {
         if stream.read_buf(&mut unfilled).await? == 0 {
-            // A TLS alert is shorter than a message header.
+            // The partial header may be a TLS alert, which is shorter than a message header.
             return Err(match body_bytes(&header) {
                 Err(MessageError::Tls) => malformed(MessageError::Tls).into(),
                 _ => io::Error::from(io::ErrorKind::UnexpectedEof).into(),

@@ -34,7 +34,8 @@ pub(crate) struct Server {
     closing: watch::Receiver<bool>,
     connections: Arc<Semaphore>,
     handshakes: HandshakeLimiter,
-    /// Rate-limited, because anyone who reaches the port can trigger these log lines.
+    /// The rate limiter for logging rejections. It is needed because anyone who reaches the port can trigger these log
+    /// lines.
     rejection_log: LogRateLimiter,
     limit_log: LogRateLimiter,
     /// Memory budgets for request bodies. Each lane has its own, so that record traffic cannot block Raft.
@@ -169,7 +170,7 @@ async fn serve_connection(
     let (session, transport) = match session {
         Ok(Ok(Some(session))) => session,
         Ok(Ok(None)) => return tracing::debug!(%address, "a port lookup was answered"),
-        // Other nodes and load balancers connect only to see that the port is open.
+        // This is not an error: other nodes and load balancers connect only to check that the port is open.
         Ok(Err(HandshakeError::Io(error))) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
             return tracing::debug!(%address, "a connection was closed before its handshake");
         }

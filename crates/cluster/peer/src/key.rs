@@ -35,7 +35,7 @@ impl ClusterKey {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Derives a key from the cipher's key stream, which does not reveal this key.
+    /// Derives the key for edge nodes from the cipher's key stream. The derived key does not reveal this key.
     fn for_edge_nodes(&self) -> Self {
         let cipher = XChaCha20Poly1305::new((&self.0).into());
         let mut key = Self([0; 32]);

@@ -3,9 +3,11 @@
 //! A connection carries calls in one direction, from the node that dialled to the node that accepted. It begins with a
 //! handshake, in which both sides present a certificate (unless TLS is off), claim an identity, prove that they hold
 //! the cluster key, and check the peer with their [`Admission`]. Request bodies are opaque here; [`Services`] handles
-//! them. An edge node accepts no connections, and dials one for the opposite direction too: a *callback* connection.
+//! them. An edge node accepts no connections, so it also dials the connection that carries the calls to it: a
+//! *callback* connection.
 //!
-//! Absent by design: the meaning of any service, and retries of calls that may have arrived.
+//! By design, this crate does not interpret the requests of any service, and does not retry calls that may have
+//! arrived.
 //!
 //! Start with [`Peers`], which owns a node's connections. [`pki`] creates the certificates and keys.
 

@@ -1,4 +1,4 @@
-//! Estimates the speed of the link to a node, from which callers choose the size of their transfers.
+//! Estimates the speed of the link to a node. Callers use the estimate to choose the size of their transfers.
 //!
 //! The transfer size starts small, and grows with each transfer that arrives without delay. After a delayed transfer, it
 //! follows the rate that the receiver has measured. Only time on the wire counts, so a slow disk or handler does not shrink
@@ -16,7 +16,7 @@ use crate::protocol::Rate;
 
 const TRANSFER_BYTES_INITIAL: usize = 32 * 1024;
 const TRANSFER_BYTES_MIN: usize = 4 * 1024;
-/// The factor by which a transfer may exceed one that arrived without delay.
+/// After a transfer has arrived without delay, the next transfers may be this many times as large.
 const GROWTH: usize = 4;
 /// The time that a transfer should take. Small messages wait behind it for about that long.
 const TRANSFER_TIME: Duration = Duration::from_millis(500);
@@ -24,13 +24,16 @@ const TRANSFER_TIME: Duration = Duration::from_millis(500);
 /// trip between two transfers.
 const TRANSFER_ROUND_TRIPS: u32 = 5;
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
-/// A link below this rate needs more than [`TRANSFER_TIME`] for the 4 MiB that callers send at most.
+/// The rate below which a link counts as slow. Such a link needs more than [`TRANSFER_TIME`] for 4 MiB, the largest
+/// transfer that callers send.
 const SLOW_BYTES_PER_SECOND: f64 = 8e6;
 /// Below this rate, compression costs far less time than it saves.
 const NARROW_BYTES_PER_SECOND: f64 = 2e6;
-/// The time for which a link counts as slow. It covers repeated retransmissions on a lossy link.
+/// The time for which a link keeps counting as slow after a slow transfer. It covers repeated retransmissions on a
+/// lossy link.
 const SLOW_FOR: Duration = Duration::from_secs(10);
-/// A high-latency link counts as slow for this many additional retransmission times, because its transfers are far apart.
+/// A high-latency link keeps counting as slow for longer, by this multiple of its retransmission time, because its
+/// transfers are far apart.
 const SLOW_FOR_RETRANSMISSIONS: u32 = 25;
 const LOSSES_IN_A_ROW: u32 = 3;
 
@@ -55,7 +58,7 @@ pub struct LinkSpeed {
 }
 
 impl LinkSpeed {
-    /// Returns whether the link has recently held up a transfer that was making progress.
+    /// Returns whether a transfer on this link has recently been slow, although it was making progress.
     pub fn is_slow(&self) -> bool {
         let slow_for = SLOW_FOR + retransmission_time(self.round_trip) * SLOW_FOR_RETRANSMISSIONS;
         self.since_slow_progress.is_some_and(|it| it < slow_for)
@@ -73,7 +76,7 @@ pub(crate) enum Direction {
 pub(crate) struct LinkMeter {
     send_bytes: AtomicUsize,
     receive_bytes: AtomicUsize,
-    /// True if the last measured rate in the sending direction calls for compression.
+    /// True if the last measured sending rate is low enough for compression to pay off.
     is_narrow: AtomicBool,
     /// True if one end is an edge node, whose link is often metered.
     has_edge: AtomicBool,
@@ -129,7 +132,8 @@ impl LinkMeter {
         self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
         self.receive_bytes
             .fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
-        // On a link with an edge node, only the callback connection pings often enough to measure the round trip again.
+        // Reset the round-trip time only if this connection will measure it again. On a link with an edge node, only
+        // the callback connection pings often enough for that.
         if !session.has_edge() || session.lane == Lane::Callback {
             self.times.lock().round_trip = None;
         }

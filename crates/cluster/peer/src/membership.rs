@@ -4,7 +4,7 @@
 //! moves, replaces or stops a node. A removed node still has the cluster key, so even an authenticated datagram may
 //! lie.
 //!
-//! Absent by design: any node state other than liveness, and topics.
+//! By design, gossip carries no node state other than liveness, and nothing about topics.
 //!
 //! Start with [`Swim`], the sans-I/O state machine. [`Gossip`] runs it over UDP and publishes a [`MemberView`]. The
 //! rest of the node uses the [`Membership`] trait.
@@ -35,7 +35,7 @@ pub struct RegisteredMember {
     pub id: NodeId,
     /// The node's peer address, as `host:port`.
     pub address: String,
-    /// The node's latest registered boot. Claims of a later boot are ignored.
+    /// The node's latest registered boot. Gossiped claims about a later boot are ignored.
     pub process: (Incarnation, BootId),
 }
 
@@ -43,7 +43,7 @@ pub struct RegisteredMember {
 pub trait Membership: Debug + Send + Sync + 'static {
     fn view(&self) -> Arc<MemberView>;
 
-    /// Subscribes to changes of the view. A change of only a round-trip time does not notify.
+    /// Subscribes to changes of the view. Subscribers are not notified if only a round-trip time has changed.
     fn watch(&self) -> watch::Receiver<Arc<MemberView>>;
 
     /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.

@@ -143,7 +143,8 @@ fn resolve_with_system(name: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(found)
 }
 
-/// Resolves `localhost:PORT` (RFC 6761, section 6.3), which a system without `/etc/hosts` cannot.
+/// Resolves `localhost:PORT` to the loopback address (RFC 6761, section 6.3). The system resolver cannot do that if
+/// `/etc/hosts` is missing.
 fn loopback_for(name: &str) -> Option<SocketAddr> {
     let (host, port) = name.rsplit_once(':')?;
     let address = (Ipv4Addr::LOCALHOST, port.parse().ok()?);

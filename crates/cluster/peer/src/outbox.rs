@@ -28,8 +28,9 @@ const BATCH_BYTES: usize = 64 * 1024;
 const BATCH_FRAMES: usize = 256;
 /// Bodies up to this size are copied into the batch. Larger ones are written without a copy.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
-/// The copy limit on a very slow link. TLS delivers only whole records, so the receiver can time the arrival of a body only
-/// if the frame's header arrives in an earlier record.
+/// The largest body that is copied into a batch on a very slow link. It is lower because TLS delivers only whole
+/// records: the receiver can measure how long a body takes to arrive only if the frame's header arrives in an earlier
+/// TLS record.
 const COPIED_BYTES_MAX_WHEN_SLOW: usize = 1024;
 /// Large bodies are written in chunks of this size, each with its own stall timeout.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -37,8 +38,8 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 const ITEM_BYTES: usize = size_of::<Item>();
 
-/// The sending end of the write queue. It never blocks: requests are bounded by their [`RequestTicket`]s, and responses, whose
-/// size is not known in advance, by [`Self::offer`].
+/// The sending end of the write queue. It never blocks. Queued requests are bounded by their [`RequestTicket`]s. Queued
+/// responses, whose size is not known in advance, are bounded by [`Self::offer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Outbox {
     sender: mpsc::UnboundedSender<Item>,
@@ -73,8 +74,8 @@ impl Outbox {
         self.put(frame, Some(ticket));
     }
 
-    /// Queues a response, or returns `false` if it is large and the queue is over its limit. This bounds the memory
-    /// used for a peer that sends many requests and reads slowly.
+    /// Queues a response. Returns `false` instead if the response is large and the queue is over its limit. This bounds
+    /// the memory used for a peer that sends many requests and reads slowly.
     #[must_use]
     pub(crate) fn offer(&self, answer: Frame, order: FrameOrder) -> bool {
         let bytes = bytes_of(&answer);
@@ -314,8 +315,9 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 }
 
-/// Runs one write with a stall timeout. A write that blocks and then completes counts as activity, because the peer
-/// must have read. An immediate write does not: the kernel buffers it even if the peer is dead.
+/// Runs one write with a stall timeout. A write that blocks and then completes counts as activity of the peer, because
+/// the peer must have read data. A write that completes immediately does not count, because the kernel buffers it even
+/// if the peer is dead.
 async fn step(
     activity: &Activity,
     stall: Duration,

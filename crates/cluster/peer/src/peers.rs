@@ -49,9 +49,11 @@ pub struct PeerTimings {
     pub ping: Duration,
     /// A connection is considered dead after this long without activity from the peer.
     pub silence: Duration,
-    /// The silence after which a hub pings an edge node. With `silence`, it bounds the time to notice a cut link.
+    /// The idle time after which a hub pings an edge node. Together with `silence`, it bounds the time to detect a
+    /// broken link.
     pub callback_keep_alive: Duration,
-    /// The silence after which an edge node pings on its other connections, so that a NAT router keeps them.
+    /// The idle time after which an edge node pings on its connections other than the callback connection, so that a
+    /// NAT router keeps them open.
     pub edge_keep_alive: Duration,
     /// A connection is closed after this long without calls.
     pub idle: Duration,
@@ -242,7 +244,8 @@ impl Peers {
         Some(self.0.shared.callbacks.connection(edge)?.silence())
     }
 
-    /// Calls an edge node like [`Self::call`], over the connection that it has opened. Fails at once without one.
+    /// Calls an edge node like [`Self::call`], over the callback connection that the edge node has opened. Fails at
+    /// once if there is no such connection.
     pub async fn call_back(
         &self,
         edge: NodeId,

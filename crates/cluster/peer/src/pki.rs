@@ -48,7 +48,7 @@ const VALID_YEARS: i32 = 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CertHolder {
     Node(NodeId),
-    /// Valid only for an edge node, which gets a key of its own instead of the cluster key.
+    /// A certificate that is valid only for an edge node. Such a node gets a separate key instead of the cluster key.
     Edge(NodeId),
     /// Valid for any node id. Easier to distribute, but a compromised node can impersonate any other.
     Any,
@@ -208,7 +208,8 @@ impl Authority {
 
     pub fn load(dir: &Path) -> Result<Self, SecurityError> {
         let path = dir.join(AUTHORITY_CERTIFICATE);
-        // New certificates use `AUTHORITY_NAME` as their issuer, so they would not verify under a foreign CA.
+        // New certificates name `AUTHORITY_NAME` as their issuer, so they would not verify under a CA that has another
+        // name.
         let is_ours = |it: &tls::Certificate| it.subject.name.as_deref() == Some(AUTHORITY_NAME);
         let authorities = tls::Authorities::read(&path, tls::TlsRole::Server)?;
         if !authorities.certificates().iter().any(is_ours) {
@@ -348,7 +349,7 @@ pub(crate) fn node_dir(dir: &Path, id: Option<NodeId>) -> Result<PathBuf, Securi
 }
 
 /// Fails if `ca.crt` exists without `ca.key`, because that CA may be in use. An empty `ca.key` is accepted: an earlier
-/// release left it on a full disk, so that CA never signed anything.
+/// release could leave such a file behind on a full disk, and that CA never signed anything.
 fn check_no_other_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
     if !files::exists_nonempty(&path) || dir.join(AUTHORITY_KEY).exists() {
@@ -375,7 +376,7 @@ fn make_authority(dir: &Path) -> Result<Authority, SecurityError> {
     Authority::load(dir)
 }
 
-/// Creates `ca.crt` from `ca.key` if it is missing. It is the last file of a CA to be written.
+/// Creates `ca.crt` from `ca.key` if `ca.crt` is missing. Of a CA's files, `ca.crt` is written last.
 fn finish_authority(dir: &Path) -> Result<(), SecurityError> {
     let path = dir.join(AUTHORITY_CERTIFICATE);
     if files::exists_nonempty(&path) {

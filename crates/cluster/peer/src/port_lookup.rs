@@ -4,7 +4,8 @@
 //! `HARKPORT 7946 loopback` if the peer port is bound to 127.0.0.1. A peer port responds with `HARKPORT`. Lines end
 //! with CRLF. The response names no host, so it can neither reveal a host name nor redirect the caller to another host.
 //!
-//! The client port never carries the calls themselves: a proxy in front of it would make remote connections look local.
+//! Calls between nodes never use the client port, because a proxy in front of that port would make remote connections
+//! look local.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -15,7 +16,8 @@ use tokio::net::TcpStream;
 /// waiting for more bytes.
 pub const REQUEST: &[u8] = b"HARKPORT ?\r\n";
 const PEER_RESPONSE: &[u8] = b"HARKPORT\r\n";
-/// The refusals of an earlier release's peer port begin with one of these: the handshake's magic, or a TLS alert.
+/// The prefixes with which the peer port of an earlier release refuses a lookup: the handshake's magic bytes, or a TLS
+/// alert.
 const EARLIER_RESPONSES: [&[u8]; 2] = [b"HARKPEER", b"\x15\x03"];
 const RESPONSE_BYTES_MAX: u64 = 32;
 
@@ -26,7 +28,7 @@ pub enum PortKind {
 }
 
 impl PortKind {
-    /// Returns `None` unless the bytes are the whole response of a node.
+    /// Decodes a lookup response. Returns `None` unless the bytes are a complete response from a node.
     pub fn decode(response: &[u8]) -> Option<Self> {
         if response == PEER_RESPONSE || EARLIER_RESPONSES.iter().any(|it| response.starts_with(it))
         {
@@ -46,7 +48,7 @@ impl PortKind {
     }
 }
 
-/// Returns the response of the client ports of a node whose peer port is bound to this address.
+/// Returns the response that a node's client ports send, given the address to which its peer port is bound.
 pub fn client_response(peer_bind: SocketAddr) -> String {
     let is_loopback = peer_bind.ip().to_canonical() == Ipv4Addr::LOCALHOST;
     let scope = if is_loopback { " loopback" } else { "" };
@@ -67,7 +69,8 @@ pub async fn ask(address: SocketAddr) -> Option<PortKind> {
     PortKind::decode(&response)
 }
 
-/// Responds on the peer port if the connection begins with the request. Otherwise it consumes nothing, and returns false.
+/// If a connection to the peer port begins with the lookup request, responds to it. Otherwise consumes no input and
+/// returns false.
 pub(crate) async fn respond(stream: &mut TcpStream) -> std::io::Result<bool> {
     let mut first = [0; REQUEST.len()];
     stream.peek(&mut first).await?;

@@ -23,8 +23,8 @@ const READ_BYTES: usize = 64 * 1024;
 const SPARE_BYTES_MIN: usize = 16 * 1024;
 /// The most memory allocated for a frame before its body arrives. Beyond this, the buffer grows with the data.
 const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
-/// Frames up to this size bypass the budgets, so that pings and cancels still pass when those are exhausted. Such
-/// bodies are copied, so that they do not pin the read buffer.
+/// Frames up to this size bypass the memory budgets, so that pings and cancels still pass when the budgets are
+/// exhausted. Their bodies are copied, so that they do not pin the read buffer.
 const SMALL_BYTES_MAX: usize = 4 * 1024;
 
 #[derive(Debug)]
@@ -58,10 +58,11 @@ pub(crate) enum ReadError {
 
 /// Returns a stream of frames that ends after the first error. `outbox` is the connection's write queue.
 ///
-/// A server has `read_limits`: a frame acquires its budget before its body is buffered, and reading pauses while the
-/// write queue is congested.
+/// On the server side, `read_limits` is set. A frame then acquires its budget before its body is buffered, and reading
+/// pauses while the write queue is congested.
 ///
-/// Poll the stream continuously: the semaphores are fair, so a stalled waiter blocks other connections.
+/// The caller must poll the stream continuously: the semaphores are fair, so a waiter that is not polled blocks other
+/// connections.
 pub(crate) fn frames<R>(
     io: R,
     read_limits: Option<ReadLimits>,

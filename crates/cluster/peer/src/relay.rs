@@ -7,12 +7,12 @@
 //! caller ── Relay ─► a node that reaches both ── Passed ─► the target
 //! ```
 //!
-//! While calls to a node are in flight, a `monitor` watches the link and chooses the route. When it replaces a route,
-//! the calls on the old one end at once: a request that was not sent takes the new route, and any other fails with
-//! [`CallError::Rerouted`], because only its caller knows whether it may be repeated.
+//! While calls to a node are in flight, a `monitor` watches the link and chooses the route. When the route changes, the
+//! calls on the old route end at once. A request that was not sent yet takes the new route. Any other call fails with
+//! [`CallError::Rerouted`], because only its caller knows whether it is safe to retry.
 //!
-//! The relay vouches for the identity that the caller has proven to it. A release without these services refuses them,
-//! and is not asked again for a minute.
+//! The relay vouches for the identity that the caller has proven to it. A node whose release lacks the relay services
+//! refuses them, and is not used as a relay again for a minute.
 
 mod message;
 mod monitor;
@@ -38,7 +38,8 @@ use crate::{
     Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, ServiceLane, Services,
 };
 
-/// A direct call that fails sooner than this was refused by the target's host, so the process has exited.
+/// If a direct call fails sooner than this, the target's host has refused the connection, which means that the target's
+/// process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: usize = 3;
 
@@ -208,8 +209,8 @@ impl Routes {
         answer.unwrap_or_else(|error| encode_failure(error.delivery(), &error.to_string()))
     }
 
-    /// Calls through a relay. Aborts if another relay is chosen or the link to this relay fails, but not if the direct
-    /// link recovers.
+    /// Calls a node through a relay. The call is aborted if another relay is chosen, or if the link to this relay
+    /// fails. It continues if the direct link recovers.
     async fn call_via(
         &self,
         direct: &impl DirectLinks,

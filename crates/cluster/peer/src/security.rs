@@ -60,8 +60,8 @@ impl PeerSecurity {
         }
     }
 
-    /// Allows plaintext connections on any address. Anyone who reaches the port can impersonate a node. A cluster key
-    /// prevents that, but not eavesdropping or tampering.
+    /// Allows plaintext connections on any address. Anyone who reaches the port can then impersonate a node. A cluster
+    /// key prevents impersonation, but not eavesdropping or tampering.
     pub const fn plain_anywhere() -> Self {
         Self {
             tls: None,
@@ -223,8 +223,8 @@ fn report(own: &KeyedChain, authorities: &Authorities) -> CertificateReport {
     report
 }
 
-/// Returns whether a certificate is valid for node `id`, or is a node certificate at all if `id` is `None`. TLS must
-/// already have verified its signature.
+/// Returns whether a certificate is valid for node `id`. If `id` is `None`, returns whether it is a node certificate at
+/// all. TLS must already have verified its signature.
 pub(crate) fn names(certificate: &CertificateDer<'_>, id: Option<NodeId>) -> bool {
     let Ok(parsed) = ParsedCertificate::try_from(certificate) else {
         return false;

@@ -13,7 +13,7 @@ numbered! {
         Control = 3,
         /// Records and consumer groups.
         Broker = 4,
-        /// Full state exchanges of the membership, and its TCP fallback.
+        /// Carries the full state exchanges of the membership protocol, and its messages when UDP is blocked.
         MemberSync = 5,
         /// An echo, handled by the connection itself.
         Ping = 6,
@@ -45,8 +45,8 @@ impl Service {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 
-    /// Returns whether an edge node may call the service. Such a service checks each request itself. Relaying is excluded,
-    /// because a relay could claim any caller's identity.
+    /// Returns whether an edge node may call the service. Such a service must authorize each request itself. The relay
+    /// services are excluded, because a relay could claim any caller's identity.
     pub const fn is_open_to_edge_nodes(self) -> bool {
         match self {
             Self::Discover | Self::Join | Self::Control | Self::Broker | Self::Ping => true,
@@ -69,7 +69,8 @@ numbered! {
         Control = 0,
         /// Records and consumer groups.
         Data = 1,
-        /// All calls to an edge node. That node dials, and the roles are swapped after the handshake.
+        /// The lane for all calls to an edge node. The edge node dials the connection, and the client and server roles
+        /// are swapped after the handshake.
         Callback = 2,
         /// Large transfers of records between hubs. They have their own lane, so that small transfers do not queue behind
         /// them.

@@ -15,8 +15,8 @@ pub trait Services: Send + Sync + 'static {
     /// cancel-safe.
     ///
     /// The response is dropped as soon as it has been written or the connection has failed, so a permit attached with
-    /// [`Bytes::from_owner`] can bound the bytes in flight. A response above 4 KiB is discarded, and the call fails, if
-    /// more than [`model::limits::PEER_ANSWER_BYTES_KEPT_MAX`] bytes are already queued.
+    /// [`Bytes::from_owner`] can bound the bytes in flight. If more than [`model::limits::PEER_ANSWER_BYTES_KEPT_MAX`]
+    /// bytes are already queued, a response above 4 KiB is discarded, and the call fails.
     fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes>;
 }
 

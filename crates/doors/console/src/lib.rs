@@ -4,8 +4,8 @@
 
 use std::sync::LazyLock;
 
-/// The content security policy of the console. It allows nothing inline and no other origin, and Trusted Types make the
-/// browser reject every assignment of a string as markup.
+/// The content security policy of the console. It forbids inline content and other origins. It also enables Trusted
+/// Types, so that the browser rejects every assignment of a string as markup.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 

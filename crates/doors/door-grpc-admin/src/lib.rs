@@ -1,6 +1,6 @@
 //! The gRPC door's methods for administration. Each family of methods has its own file.
 //!
-//! Release builds do not optimise this crate, so the data path must not enter it.
+//! Release builds compile this crate without optimisation, so the data path must not call into it.
 
 mod groups;
 mod queues;

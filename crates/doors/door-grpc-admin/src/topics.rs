@@ -129,7 +129,7 @@ pub(crate) async fn delete(door: &Door, request: TopicRequest) -> Result<Done, G
     Ok(Done {})
 }
 
-/// Parses a setting with two values as a flag. Returns `None` if the field is not set.
+/// Parses a setting that has the two values `off` and `on` into a boolean. Returns `None` if the field is not set.
 fn choice(field: &str, text: &str, [off, on]: [&str; 2]) -> Result<Option<bool>, GrpcError> {
     match non_empty(text) {
         Some(word) if word != off && word != on => Err(GrpcError::request(format!(

@@ -34,7 +34,7 @@ impl Status {
             (BodyIncomplete | MethodNotAllowed, _) => Self::Internal,
             (BodyTimeout, _) => Self::DeadlineExceeded,
             (OffsetOutOfRange, _) => Self::OutOfRange,
-            // gRPC libraries retry `Unavailable`, but this call may have taken effect.
+            // Do not use `Unavailable`: gRPC libraries retry that status, but this call may have taken effect.
             (OutcomeUnknown, _) => Self::Unknown,
             (TlsRequired | WebsocketRequired, _) => Self::FailedPrecondition,
             (TooManyLogins, _) => Self::ResourceExhausted,
@@ -91,7 +91,7 @@ impl GrpcError {
         self.refusal.message()
     }
 
-    /// Converts the error of one item in a call that continues.
+    /// Converts this error into a message field, for a single item that has failed while its call continues.
     pub(crate) fn to_field(&self) -> grpc_api::Error {
         grpc_api::Error {
             code: self.code().to_string(),

@@ -35,7 +35,8 @@ pub fn headers(headers: Vec<model::Header>) -> Vec<Header> {
     headers.into_iter().map(header).collect()
 }
 
-/// Validates an entry of `reset`. `was_set` says whether the request also sets it, and is `None` for an unknown field.
+/// Validates a field name that is listed in `reset`. `was_set` says whether the request also sets that field, and is
+/// `None` if the field is unknown.
 pub fn check_reset(field: &str, was_set: Option<bool>) -> Result<(), GrpcError> {
     Err(GrpcError::request(match was_set {
         Some(false) => return Ok(()),

@@ -9,7 +9,8 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use crate::error::GrpcError;
 
 pub(crate) const PREFIX_BYTES: usize = 5;
-/// Maximum number of fields in a request. A list entry of two bytes can take thirty times as much memory once decoded.
+/// Maximum number of fields in a request. The limit is needed because a list entry of two bytes can take thirty times
+/// as much memory once decoded.
 const FIELDS_MAX: usize = PARTITIONS_PER_TOPIC_MAX as usize + RECORD_HEADERS_MAX;
 /// Maximum number of fields in the nested messages of a request: enough for 10,000 messages with 50,000 headers.
 const NESTED_FIELDS_MAX: usize = 100_000;
@@ -91,14 +92,15 @@ pub fn encode(message: &impl Message) -> Bytes {
     encode_after(&[], message)
 }
 
-/// Encodes a message whose first `fields` are already encoded.
+/// Encodes a message, preceded by `fields`, which holds further fields of that message in encoded form.
 pub(crate) fn encode_after(fields: &[u8], message: &impl Message) -> Bytes {
     let mut bytes = BytesMut::new();
     append_after(&mut bytes, fields, message);
     bytes.freeze()
 }
 
-/// Returns the number and the contents of each top-level field up to the first invalid byte, where the decoder would stop too.
+/// Returns the field number and the contents of each top-level field. Stops at the first invalid byte, where the
+/// decoder would stop too.
 fn fields(mut rest: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         let (number, kind) = decode_key(&mut rest).ok()?;

@@ -1,4 +1,4 @@
-//! The methods with which a member of a group commits and leaves.
+//! The gRPC methods that a group member uses to commit offsets and to leave its group.
 
 use door::Door;
 use grpc_api::{CommitRequest, Done, UnsubscribeRequest};

@@ -140,8 +140,9 @@ impl RequestStream<'_> {
         }
     }
 
-    /// Awaits the sending of responses. If the client does not read them, its next messages pile up in the HTTP/2 window.
-    /// So the window's size is reserved as an upload, and the send fails when other clients need that memory.
+    /// Waits until responses have been sent. If the client does not read its responses, its further requests pile up in
+    /// the HTTP/2 window. So while waiting, memory of the window's size is reserved as for an upload, and the send
+    /// fails when other clients need that memory.
     pub(crate) fn unless_stalled(
         &self,
         send: impl Future<Output = Result<(), GrpcError>> + Send,
@@ -213,7 +214,7 @@ impl RequestStream<'_> {
             taken.memory.add(self.reader.serve(received));
         }
         if self.buffer.is_empty() {
-            // An idle stream must not keep the buffer of its largest message.
+            // Free the buffer. Otherwise an idle stream would keep a buffer as large as its largest message.
             self.buffer = BytesMut::new();
         }
         Ok(taken)

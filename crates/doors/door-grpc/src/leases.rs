@@ -21,7 +21,7 @@ use crate::subscribe::{gap, record, unavailable};
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) async fn take(door: Door, payload: Payload) -> Result<Bytes, GrpcError> {
-    // A take may wait for minutes, and keeps little of its request, so it does not hold the request's memory.
+    // Release the request's memory reservation now: a take may wait for minutes, and keeps little of the request.
     let (request, _) = payload.one(door.budget(), SMALL_BYTES_MAX).await?;
     let leased = lease(&door, take_of(&door, request)?);
     let response = door.wait_for_records(Box::pin(leased)).await??;
@@ -37,8 +37,8 @@ pub(crate) async fn answer(
     Ok(AnswerResponse { results })
 }
 
-/// Runs a take. Gives back the records that would make the response too large: a client that rejects a response would
-/// use up their attempts without ever seeing them.
+/// Runs a take, and returns to the queue any records that would make the response too large. Otherwise the client would
+/// reject the response, and use up the records' delivery attempts without ever seeing them.
 pub(crate) async fn lease(door: &Door, take: LeaseRequest) -> Result<TakeResponse, GrpcError> {
     let group = take.group.clone();
     let taken = door.client().take(take).await?;
@@ -119,7 +119,8 @@ pub(crate) fn lease_result(result: broker::LeaseResult) -> LeaseResult {
     }
 }
 
-/// Removes records from the end until the response fits, but keeps the first. Returns their leases.
+/// Removes records from the end of the response until it fits the size limit, but always keeps the first record.
+/// Returns the leases of the removed records.
 fn trim(response: &mut TakeResponse) -> Vec<String> {
     let mut bytes = response.encoded_len();
     let mut leases = Vec::new();

@@ -23,8 +23,8 @@ use tokio::sync::mpsc::error::TryRecvError;
 use crate::call::Deadline;
 use crate::error::{GrpcError, status_of, trailers};
 
-/// Maximum silence on a stream with heartbeats. Proxies close streams that are idle for about a minute, and ignore
-/// HTTP/2 pings.
+/// The longest time that a stream with heartbeats stays silent. Proxies close streams that are idle for about a minute,
+/// and do not count HTTP/2 pings as activity.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 
 pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;

@@ -82,7 +82,8 @@ pub(crate) async fn stream(
     }
 }
 
-/// Sends empty responses until a send fails. Opt-in, because clients match responses to messages by position.
+/// Sends empty responses as heartbeats until a send fails. Clients must opt in, because they match responses to
+/// messages by position.
 async fn send_heartbeats(outgoing: &ResponseSender) -> GrpcError {
     loop {
         tokio::time::sleep(HEARTBEAT).await;

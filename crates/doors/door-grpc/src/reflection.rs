@@ -20,7 +20,7 @@ use crate::outgoing::ResponseSender;
 /// The maximum size of a request. It is small, because unauthenticated clients can send requests.
 const REQUEST_BYTES_MAX: usize = 1024;
 
-/// Responds to requests until the client ends the stream, or leaves a response unread for the body timeout.
+/// Responds to requests until the client ends the stream, or until it has not read a response within the body timeout.
 pub(crate) async fn serve(
     door: Door,
     payload: Payload,

@@ -27,7 +27,7 @@ pub enum Method {
     Streaming(fn(Door, Payload, ResponseSender) -> StreamingCall),
 }
 
-/// Wraps a function from one small request to one response.
+/// Builds a unary method from a function that takes one small request and returns one response.
 #[macro_export]
 macro_rules! unary {
     ($method:path) => {

@@ -26,8 +26,8 @@ use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// Target size of a response. Small, because an encoded response cannot be evicted while a slow client reads it.
 const RESPONSE_BYTES: usize = 32 * 1024;
-/// Maximum number of records in a group member's first response. Small, so that the member commits soon: a rebalance
-/// waits only for members that are known to commit.
+/// Maximum number of records in the first response to a group member. It is small, so that the member commits soon.
+/// That matters because a rebalance waits only for members that are known to commit.
 const FIRST_RECORDS_MAX: usize = 16;
 /// Approximate size of a cursor per partition. The target size of a response grows with the cursor.
 const POSITION_BYTES: usize = 16;
@@ -307,7 +307,8 @@ fn next_response(
     response
 }
 
-/// Returns the position before the records of a response. `None` if it has none, or is about several topics.
+/// Returns the cursor that points before the records of a response. Returns `None` if the response has no records, or
+/// covers several topics.
 fn start_of(response: &SubscribeResponse) -> Option<String> {
     response.records.first().filter(|it| it.topic.is_empty())?;
     let runs = response.records.chunk_by(|a, b| a.partition == b.partition);

@@ -11,7 +11,7 @@ use crate::frames;
 use crate::incoming::Payload;
 use crate::publish::{message_of, receipt};
 
-/// The protobuf field numbers of the request's nested messages that contain lists themselves.
+/// The protobuf field numbers of those nested messages in the request that themselves contain lists.
 const MESSAGES_FIELD: u32 = 2;
 const ACK_FIELD: u32 = 4;
 

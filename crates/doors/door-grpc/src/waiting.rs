@@ -1,4 +1,5 @@
-//! The door of a node that has not joined a cluster yet. It refuses every call, and says what it waits for.
+//! The door of a node that has not joined a cluster yet. It refuses every call, with an error that says what the node
+//! is waiting for.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! The `Work` method: leases messages up to the credit that the worker has granted, and accepts its answers (ack, nack, extend
 //! or reject) on the same stream.
 //!
-//! Answers are applied while a take waits, so neither delays the other. A busy worker sends acks together with new
-//! credit. Those become one take, which costs one call to the coordinator, one write to disk and one response.
+//! Answers are applied while a take is waiting, so neither delays the other. A busy worker sends acks together with new
+//! credit. The acks and the credit are then served by a single take, which costs one call to the coordinator, one write
+//! to disk and one response.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -39,8 +40,8 @@ struct WorkStream {
     credit: AtomicUsize,
     credit_granted: Notify,
     outgoing: ResponseSender,
-    /// The time of the last response. Locked while one is sent, because a large one is sent in pieces. `None` if a
-    /// response was cut short, after which no other may follow.
+    /// The time of the last response. The lock is held while a response is sent, because a large response is sent in
+    /// pieces. The value is `None` if a response was cut short, after which no other response may follow.
     last_response: Mutex<Option<Instant>>,
 }
 
@@ -76,7 +77,7 @@ pub(crate) async fn work(
     };
     stream.may_take()?;
 
-    // Unlike `select!`, this polls only the parts that were woken. The first part to end cancels the others.
+    // Unlike `select!`, this polls only the futures that were woken. The first future to complete cancels the others.
     let mut parts = FuturesUnordered::from_iter([
         stream.receive(first, incoming).boxed(),
         stream.use_credit().boxed(),
@@ -107,7 +108,7 @@ impl WorkStream {
             let parsed = all
                 .into_iter()
                 .try_for_each(|bytes| round.add(frames::decode(bytes)?, &self.settings));
-            // After an invalid request, the earlier ones still get their results.
+            // If a request is invalid, the requests before it still get their results.
             if parsed.is_err() {
                 round.credit = 0;
             }
@@ -135,8 +136,9 @@ impl WorkStream {
         }
     }
 
-    /// Fast path for a round that has only acks and credit: serves both with one take that does not wait, and leaves the unused
-    /// credit in the round. If that take fails, the round is unchanged, which is safe because repeating an ack is harmless.
+    /// Fast path for a round that contains only acks and credit. It serves both with a single take that does not wait,
+    /// and leaves the unused credit in the round. If that take fails, the round is unchanged, which is safe because
+    /// acks are idempotent.
     async fn ack_and_take(&self, round: &mut RequestBatch) -> Option<WorkResponse> {
         let can_take = round.credit > 0 && self.credit() == 0 && self.outgoing.is_ready();
         let acks = match round.answers.as_slice() {
@@ -175,12 +177,12 @@ impl WorkStream {
             while self.credit() == 0 {
                 self.credit_granted.notified().await;
             }
-            // Take only once the response can be sent. Otherwise leases would expire in the send buffer of a worker that does
-            // not read.
+            // Wait until the response can be sent before leasing messages. Otherwise leases would expire in the send
+            // buffer of a worker that does not read.
             self.outgoing.ready().await?;
             let take = LeaseRequest {
                 max_records: self.credit(),
-                // Ends before a heartbeat is due, so that an idle stream reports unavailable partitions.
+                // End the take before a heartbeat is due, so that even an idle stream reports unavailable partitions.
                 wait: HEARTBEAT - Duration::from_millis(500),
                 ..self.take.clone()
             };
@@ -276,7 +278,8 @@ fn settings_of(first: &WorkRequest) -> TakeRequest {
 }
 
 impl RequestBatch {
-    /// Adds a request, unless any part of it is invalid. Merges consecutive answers with the same verdict.
+    /// Adds a request to the round, unless any part of the request is invalid. Merges consecutive answers with the same
+    /// verdict.
     fn add(&mut self, request: WorkRequest, settings: &TakeRequest) -> Result<(), GrpcError> {
         check(&request, settings)?;
         let answers = request.answers.into_iter().map(answer_of);

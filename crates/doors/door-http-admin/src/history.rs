@@ -1,4 +1,4 @@
-//! The routes for the recent figures of the cluster, a topic or a group, and for the connected clients.
+//! The routes for the recent statistics of the cluster, a topic or a group, and for the list of connected clients.
 
 use std::cmp::Reverse;
 
@@ -42,7 +42,7 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
 
     let mut steps = SortedMap::<Timestamp, SampleAnswer>::new();
     if matches!(subject, MetricScope::Topic(_)) {
-        // A topic has no sample for a step without traffic, so every step starts with zero rates.
+        // A topic has no sample for a time step without traffic, so initialize every step with zero rates.
         let times = std::iter::successors(Some(last), |it| Some(it.before(HISTORY_STEP)));
         for time in times.take(HISTORY_STEPS) {
             steps.entry(time).or_default().rates = Some(RatesAnswer::default());

@@ -1,6 +1,6 @@
 //! The HTTP door's routes for administration and monitoring. Each family of routes has its own file.
 //!
-//! Release builds do not optimise this crate, so the data path must not enter it.
+//! Release builds compile this crate without optimisation, so the data path must not call into it.
 
 mod access;
 mod backup;
@@ -27,7 +27,8 @@ use axum::routing::{delete, get, patch, post};
 use door_http::route::{Route, RouteTable, route};
 use door_http::{brokers, index, lists};
 
-/// All routes of a node: those of the data path, and these. Pass it to [`door_http::handler`].
+/// All routes of a node: the routes of the data path, and those of this crate. Pass the table to
+/// [`door_http::handler`].
 pub static ROUTES: RouteTable = RouteTable::with_admin(ADMIN_ROUTES);
 
 static ADMIN_ROUTES: &[Route] = &[

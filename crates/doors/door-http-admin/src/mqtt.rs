@@ -213,7 +213,7 @@ fn parse_filter(text: &str) -> Result<Filter, HttpError> {
 
 fn session_filter(door: &Door, query: &MqttSessionQuery) -> Result<MqttSessionFilter, HttpError> {
     let node = match &query.node {
-        // The sessions of a removed node remain, so an id need not exist.
+        // Do not check that the node id exists, because the sessions of a removed node remain.
         Some(NodeRef::Id(id)) => Some(*id),
         name => door.resolve_node(name.as_ref())?,
     };

@@ -69,7 +69,8 @@ pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply 
     let mut tenants = monitor.active_tenants();
     tenants.retain(|it| it.name().is_some_and(is_wanted));
 
-    // Topics are counted in the catalog, so their creator need not be active.
+    // Also report users who have created topics. Topics are counted in the catalog, so their creator need not be active
+    // on this node.
     let mut creators = Vec::from_iter(topics.iter().filter(|it| *it.1 > 0 && is_wanted(it.0)));
     creators.sort_by_key(|it| Reverse(*it.1));
     for (name, _) in creators.into_iter().take(USERS_MAX) {

@@ -12,8 +12,8 @@ use crate::status::counters;
 
 pub(crate) async fn stats(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
-    // Take the time before the calls. Nodes read their counters when the request arrives, so a later time would include the
-    // wait for a slow node and distort the rates.
+    // Read the clock before the calls. Nodes read their counters when the request arrives, so a later time would
+    // include the wait for a slow node and distort the rates.
     let time = door.client().now().as_millis();
     let stats = monitor.cluster_stats().await;
     let unavailable = stats.unavailable.into_iter();

@@ -118,7 +118,7 @@ pub(crate) async fn preview(
 }
 
 pub(crate) async fn empty(door: Door, Topic(topic): Topic, _: NoQuery, request: Request) -> Reply {
-    // A body that names a partition or an offset must not delete everything.
+    // Reject any body. A caller who names a partition or an offset in the body does not intend to delete all records.
     let why = "this route takes no body, and deletes all records; 'delete-records' deletes some";
     refuse_body(&door, request)
         .await

@@ -10,7 +10,8 @@ use crate::door::Door;
 use crate::input::{Json, NoQuery};
 use crate::reply::{self, Reply};
 
-/// A callback for each pushed broker map. Its addresses are untrusted: the nodes there must still authenticate.
+/// A callback that receives each pushed broker map. The addresses in the map are untrusted: the nodes at those
+/// addresses must still authenticate.
 #[derive(Clone)]
 pub struct BrokerMapListener(Arc<dyn Fn(BrokerMap) + Send + Sync>);
 

@@ -46,7 +46,7 @@ fn redirect() -> Response {
 }
 
 fn serve(file: &'static File, request_headers: &HeaderMap) -> Response {
-    // Proxies that compress a file mark its tag as weak, and a client may send several tags.
+    // Proxies that compress a file mark its `ETag` as weak, and a client may send several tags.
     let mut tags = request_headers.get_all(header::IF_NONE_MATCH).iter();
     let is_cached = tags.any(|it| it.to_str().is_ok_and(|it| it.contains(&file.etag)));
     let mut response = if is_cached {

@@ -1,4 +1,5 @@
-//! CORS and cross-site request checks. Only the node's own origin and those in `--allow-origin` may use it.
+//! CORS and cross-site request checks. Only pages from the node's own origin, and from the origins in `--allow-origin`,
+//! may use the node.
 //!
 //! Any web page can make a browser send requests to a node that the browser can reach. The `Origin` and Fetch Metadata
 //! headers identify such requests.
@@ -13,7 +14,8 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 use crate::Origin;
 use crate::error::HttpError;
 
-/// The longest time for which Chromium caches a preflight. Every request is checked again, so caching grants nothing.
+/// The longest time for which Chromium caches a preflight response. Caching grants no access, because every request is
+/// checked again.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7200);
 
 pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
@@ -60,9 +62,9 @@ pub(crate) fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
     allowed.iter().any(|it| it.matches(origin))
 }
 
-/// Returns whether the page has the same origin as the request's URL. A proxy may have replaced `Host`, so the browser's
-/// `Sec-Fetch-Site: same-origin` counts too. Pages cannot set that header, and after DNS rebinding a browser does not send it
-/// without TLS.
+/// Returns whether the page has the same origin as the request's URL. A proxy may have replaced `Host`, so the
+/// browser's `Sec-Fetch-Site: same-origin` is accepted as proof too. That is safe: pages cannot set that header, and
+/// after DNS rebinding a browser does not send it without TLS.
 fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
     let site = headers.get("sec-fetch-site");
     site.is_some_and(|it| it == "same-origin") || is_origin_of(origin, headers.get(header::HOST))
@@ -83,8 +85,8 @@ fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
     is_elsewhere && !is_link
 }
 
-/// Returns whether a GET or HEAD may come from a link, an image or another element that any page can make a browser
-/// load without a preflight. Such a request must have no side effects.
+/// Returns whether a GET or HEAD request may come from a link, an image or a similar element. Any page can make a
+/// browser load those without a preflight, so such a request must have no side effects.
 pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
     let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
     // `check` has already rejected foreign origins, so any script here belongs to an allowed page.

@@ -104,8 +104,8 @@ async fn unregister(
     respond(registry.forget(peer).await)
 }
 
-/// A JSON body that tolerates hand-written input. It requires the JSON content type, which a cross-site HTML form
-/// cannot send.
+/// A JSON body that is parsed leniently, because it may be written by hand. It requires the JSON content type, which a
+/// cross-site HTML form cannot send.
 struct LenientJson<T>(T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LenientJson<T> {

@@ -12,7 +12,8 @@ use model::{ErrorClass, ErrorCode};
 const PASSWORD_CHALLENGE: &str = r#"Basic realm="hark", charset="UTF-8""#;
 pub(crate) const TOKEN_CHALLENGE: &str = r#"Bearer realm="hark""#;
 
-/// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler has room for an error.
+/// A refusal with its HTTP status and JSON body. It is boxed, because the future of every waiting handler reserves
+/// space for an error.
 #[derive(Debug)]
 pub struct HttpError(Box<ErrorParts>);
 
@@ -88,7 +89,7 @@ impl HttpError {
         self
     }
 
-    /// Returns only the body, for streams that have already sent their status.
+    /// Returns only the error's body, for a stream that has already sent its HTTP status.
     pub(crate) fn into_body(self) -> ErrorBody {
         self.0.body
     }

@@ -2,7 +2,7 @@
 //!
 //! `EventSource` never reconnects after a status other than 200 (HTML standard, section 9.2), even if the node is only
 //! busy or restarting. So a client that accepts only event streams receives a 5xx error as an event with a retry delay.
-//! All other clients receive the status.
+//! All other clients receive the HTTP error status.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};

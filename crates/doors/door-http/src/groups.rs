@@ -65,7 +65,8 @@ pub(crate) async fn unsubscribe(
     })
 }
 
-/// Returns the request's group and consumer, or `None` if it subscribes a node to a topic instead.
+/// Returns the group and the consumer that the request names. Returns `None` if it names neither, in which case the
+/// request subscribes a node to a topic.
 fn member(
     group: Option<String>,
     consumer: Option<String>,

@@ -75,7 +75,8 @@ impl Hosts {
         Self(names.to_vec())
     }
 
-    /// Rejects a host that is not allowed, missing or repeated. HTTP/1.0, which no browser uses, may omit it.
+    /// Rejects a request whose host is not allowed, missing or repeated. An HTTP/1.0 request may omit the host, because
+    /// no browser uses HTTP/1.0.
     pub(crate) fn check(&self, request: &Parts) -> Result<(), HttpError> {
         let count = request.headers.get_all(header::HOST).iter().count();
         if count > 1 || count == 0 && request.version > Version::HTTP_10 {

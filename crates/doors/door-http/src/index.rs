@@ -15,7 +15,7 @@ const OPENAPI: &str = include_str!("../openapi.json");
 pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) -> Reply {
     let header = || headers.get(HOST)?.to_str().ok();
     let host = uri.authority().map(Authority::as_str).or_else(header);
-    // The host goes into shell examples, so it must not be able to close their quotes.
+    // The host is inserted into shell examples, so it must not contain characters that could close their quotes.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte);
     let host = host.filter(|host| host.bytes().all(is_plain));
 

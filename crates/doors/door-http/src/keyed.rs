@@ -36,8 +36,8 @@ impl KeyedRead {
         Ok(Self { filter, last: None })
     }
 
-    /// Takes `from` out of the request if it is `last:N`. If the request also has a cursor, `from` stays, and is later refused
-    /// like any other `from` that comes with a cursor.
+    /// If `from` is `last:N`, parses it and removes it from the request. If the request also has a cursor, `from` is
+    /// left in place, so that it is later refused like any other `from` that comes with a cursor.
     pub(crate) fn starting(
         mut self,
         cursor: Option<&str>,
@@ -55,7 +55,7 @@ impl KeyedRead {
         (self.filter.is_some() || self.last.is_some()).then(|| Box::new(self))
     }
 
-    /// Returns the start in one topic: the position for `last:N`, or else `start`.
+    /// Returns the start position in one topic: the position of `last:N` if that was given, and otherwise `start`.
     pub(crate) async fn start(
         &self,
         door: &Door,

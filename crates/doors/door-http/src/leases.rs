@@ -20,7 +20,7 @@ use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
 
-/// The time in which a take can finish although its client has half-closed the connection.
+/// The time that a take is given to finish after its client has half-closed the connection.
 const CANCEL_DELAY: Duration = Duration::from_millis(50);
 
 /// `POST /take`: acknowledges leases, then waits for messages like a poll.
@@ -31,7 +31,7 @@ pub(crate) async fn take(
     Json(request, memory): Json<TakeRequest>,
 ) -> Reply {
     let mut take = take_of(request, door.client().now())?;
-    // A take may wait for minutes, and keeps little of the body.
+    // Release the body's memory now: a take may wait for minutes, and keeps little of the body.
     take.shrink();
     drop(memory);
 
@@ -44,8 +44,9 @@ pub(crate) async fn take(
     let taken = tokio::select! {
         biased;
         taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
-        // The worker has probably exited, so a message leased to it would use up a delivery attempt. In case the worker is
-        // still reading, respond at once with the results of its acks and the messages that are ready.
+        // The worker has closed its connection and has probably exited, so stop waiting: a message leased to it would
+        // use up a delivery attempt. In case the worker is still reading, respond at once with the results of its acks
+        // and the messages that are ready.
         () = closed, if !take.wait.is_zero() => door.client().take(LeaseRequest { wait: Duration::ZERO, ..take.clone() }).await?,
     };
 

@@ -5,9 +5,9 @@
 //! Start at [`handler`] and the route table in `route.rs`; each family of routes has its own file. The JSON types are
 //! in [`http_api`]. `door-http-admin` has the routes for administration and monitoring.
 //!
-//! A large response is encoded at its client's pace (`paced.rs`), and is read again if its memory was evicted
-//! (`memory/evictable.rs`). For `hark pub`, `hark sub` and the console, `mqtt_names.rs` publishes to MQTT names without
-//! a session, and follows filters with a clean one.
+//! A large response is encoded as fast as its client reads it (`paced.rs`), and is read again from the log if its
+//! memory was evicted (`memory/evictable.rs`). `mqtt_names.rs` serves `hark pub`, `hark sub` and the console: it
+//! publishes to MQTT names without a session, and subscribes to MQTT filters with a clean session.
 
 pub mod batches;
 pub mod brokers;

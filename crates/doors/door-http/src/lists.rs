@@ -1,7 +1,7 @@
 //! The routes that list topics and groups, with filters and pages.
 //!
-//! Lists can be long, so their handlers for the paths under `/admin` are built here too: this crate is compiled with
-//! optimizations.
+//! The handlers for the list routes under `/admin` are built here too, because lists can be long and this crate is
+//! compiled with optimizations.
 
 use axum::routing::{MethodRouter, get};
 use broker::{GroupFilter, ListKind, NameFilter, TopicFilter};

@@ -19,7 +19,8 @@ const QUERY_TOKEN_ROUTES: [&str; 3] = [
 ];
 const PARAMETER: &str = "access_token=";
 
-/// Returns the client to authenticate, or `None` if the request needs no login. Removes an access token from the query.
+/// Returns the client to authenticate, or `None` if the request needs no login. Also removes an access token from the
+/// query.
 pub(crate) fn visitor(
     door: &Door,
     request: &mut Parts,
@@ -64,7 +65,8 @@ pub(crate) fn has_own_form(headers: &HeaderMap) -> bool {
     headers.contains_key("x-requested-with")
 }
 
-/// Removes the `Basic` challenge from a 401. A browser would open its own dialog, and remember the password.
+/// Removes the `Basic` challenge from a 401 response. Otherwise a browser would open its own login dialog, and remember
+/// the password.
 pub(crate) fn withdraw_password_challenge(response: &mut Response) {
     if response.status() == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static(TOKEN_CHALLENGE);

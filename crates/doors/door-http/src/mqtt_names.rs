@@ -167,7 +167,7 @@ impl MqttEventForwarder {
                     biased;
                     next = poll_fn(|cx| self.follower.poll_event(cx)) => next,
                     () = self.pieces.closed() => return Err(None),
-                    // A write reveals whether a half-closed client has disconnected.
+                    // Trigger a write, which reveals whether a half-closed client has disconnected.
                     () = self.connection.half_closed() => Ok(MqttEvent::Idle),
                     () = sleep(self.door.options().heartbeat) => Ok(MqttEvent::Idle),
                 },

@@ -1,8 +1,8 @@
 //! HTTP on an MQTT port: the upgrade to MQTT over WebSocket at any path, and nothing else.
 //!
-//! Devices send arbitrary `Host` and `Origin` headers, so only requests from browsers are checked. A web page that the client
-//! port would refuse may still connect and log in with a password or token, as a dashboard does. Such a page is refused while
-//! the node has no users, because the node then checks no password.
+//! Devices send arbitrary `Host` and `Origin` headers, so only requests from browsers are checked. A web page that the
+//! client port would refuse may still connect here and log in with a password or token, as a dashboard does. The
+//! exception is a node without users: it refuses such a page, because it would check no password.
 
 use std::sync::Arc;
 
@@ -67,7 +67,8 @@ impl MqttPort {
         mqtt::upgrade(request, from, &self.service)
     }
 
-    /// Fails for a browser's request from a page of another site, or from one that DNS rebinding may have disguised.
+    /// Rejects a browser's request if it comes from a page of another site, or if DNS rebinding may have disguised the
+    /// page's origin.
     fn check_page(&self, request: &Parts, from: &Connection) -> Result<(), HttpError> {
         let headers = &request.headers;
         let origin = headers.get(header::ORIGIN);
@@ -76,7 +77,7 @@ impl MqttPort {
             return Ok(());
         }
         cors::check(headers, &[])?;
-        // With TLS, the browser has matched the name against the certificate.
+        // With TLS no host check is needed, because the browser has matched the host name against the certificate.
         if from.is_encrypted {
             Ok(())
         } else {

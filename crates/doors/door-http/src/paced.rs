@@ -53,7 +53,7 @@ pub(crate) enum Item {
     Batch(PartitionIndex, Batch),
 }
 
-/// The kind of a response's items, for reading them again.
+/// The kind of a response's items, which is needed to read them again after an eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ItemKind {
     Records,
@@ -61,7 +61,7 @@ enum ItemKind {
     Batches,
 }
 
-/// The unsent items that are in memory: a prefix of all unsent items.
+/// The unsent items that are currently in memory. They are always a prefix of all unsent items.
 #[derive(Debug)]
 struct Items {
     queue: VecDeque<Item>,
@@ -76,11 +76,11 @@ struct Items {
 pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
-    /// `None` if the items may lie in any predecessor of the topic.
+    /// The topic's id, or `None` if the items may be in any predecessor of the topic.
     id: Option<TopicId>,
     /// Additional JSON fields for each unsent item. Empty if the items have none.
     fields: VecDeque<String>,
-    /// The topics of the items, in a response where each item names its own topic. They override `topic` and `id`.
+    /// The topic of each item, for a response that covers several topics. If set, it overrides `topic` and `id`.
     runs: Option<Box<TopicRuns>>,
     begin: Vec<u8>,
     /// The log positions of all items that are not completely sent.
@@ -92,7 +92,7 @@ pub(crate) struct PacedResponse {
     /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
     items: Evictable<Items>,
-    /// The bytes sent since this response last let other responses take their turn.
+    /// The bytes sent since this response last yielded to other responses.
     sent: usize,
     end: Vec<u8>,
 }
@@ -230,7 +230,7 @@ impl PacedResponse {
 
         let (has_written, is_first) = self.items.with(write).unwrap_or_default();
         if is_first {
-            // Restart the eviction timer: serializing a large record may have used it up.
+            // Restart the eviction timer, because serializing a large record may have taken most of its time.
             self.items.renew();
         }
         has_written
@@ -246,7 +246,8 @@ impl PacedResponse {
             left = *left_in_topic;
         }
 
-        // One read covers the next records that ascend in one partition, up to a size limit.
+        // One read covers the next records that are in the same partition and have ascending offsets, up to a size
+        // limit.
         let mut next = first.offset;
         let mut bytes = 0;
         let follows = |location: &Location| {
@@ -380,8 +381,8 @@ impl Item {
             Self::Browsed(it) => (it.delivered.partition, it.delivered.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
-        // A record with the repeat header stands in for a different record in the log. It gets size 0, which no record has, so
-        // that reading again never mistakes the stored record for it.
+        // A record with the repeat header differs from the record that the log stores at its position. Give it size 0,
+        // which no stored record has, so that a reread after an eviction never mistakes the stored record for it.
         let is_marker = |it: &Header| it.name == REPEAT_HEADER;
         let bytes = match self {
             Self::Record(it) if it.record.headers.iter().any(is_marker) => 0,
@@ -430,7 +431,8 @@ async fn read_items(
     let request = ReadRequest {
         max_bytes: ReadAllowance::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
-        // The original browse request may have forbidden subscribing to a gossip topic, so reading again never subscribes.
+        // The original browse request may not have been allowed to subscribe this node to a gossip topic, so rereading
+        // browsed records never subscribes.
         mode: match form {
             ItemKind::Browsed { .. } => ReadMode::Passive,
             ItemKind::Records | ItemKind::Batches => ReadMode::Subscribing,

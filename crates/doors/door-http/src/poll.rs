@@ -129,7 +129,8 @@ pub(crate) async fn poll(
     }
 
     if query.group.is_some() {
-        // A link must have no side effects, but joining rebalances the group, and a cursor commits offsets.
+        // Refuse a request that comes from a browser link, because such a request must have no side effects. Joining
+        // rebalances the group, and a cursor commits offsets.
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let prefer = door.resolve_replica(query.prefer.as_ref())?;
         let (poll, options) = group_poll(topic, query, door.client().now())?;

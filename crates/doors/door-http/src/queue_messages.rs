@@ -1,7 +1,7 @@
 //! Streams a page of a queue's messages, whose JSON can be six times as large as their records.
 //!
-//! A message's copy in the topic for failed messages is listed at the position of the original message. So a page that was
-//! evicted from memory cannot be read again from its positions.
+//! A failed message that was copied to the topic for failed messages is listed at the position of the original message.
+//! So if a page is evicted from memory, it cannot be read again from the listed positions.
 
 use std::collections::VecDeque;
 use std::iter::from_fn;
@@ -32,8 +32,8 @@ enum Part {
     Record(Delivered),
 }
 
-/// Responds with a [`QueueMessagesAnswer`]. Each element of `messages` is a message without its `record` field, and the record
-/// to send in that field.
+/// Responds with a [`QueueMessagesAnswer`]. Each element of `messages` is a pair: a message without its `record` field,
+/// and the record to send in that field.
 pub async fn respond(
     door: Door,
     messages: Vec<(QueueMessageAnswer<'static>, Option<Delivered>)>,
@@ -46,7 +46,7 @@ pub async fn respond(
         let piece = page.with(Page::next_piece);
         piece.ok_or_else(|| door.budget().cut_off()).transpose()
     });
-    // A fast client must not keep the worker thread for a whole page.
+    // Yield between pieces, so that a fast client does not occupy the worker thread for a whole page.
     let pieces = stream::iter(pieces).then(async |piece| {
         tokio::task::consume_budget().await;
         piece

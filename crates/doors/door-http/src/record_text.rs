@@ -86,7 +86,7 @@ impl RecordText {
         Self(parts)
     }
 
-    /// Adds the field that a record has in a read of several topics.
+    /// Adds the field `topic`, which a record has in a read of several topics.
     pub(crate) fn with_topic(mut self, topic: &TopicName) -> Self {
         if let Some(Part::Raw(first)) = self.0.first_mut() {
             *first = first.slice("{".len().min(first.len())..);
@@ -96,7 +96,7 @@ impl RecordText {
         self
     }
 
-    /// Adds the fields that a record has on a page.
+    /// Adds the fields `size` and `truncated`, which a record has on a browsed page.
     pub(crate) fn with_size(self, size: usize, is_truncated: bool) -> Self {
         let truncated = if is_truncated {
             r#","truncated":true"#

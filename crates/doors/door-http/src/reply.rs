@@ -42,7 +42,8 @@ fn unwritable(error: serde_json::Error) -> HttpError {
     HttpError::internal("the response cannot be written as JSON")
 }
 
-/// Builds the response to a HEAD request for which the body length is unknown without reading records.
+/// Builds the response to a HEAD request without a body length, for routes where the length is unknown until the
+/// records are read.
 pub(crate) fn head(content_type: &'static str) -> Response {
     // An empty body would produce `content-length: 0`.
     let unknown = stream::empty::<Result<Bytes, Infallible>>();

@@ -66,7 +66,7 @@ static DATA_ROUTES: &[Route] = &[
     }),
 ];
 
-/// Routes for monitors. They need no login, and are served beyond the connection limit.
+/// The routes for health checks. They need no login, and are served even if the connection limit has been reached.
 pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 pub(crate) const UNMATCHED: &str = "unmatched";
 
@@ -114,7 +114,8 @@ impl RouteTable {
         table.with_state(())
     }
 
-    /// Returns a 405 error whose `allow` header lists the other methods of this route. By default, the message does too.
+    /// Returns a 405 error whose `allow` header lists the other methods of this route. By default, the error message
+    /// lists them too.
     pub(crate) fn not_allowed(
         self,
         method: &Method,
@@ -126,7 +127,8 @@ impl RouteTable {
             "GET" => &["GET", "HEAD"][..],
             _ => std::slice::from_ref(&route.method),
         });
-        // A route that has GET may still refuse it to a browser link. `allow` then lists neither GET nor HEAD.
+        // A route that supports GET may still refuse a GET that comes from a browser link. In that case `allow` lists
+        // neither GET nor HEAD.
         let reads = ["GET", "HEAD"];
         let has_get = self.all().any(|it| it.path == path && it.method == "GET");
         let is_read = has_get && reads.contains(&method.as_str());
@@ -164,7 +166,7 @@ impl RouteTable {
             }
         };
         self.all()
-            // No route starts with a parameter, so the first letter rules out most.
+            // No route starts with a parameter, so comparing the first letter rules out most routes.
             .filter(|route| route.path.as_bytes().get(1) == path.as_bytes().get(1))
             .find(|route| matches(route.path))
             .map_or(UNMATCHED, |route| route.path)

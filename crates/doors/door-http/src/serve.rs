@@ -45,7 +45,7 @@ pub struct ServerOptions {
     pub cluster_authority: Option<String>,
     /// The data directory, which `GET /status` reports.
     pub data_dir: Option<PathBuf>,
-    /// The settings that a new node should share, which `GET /status` reports.
+    /// The settings that a new node should copy from this node. `GET /status` reports them.
     pub shared_settings: Vec<String>,
     /// The address for Kafka clients, which `GET /status` reports.
     pub kafka_address: Option<String>,
@@ -176,10 +176,11 @@ impl Routes {
         parts.extensions.insert(door.clone());
         let answer = self.router.call(Request::from_parts(parts, body));
 
-        // Rare steps are boxed, because every waiting request holds this future.
+        // Box the steps that rarely run, to keep this future small: every waiting request holds it.
         Box::pin(async move {
             let Ok(mut response) = answer.await;
-            // Count only large responses of known length. A streamed response reserves its own memory.
+            // Count only large responses of known length against the budget. A streamed response reserves its own
+            // memory.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
                 response = Box::pin(counted(door.budget(), response)).await;
             }

@@ -1,4 +1,5 @@
-//! A server for rare, small requests without a broker: those of the discovery service, and of a node that has not joined.
+//! A server for rare, small requests that need no broker. It is used by the discovery service, and by a node that has
+//! not joined a cluster yet.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! `/topics/{topic}/stream`: server-sent events, one per record.
 //!
-//! An event's `id` is a cursor. Browsers resume with it in `Last-Event-ID`, other clients in `cursor`. A stream starts
-//! with an `id` alone, so that a client that disconnects before the first record misses nothing.
+//! An event's `id` is a cursor. To resume, browsers send it in `Last-Event-ID`, and other clients in `cursor`. A stream
+//! starts with an event that has only an `id`, so that a client that disconnects before the first record misses
+//! nothing.
 
 use std::sync::Arc;
 
@@ -97,7 +98,7 @@ enum Step {
 struct Client {
     door: Door,
     connection: Arc<Connection>,
-    /// True for a browser's `EventSource`, which shows its script an id only together with an event.
+    /// True for a browser's `EventSource`, which passes an id to its script only as part of an event.
     is_event_source: bool,
 }
 
@@ -143,7 +144,8 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLostError>, Step)>
                         }
                     },
                     Ok(Ok(false)) => {
-                        // Send the cursor too, so that a client resumes in the new topic if it was recreated.
+                        // Send the cursor with the heartbeat, so that if the topic was recreated, the client resumes in
+                        // the new topic.
                         let id = if subscription.is_filtered() {
                             Some(subscription.cursor_text())
                         } else {

@@ -1,4 +1,5 @@
-//! The door of a node that has not joined a cluster yet. It refuses every API request, and says what it waits for.
+//! The door of a node that has not joined a cluster yet. It refuses every API request, with an error that says what the
+//! node is waiting for.
 
 use std::sync::Arc;
 

@@ -145,8 +145,9 @@ impl Session {
         publishes.finish().await;
     }
 
-    /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The position goes in
-    /// an empty `unavailable` frame, which all clients know, because some clients fail on an unknown kind of frame.
+    /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The position
+    /// is sent in an `unavailable` frame with an empty list. All clients know that kind of frame, whereas some would
+    /// fail on a new kind.
     async fn send_position(&mut self, cursor: Option<String>) -> Result<(), SessionEnd> {
         if cursor.is_none() {
             return Ok(());
@@ -179,7 +180,8 @@ impl Session {
             return self.close(code, why).await;
         }
         if let Some(subscription) = subscription {
-            // The position frame also reports that all partitions are available, so it is sent only while that is true.
+            // The position is sent in an empty `unavailable` frame, which also reports that all partitions are
+            // available. So send it only while they are.
             if is_idle && subscription.is_filtered() && !subscription.has_unavailable() {
                 return self.send_position(Some(subscription.cursor_text())).await;
             }
@@ -188,8 +190,8 @@ impl Session {
         self.socket.flush().await.map_err(|_| SessionEnd)
     }
 
-    /// Handles events until `read` completes. Restarting the read after each event would starve a client that sends
-    /// faster than the node reads.
+    /// Handles events until `read` completes. The read is not restarted after each event, because it might then never
+    /// complete for a client that sends faster than the node reads.
     async fn handle_during<T>(&mut self, read: impl Future<Output = T>) -> Result<T, SessionEnd> {
         let mut read = pin!(maybe_done(read));
         loop {
@@ -197,7 +199,8 @@ impl Session {
                 () = &mut read => return read.take_output().ok_or(SessionEnd),
                 event = self.next_event() => event,
             };
-            // Keep polling the read while a write blocks, or it could hold memory that other clients wait for.
+            // Keep polling the read while a write blocks. Otherwise the read could hold memory that other clients are
+            // waiting for.
             let mut handled = pin!(self.handle(event));
             tokio::select! {
                 biased;
@@ -348,7 +351,8 @@ impl Session {
         self.feed_frame(kind, b"").await
     }
 
-    /// Sends a ping whose payload is the number of bytes sent so far, or closes the socket of a dead client.
+    /// Sends a ping whose payload is the number of bytes sent so far. If the client is considered dead, closes the
+    /// socket instead.
     async fn ping(&mut self) -> Result<(), SessionEnd> {
         self.next_ping = Instant::now() + self.door.options().heartbeat;
         let (received, sent) = self.socket.positions();
@@ -418,8 +422,8 @@ fn json_of(frame: &SocketFrame<'_>) -> Result<Vec<u8>, SessionEnd> {
     })
 }
 
-/// Waits until the subscription may have items. Returns false when a heartbeat is due. Fails if the right to read (to write,
-/// for a publisher) is lost.
+/// Waits until the subscription may have items. Returns false when a heartbeat is due. Fails if the client loses the
+/// right to read the topic, or the right to write to it if the client only publishes.
 async fn fill(
     subscription: &mut Option<Subscription>,
     door: &Door,

@@ -28,7 +28,7 @@ const CLUSTER: i8 = 4;
 const TRANSACTIONAL_ID: i8 = 5;
 const RESOURCE_TYPE_MAX: i8 = 7;
 
-/// In a filter, every pattern that applies to the given name.
+/// In a filter, the pattern type that matches every pattern that applies to the given name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
@@ -53,7 +53,7 @@ const OTHER_OPERATIONS: [Operation; 4] = [
     Operation::All,
 ];
 
-/// A rule in Kafka's terms. Its host is always `*`. The order keeps the bindings of one resource together.
+/// A rule in Kafka's terms. Its host is always `*`. The sort order keeps the bindings of one resource together.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Binding {
     pub(crate) resource_type: i8,
@@ -110,8 +110,8 @@ impl Filter {
     }
 }
 
-/// Returns the bindings of a rule, each with its operation. Only a rule for `admin` has several. A rule for MQTT names
-/// has none, so Kafka clients neither see nor delete it.
+/// Returns the bindings of a rule, each with its operation. Only a rule for `admin` has several bindings. A rule for
+/// MQTT names has none, so Kafka clients can neither see nor delete it.
 pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
     let (resource_type, pattern) = match &rule.resource {
         Pattern::Cluster => (CLUSTER, CLUSTER_NAME),
@@ -193,11 +193,11 @@ pub(crate) fn rule(acl: &AclCreation) -> Result<AclEntry, KafkaError> {
     })
 }
 
-/// Converts the error of a request about users or rules, which are resources of the cluster.
+/// Converts the error of a request about users or rules. Such requests are authorized against the cluster resource.
 pub(crate) fn access_error(error: impl Into<AccessError>) -> KafkaError {
     let error = KafkaError::from(error.into());
     match error.code {
-        // The change may have been applied. Admin clients expect this code then, not a leader error.
+        // The change may have been applied. In that case admin clients expect `REQUEST_TIMED_OUT`, not a leader error.
         ResponseError::LeaderNotAvailable => KafkaError {
             code: ResponseError::RequestTimedOut,
             ..error
@@ -206,8 +206,8 @@ pub(crate) fn access_error(error: impl Into<AccessError>) -> KafkaError {
     }
 }
 
-/// Applies the access changes of one request in order. After a timeout, the remaining changes fail at once, so that each of
-/// them does not wait for the same timeout.
+/// Applies the access changes of one request in order. After one change has timed out, the remaining changes fail at
+/// once, instead of each waiting for the same timeout.
 #[derive(Debug, Default)]
 pub(crate) struct AccessChangeSequence {
     outage: Option<KafkaError>,

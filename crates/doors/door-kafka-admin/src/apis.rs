@@ -53,7 +53,7 @@ mod messages {
     pub(super) use kafka_protocol::messages::*;
 }
 
-/// All APIs of a node: those of the data path, and these.
+/// All APIs of a node: the APIs of the data path, and those of this crate.
 pub static APIS: ApiTable = ApiTable::with_admin(ADMIN_APIS);
 
 static ADMIN_APIS: &[Api] = served! {

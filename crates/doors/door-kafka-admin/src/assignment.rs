@@ -1,4 +1,5 @@
-//! Validates a manual replica assignment. It decides where partitions start; the balancer may move them later.
+//! Validates a manual replica assignment. The assignment decides only the initial placement of the partitions; the
+//! balancer may move them later.
 
 use std::collections::HashSet;
 

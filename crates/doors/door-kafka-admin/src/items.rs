@@ -10,8 +10,8 @@ use door_kafka::error::{KafkaError, invalid_request};
 use kafka_protocol::ResponseError;
 use model::TopicName;
 
-/// Runs the items of a request in turn. Once the cluster is unavailable, the remaining items fail at once, because each
-/// would wait for the same timeout.
+/// Runs the items of a request one after another. Once an item has found the cluster unavailable, the remaining items
+/// fail at once, instead of each waiting for the same timeout.
 #[derive(Debug, Default)]
 pub(crate) struct ItemSequence {
     outage: Option<KafkaError>,
@@ -33,7 +33,8 @@ impl ItemSequence {
     }
 }
 
-/// Keeps the first item of each key, in order. As in Kafka, an item whose key is repeated comes with an error.
+/// Keeps the first item for each key, in order. As in Kafka, an item whose key occurs more than once is paired with an
+/// error.
 pub(crate) fn distinct<T, K: Hash + Eq>(
     items: Vec<T>,
     key: impl Fn(&T) -> K,

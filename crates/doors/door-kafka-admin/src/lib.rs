@@ -1,6 +1,6 @@
 //! The Kafka door's APIs for administration. `apis` has one file for each API.
 //!
-//! Release builds do not optimise this crate, so the data path must not enter it.
+//! Release builds compile this crate without optimisation, so the data path must not call into it.
 
 mod acl;
 mod apis;

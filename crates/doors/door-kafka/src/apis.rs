@@ -96,7 +96,8 @@ pub struct EncodedRequest<'a> {
 #[derive(Debug)]
 pub struct Reply<R>(pub Result<Option<R>, CloseReason>);
 
-/// Builds rows of the table. It finds `ApiKey`, the requests and the responses in the caller's module `messages`.
+/// Builds rows of the API table. The macro expects `ApiKey` and the request and response types in the caller's module
+/// `messages`.
 #[macro_export]
 macro_rules! served {
     ($($key:ident $versions:expr => $module:ident($request:ident) -> $response:ident,)*) => {

@@ -1,6 +1,7 @@
-//! Keeps the order of a connection's batches for each partition, although its Produce requests overlap.
+//! Keeps a connection's batches in order within each partition, although its Produce requests run concurrently.
 //!
-//! A batch takes an [`AppendTicket`] when it arrives, is checked concurrently with others, and then waits for the batch before it.
+//! A batch takes an [`AppendTicket`] when it arrives. It is validated concurrently with other batches, and then waits
+//! for the previous batch of its partition.
 //!
 //! A client retries a refused batch, and the batches that it had already sent behind it must not be stored before the retry.
 //! The leader cannot detect this for a producer that it does not know yet, or that is not idempotent. So this module refuses
@@ -20,11 +21,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The number of partitions with a refusal that a connection remembers.
+/// The maximum number of partitions for which a connection remembers a refused batch.
 const REFUSALS_MAX: usize = 16 * 1024;
 /// The shortest pause between batches that counts as a client's retry backoff. Clients wait 100 ms or longer by default.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The longest time that a redirect holds back a client that neither pauses nor repeats its batch.
+/// The longest time for which further batches are refused after a redirect, if the client neither backs off nor retries
+/// the redirected batch.
 const REDIRECT_PERIOD_MAX: Duration = Duration::from_secs(2);
 
 /// The order of one connection's batches in each partition. Partitions are identified by a keyed hash, which is smaller than
@@ -32,7 +34,7 @@ const REDIRECT_PERIOD_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct AppendOrder {
     hasher: RandomState,
-    /// The release signal of the last batch of each partition that has one in flight.
+    /// For each partition with a batch in flight, the signal with which its last batch releases the next one.
     last: Mutex<HashMap<u64, Arc<Notify>>>,
     refusals: Mutex<HashMap<u64, Refusal>>,
 }
@@ -51,7 +53,8 @@ pub(crate) struct Position {
     pub(crate) sequence: Sequence,
 }
 
-/// A batch's place in the order of its partition. Dropping it releases the next batch, so [`wait`](Self::wait) first.
+/// A batch's place in the append order of its partition. Dropping the ticket releases the next batch, so call
+/// [`wait`](Self::wait) before dropping it.
 #[derive(Debug)]
 pub(crate) struct AppendTicket<'a> {
     order: &'a AppendOrder,
@@ -63,7 +66,7 @@ pub(crate) struct AppendTicket<'a> {
 
 #[derive(Debug, Clone, Copy)]
 enum Refusal {
-    /// The end of the refused batches of an idempotent producer.
+    /// An idempotent producer's batches have been refused up to this position.
     UpTo(Position),
     Redirect {
         checksum: [u8; 4],
@@ -93,12 +96,13 @@ impl AppendTicket<'_> {
         }
     }
 
-    /// Returns the signal that releases the next batch before this one has its outcome.
+    /// Returns the signal that lets the next batch proceed early, before the outcome of this batch is known.
     pub(crate) fn release(&self) -> &Notify {
         &self.release
     }
 
-    /// Returns true if the batch was sent behind a refused one, and records that it is refused too.
+    /// Returns true if the client sent this batch behind a refused one, so that appending it would break the order. In
+    /// that case, records this batch as refused too.
     pub(crate) fn would_overtake(&self, now: Instant) -> bool {
         let mut refusals = self.order.refusals.lock();
         let continued = match (refusals.remove(&self.partition), self.mark) {

@@ -1,4 +1,4 @@
-//! The nodes of the cluster, with the addresses that a connection should be given.
+//! The nodes of the cluster, with the addresses to advertise to a given connection.
 //!
 //! | port | a cluster of one | a larger cluster |
 //! |---|---|---|
@@ -6,11 +6,12 @@
 //! | the client port, with `--advertise-http` | that address | that address |
 //! | any other | the address that the client used | the address of the node's client port |
 //!
-//! A request does not say which address the client used. It is inferred from the socket, the TLS handshake and the node's
-//! settings, so a port that is forwarded to another port number needs an advertised address.
+//! A request does not say which address the client connected to. That address is inferred from the socket, the TLS
+//! handshake and the node's settings. So a port that is forwarded to another port number needs a configured advertised
+//! address.
 //!
-//! Nodes that share an address, behind a tunnel or a load balancer, are presented as one broker. librdkafka 2.0 identifies a
-//! broker by its address, and would read the partitions of only one of them.
+//! Nodes that share an address, behind a tunnel or a load balancer, are presented as one broker. Otherwise librdkafka
+//! 2.0, which identifies a broker by its address, would read the partitions of only one of them.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -40,7 +41,7 @@ pub struct ConfiguredHosts {
     pub is_main_address_fixed: bool,
     /// The host at which other machines reach the node.
     pub advertised: Option<String>,
-    /// The host name on whose addresses the client port listens.
+    /// The host name to whose addresses the client port is bound.
     pub of_main_port: Option<String>,
     pub of_extra_ports: Vec<Option<String>>,
 }
@@ -55,7 +56,8 @@ pub(crate) struct UsedAddress {
 }
 
 impl ConfiguredHosts {
-    /// Prefers names to IP addresses, because a certificate may cover only the name, and NAT hides the address.
+    /// Infers the address at which the client has reached this node. Prefers names to IP addresses, because a
+    /// certificate may cover only the name, and NAT hides the IP address.
     pub(crate) fn used_address(
         &self,
         port: Port,
@@ -68,7 +70,7 @@ impl ConfiguredHosts {
             Port::Extra(index) => self.of_extra_ports.get(index).and_then(Option::as_deref),
         };
         let advertised = self.advertised.as_deref();
-        // A client on loopback may come through a tunnel, from where the advertised host is unreachable.
+        // A client on loopback may be connected through a tunnel, and may be unable to reach the advertised host.
         let advertised = advertised.filter(|host| !ip.is_loopback() && !is_loopback(host));
         let name = tls_server_name.or(advertised).or(bound);
         UsedAddress {
@@ -91,7 +93,8 @@ pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
     let has_main_addresses = nodes.len() > 1 || used.is_overridden;
 
     let broker = |node: NodeRoute| {
-        // Until a node has reported its address, this node takes its requests and forwards them.
+        // If a node has not reported its address yet, advertise this node's address for it. This node then receives its
+        // requests and forwards them.
         let advertised = listeners.as_ref().and_then(|all| {
             let reported = all.get(&node.id).or_else(|| all.get(&client.node()));
             reported?.as_deref()
@@ -115,7 +118,8 @@ pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
     Ok(brokers)
 }
 
-/// Lets the live node with the lowest id stand for all nodes at its address, so that every node gives the same answer.
+/// Presents all nodes that share an address as one broker. That broker has the id of the live node with the lowest id,
+/// so that every node gives the same answer.
 fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) -> bool) {
     let rank = |it: &Broker| (it.is_fenced, is_guessed(it.id), it.id);
     let mut best = HashMap::new();
@@ -131,7 +135,7 @@ fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) ->
     }
 }
 
-/// Looks up a node that is not fenced in the result of [`brokers`].
+/// Finds node `id` in the result of [`brokers`]. Returns `None` if the node is missing or fenced.
 pub(crate) fn live(brokers: &[Broker], id: NodeId) -> Option<&Broker> {
     let at = brokers.binary_search_by_key(&id, |it| it.id).ok()?;
     brokers.get(at).filter(|it| !it.is_fenced)

@@ -16,12 +16,12 @@ use crate::limits::REQUEST_FIELDS_MAX;
 
 /// An upper estimate of the memory that a decoded field takes.
 const FIELD_BYTES: usize = 64;
-/// Requests with up to this many fields need no reservation beyond that of their frame.
+/// Requests with up to this many fields need no memory reservation in addition to the one for their frame.
 const UNCOUNTED_FIELDS: usize = listener::UNCOUNTED_BYTES / FIELD_BYTES;
 /// The size of the largest field of fixed size, a UUID.
 const FIXED_FIELD_BYTES_MAX: usize = 16;
 
-/// The requests whose bodies have fields of raw bytes, which the decoders read like strings.
+/// The requests whose bodies have binary fields. The decoders read such fields in the same way as strings.
 const WITH_BINARY_FIELDS: [ApiKey; 5] = [
     ApiKey::Produce,
     ApiKey::JoinGroup,
@@ -30,7 +30,7 @@ const WITH_BINARY_FIELDS: [ApiKey; 5] = [
     ApiKey::AlterUserScramCredentials,
 ];
 
-/// The bytes of one request after its length, with their reservation.
+/// The bytes of one request, without the length prefix, and their memory reservation.
 #[derive(Debug)]
 pub struct Frame {
     pub(crate) bytes: Bytes,
@@ -146,12 +146,13 @@ fn encode_frame(
 
 /// A buffer that limits the number of fields that can be decoded from it: it appears empty after that many reads.
 ///
-/// The decoders compare the length of an array with [`Buf::remaining`] before they allocate it, so that is capped too.
-/// Strings and records are slices of the frame, and may have any length that the frame holds.
+/// The decoders compare the length of an array with [`Buf::remaining`] before they allocate it, so the result of that
+/// method is capped too. Strings and records are not limited: they are slices of the frame, and may have any length
+/// that fits in the frame.
 struct FieldLimitedBuf {
     bytes: Bytes,
     left: usize,
-    /// True while all fields of variable length are strings. As in Kafka, bytes in them that are not UTF-8 are replaced.
+    /// True while all variable-length fields are strings. As in Kafka, invalid UTF-8 in strings is replaced.
     is_text: bool,
 }
 

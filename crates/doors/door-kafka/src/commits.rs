@@ -6,10 +6,12 @@ use model::{LeaderEpoch, Offset};
 const ABSENT: i32 = -1;
 /// Some tools commit this offset to reset a group to the start, and expect to read it back.
 const EARLIEST: i64 = -2;
-/// [`EARLIEST`] is stored as offset 0 with this epoch, so that the members of other doors begin at the start too.
+/// The leader epoch that marks a commit of [`EARLIEST`]. Such a commit is stored as offset 0 with this epoch, so that
+/// members that use other doors also begin at the start.
 const EARLIEST_MARK: LeaderEpoch = LeaderEpoch(i32::MAX.unsigned_abs());
 
-/// Returns `None` for any other negative offset, which means that the group has no position.
+/// Converts a Kafka commit to its stored form. Returns `None` for a negative offset other than `EARLIEST`, which means
+/// that the group has no position.
 pub(crate) fn stored(offset: i64, leader_epoch: i32, metadata: &str) -> Option<CommittedOffset> {
     let (offset, leader_epoch) = match offset {
         EARLIEST => (Offset::ZERO, Some(EARLIEST_MARK)),

@@ -1,7 +1,8 @@
 //! One connection: receives requests, runs them, and sends their responses in the order of the requests.
 //!
-//! Produce requests overlap each other, so that they share a sync. Every other request runs alone, as in Kafka. The three
-//! steps run concurrently in one task: a client that does not read must not stall appends that are in progress.
+//! Produce requests run concurrently with each other, so that they share a disk sync. Every other request runs alone,
+//! as in Kafka. Receiving, running and sending happen concurrently in one task, so that a client that does not read its
+//! responses cannot stall appends that are in progress.
 
 mod receive;
 mod send;

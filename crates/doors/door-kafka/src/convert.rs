@@ -35,12 +35,14 @@ pub fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
             .build()
     };
     let pattern = expand_quotes(pattern);
-    // Compile the bare pattern first: unbalanced parentheses could pair up with those of the wrapper.
+    // Compile the pattern on its own first. Otherwise its unbalanced parentheses could pair up with those of the group
+    // that is wrapped around it.
     let compiled = compile(&pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
     compiled.map_err(|error| KafkaError::new(ResponseError::InvalidRegularExpression, error))
 }
 
-/// Replaces RE2's `\Q…\E`, which Java's `Pattern.quote` writes and our library lacks, with the escaped text.
+/// Replaces each `\Q…\E` quotation with its escaped text. RE2 supports this syntax and Java's `Pattern.quote` writes
+/// it, but our regex library lacks it.
 fn expand_quotes(pattern: &str) -> String {
     let mut expanded = String::new();
     let mut rest = pattern;
@@ -104,7 +106,8 @@ pub const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
     }
 }
 
-/// Returns Kafka's code of an operation. `Admin` stands for several operations and has none, like those of MQTT.
+/// Returns Kafka's code for an operation. Returns `None` for `Admin`, which stands for several operations, and for the
+/// MQTT operations.
 pub const fn operation_code(operation: Operation) -> Option<i8> {
     Some(match operation {
         Operation::Admin | Operation::FilterReads | Operation::DropWrites => return None,

@@ -1,6 +1,8 @@
-//! Disconnects clients from a node that is cut off from the majority, and so does not know the leaders and coordinators.
+//! Disconnects clients while this node is cut off from the majority, because it then does not know the current leaders
+//! and coordinators.
 //!
-//! An error is not enough: librdkafka asks the same node for metadata again while it has a connection to it.
+//! Returning an error is not enough: librdkafka keeps asking the same node for metadata as long as it has a connection
+//! to that node.
 
 use std::time::Duration;
 
@@ -12,7 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::session::Context;
 
-/// Consumers are served for this long between checks, so that they can read while no node has a majority.
+/// The interval between checks whether the node is cut off. Consumers are served between checks, so that they can still
+/// read while no node has a majority.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -49,9 +52,9 @@ impl IsolationMonitor {
     }
 }
 
-/// Runs a request to the coordinator of a group or a transactional id. If this node is cut off before the request ends, sends
-/// the client to look for the coordinator again. Between checks the client is served, so that a member keeps its partitions
-/// while no node has a majority.
+/// Runs a request to the coordinator of a group or a transactional id. If this node is found to be cut off before the
+/// request ends, makes the client look up the coordinator again. Between those checks the client is served normally, so
+/// that a member keeps its partitions while no node has a majority.
 pub(crate) async fn unless_cut_off<T>(
     cx: &Context,
     key: Resource<'_>,

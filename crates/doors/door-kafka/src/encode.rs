@@ -1,15 +1,16 @@
-//! Writes the parts of responses that are not left to the protocol library.
+//! Encodes the parts of responses that the protocol library does not encode.
 
 use kafka_protocol::protocol::buf::ByteBufMut;
 use wire::Batch;
 
-/// The size of a batch's base offset and length, which the leader epoch follows.
+/// The position of the leader epoch in a batch. It follows the base offset and the length.
 const LEADER_EPOCH_AT: usize = 12;
 
-/// Appends a batch. It is copied, unless it has at least `shared_from` bytes and `buf` can reference them without a copy.
+/// Appends a batch to `buf`. A batch of at least `shared_from` bytes is referenced without a copy, if `buf` supports
+/// that. Any other batch is copied.
 ///
-/// Clears the leader epoch, which the checksum does not cover. Epochs start again from 0 in a topic's successor, and librdkafka
-/// never commits a position whose epoch is lower than that of its last commit.
+/// Also clears the batch's leader epoch, which the checksum does not cover. That is needed because epochs restart from
+/// 0 in a topic's successor, and librdkafka never commits a position whose epoch is lower than that of its last commit.
 pub(crate) fn put_batch(buf: &mut impl ByteBufMut, batch: &Batch, shared_from: usize) {
     let bytes = batch.bytes();
     buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());

@@ -110,7 +110,8 @@ from_broker_errors!(
     TopicError
 );
 
-/// Returns the code for a partition that cannot be read. Java's consumer treats `LEADER_NOT_AVAILABLE` as fatal there.
+/// Returns the error code for a partition that cannot be read. It avoids `LEADER_NOT_AVAILABLE`, which Java's consumer
+/// treats as fatal in a fetch response.
 pub fn read_error(error: &FetchError) -> ResponseError {
     match response_error(error.code()) {
         ResponseError::LeaderNotAvailable => ResponseError::NotLeaderOrFollower,
@@ -118,7 +119,8 @@ pub fn read_error(error: &FetchError) -> ResponseError {
     }
 }
 
-/// Chooses codes by how clients react: they retry what may succeed later, and report the rest.
+/// Maps an error code to Kafka's. Codes are chosen by how clients react to them: clients must retry errors that may be
+/// temporary, and report all others.
 const fn response_error(code: ErrorCode) -> ResponseError {
     use ErrorCode::*;
     use ResponseError as Kafka;

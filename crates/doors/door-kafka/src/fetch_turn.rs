@@ -1,6 +1,8 @@
-//! Lets the topics of a connection take turns when the node's own limit cuts its fetch responses short.
+//! Rotates the topics of a connection's fetches when the node's own size limit truncates the responses, so that no
+//! topic starves.
 //!
-//! A client that allows 50 MiB expects all its partitions to fit, and need not vary the order of its topics.
+//! The node must do this itself: a client that allows 50 MiB expects all its partitions to fit, and so may never vary
+//! the order of its topics.
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_request::FetchTopic;
@@ -8,7 +10,7 @@ use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// The last topic that had records in the previous response, if that was cut short.
+/// The last topic that had records in the previous response, if that response was truncated.
 #[derive(Debug, Default)]
 pub(crate) struct FetchRotation(Mutex<Option<(Uuid, TopicName)>>);
 
@@ -24,9 +26,9 @@ impl FetchRotation {
         }
     }
 
-    /// Remembers the last topic with records, if the response was cut short. `sizes` has the bytes of each topic's records, and
-    /// `limit` is the node's limit for the response. Half of the limit counts as cut short, because a large batch may leave up
-    /// to half of it unused.
+    /// If the response was truncated, remembers the last topic that has records. `sizes` has the bytes of each topic's
+    /// records, and `limit` is the node's limit for the response. A response counts as truncated once it reaches half
+    /// of the limit, because a large batch may leave up to half of the limit unused.
     pub(crate) fn note(&self, topics: &[FetchableTopicResponse], sizes: &[usize], limit: usize) {
         if topics.len() > 1 && sizes.iter().sum::<usize>() >= limit / 2 {
             let last = sizes.iter().rposition(|bytes| *bytes > 0);

@@ -1,15 +1,16 @@
 //! The Kafka door: Apache Kafka's wire protocol in front of the broker. See `docs/kafka.md`.
 //!
-//! `connection` reads requests and writes their responses in order, `codec` decodes and encodes them, and `apis` has one
-//! file for each API of the data path. `door-kafka-admin` has the other APIs. The door translates and decides nothing.
+//! `connection` reads requests and writes their responses in order, `codec` decodes and encodes them, and `apis` has
+//! one file for each API of the data path. `door-kafka-admin` has the other APIs. The door only translates, and makes
+//! no decisions of its own.
 //!
 //! ```text
 //! listener/shared_port ─► connection/receive ─► codec ─► apis ─► broker::Client ─► connection/send
 //! ```
 //!
-//! Clients see a topic and its predecessors as one: `broker-topics/chain.rs` joins them for `broker-publish/chain.rs`,
-//! `broker-read/chain` and `broker-groups/classic`. `broker-topics/routes.rs` chooses the node for each partition, and
-//! `brokers.rs` its address. See `docs/decisions/2026-12-27-kafka.md` and
+//! Clients see a topic and its predecessors as one topic. `broker-topics/chain.rs` joins them for
+//! `broker-publish/chain.rs`, `broker-read/chain` and `broker-groups/classic`. `broker-topics/routes.rs` chooses the
+//! node for each partition, and `brokers.rs` chooses that node's address. See `docs/decisions/2026-12-27-kafka.md` and
 //! `docs/decisions/2026-12-31-consumer-protocol.md`.
 //!
 //! # Share groups

@@ -19,21 +19,22 @@ use crate::cut_off::unless_cut_off;
 use crate::error::KafkaError;
 use crate::session::Context;
 
-/// Requests about different groups of one batch that run at the same time.
+/// The maximum number of groups of one request that are handled concurrently.
 pub const GROUPS_IN_FLIGHT_MAX: usize = 16;
-/// The replacement for an invalid id. No member can have it, and the coordinator still decides which error applies.
+/// The id that replaces an invalid id. No member can have it, so the request still reaches the coordinator, which
+/// decides which error applies.
 const NO_SUCH_ID: &str = "\0";
 
 pub fn group_name(id: &GroupId) -> Result<GroupName, ResponseError> {
     id.parse().map_err(|_| ResponseError::InvalidGroupId)
 }
 
-/// Parses a member id. An empty one means none.
+/// Parses a member id. Returns `None` for an empty id.
 pub(crate) fn member_id(id: &str) -> Option<MemberId> {
     (!id.is_empty()).then(|| id.parse().or_else(|_| NO_SUCH_ID.parse()).ok())?
 }
 
-/// Parses an instance id. An empty one means none.
+/// Parses an instance id. An empty id counts as absent.
 pub(crate) fn instance_id(id: Option<&StrBytes>) -> Option<InstanceId> {
     let id = id.filter(|id| !id.is_empty())?;
     id.parse().or_else(|_| NO_SUCH_ID.parse()).ok()
@@ -48,7 +49,7 @@ pub(crate) fn fence(
     Ok(MemberFence {
         member: member.ok_or(ResponseError::UnknownMemberId)?,
         instance: instance_id(instance),
-        // A negative generation becomes one that no group reaches.
+        // A negative generation is mapped to a value so large that no group reaches it.
         generation: generation.cast_unsigned(),
     })
 }
@@ -60,7 +61,7 @@ pub fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
     all
 }
 
-/// Collects partitions, except those whose name or number no partition can have.
+/// Collects the partitions into a set, skipping those with an invalid topic name or partition number.
 pub fn partition_set<'a, P: Iterator<Item = i32>>(
     topics: impl Iterator<Item = (&'a str, P)>,
 ) -> PartitionSet {
@@ -96,7 +97,8 @@ pub(crate) fn offset_code(error: &OffsetError) -> i16 {
         OffsetError::UnknownPartition => ResponseError::UnknownTopicOrPartition.code(),
         OffsetError::Subscribed => ResponseError::GroupSubscribedToTopic.code(),
         OffsetError::Unstable => ResponseError::UnstableOffsetCommit.code(),
-        // The protocol has no error for a commit in another member's partition. The owner will read and commit those records.
+        // Report success, because the protocol has no error for a commit in another member's partition. The partition's
+        // owner will read and commit those records.
         OffsetError::Refused(Error::NotOwner) => 0,
         OffsetError::Refused(error) => refusal_code(error).code(),
     }
@@ -118,8 +120,8 @@ pub(crate) async fn at_coordinator<T>(
     unless_cut_off(cx, Resource::Group(group), request).await
 }
 
-/// Checks that a member may read the topics that it subscribes to. Leaves out the names that no topic can have; clients learn
-/// of those from their metadata.
+/// Checks that a member may read the topics that it subscribes to. Invalid topic names are skipped; clients learn from
+/// their metadata that those names are invalid.
 pub(crate) fn readable_topics(
     cx: &Context,
     names: &[messages::TopicName],
@@ -133,7 +135,8 @@ pub(crate) fn readable_topics(
     Ok(topics)
 }
 
-/// Runs a request that may wait for a rebalance. At shutdown, sends the client to look for the coordinator again.
+/// Runs a request that may wait for a rebalance. If the node shuts down meanwhile, makes the client look up the
+/// coordinator again.
 pub(crate) async fn unless_closing<T>(
     cx: &Context,
     group: &GroupId,
@@ -150,7 +153,8 @@ pub fn classic_code(error: ClassicError) -> ResponseError {
     }
 }
 
-/// Every outage is `COORDINATOR_NOT_AVAILABLE`, because clients retry few other errors of these APIs.
+/// Maps a group error to Kafka's code. Every outage is reported as `COORDINATOR_NOT_AVAILABLE`, because clients retry
+/// few other errors of these APIs.
 pub const fn group_code(error: &GroupError) -> ResponseError {
     match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {

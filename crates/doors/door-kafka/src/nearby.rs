@@ -1,6 +1,7 @@
 //! Sends a consumer with `client.rack` to a replica in its rack (KIP-392).
 //!
-//! If a consumer returns soon after a referral, it probably cannot reach that replica, so this node serves it for a while.
+//! If a consumer comes back soon after it was referred to a replica, it probably cannot reach that replica, so this
+//! node serves it for a while.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,14 +13,16 @@ use tokio::time::Instant;
 /// The minimum time between two referrals for a partition. It is shorter than the five minutes after which clients return to
 /// the leader by themselves.
 const REFERRAL_INTERVAL: Duration = Duration::from_secs(30);
-/// The number of partitions remembered per connection. Further ones are served without a referral.
+/// The maximum number of partitions whose referrals a connection remembers. Further partitions are served without a
+/// referral.
 const PARTITIONS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadReplicaReferrals(Mutex<HashMap<(TopicId, PartitionIndex), Instant>>);
 
 impl ReadReplicaReferrals {
-    /// Returns true, and notes the time, unless this connection has recently been referred for the partition.
+    /// Returns true if this connection has not recently been referred for the partition. In that case, records the
+    /// current time as that of a new referral.
     pub(crate) fn is_due(&self, partition: (TopicId, PartitionIndex), now: Instant) -> bool {
         let mut referred = self.0.lock();
         let is_due = match referred.get(&partition) {

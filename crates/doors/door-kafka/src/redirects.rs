@@ -1,6 +1,7 @@
-//! Sends a client to a partition's leader once, and serves it through this node if it asks again.
+//! Redirects a client to a partition's leader once. If the client sends the request to this node again, this node
+//! serves it.
 //!
-//! So clients move to the leader, yet load balancers and port forwarding work.
+//! This way clients move to the leader if they can, and load balancers and port forwarding still work.
 
 use std::collections::HashMap;
 
@@ -8,7 +9,8 @@ use broker::PartitionRoute;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
-/// The number of partitions remembered per connection. Further ones are served without a redirect.
+/// The maximum number of partitions whose redirects a connection remembers. Further partitions are served without a
+/// redirect.
 const PARTITIONS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]

@@ -12,9 +12,9 @@ use crate::{ApiTable, ConfiguredHosts, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of large requests that may allocate their whole buffer before their bytes have arrived. It is limited
-/// because the budget counts only received bytes, and a buffer that is already allocated cannot reuse the memory of an evicted
-/// request.
+/// The maximum number of large requests that may allocate their whole buffer before their bytes have arrived. There are
+/// two reasons for the limit: the budget counts only received bytes, and a preallocated buffer cannot reuse the memory
+/// that evicting another request frees.
 const PREALLOCATIONS_MAX: usize = 8;
 
 /// The state that all Kafka ports of a node share.
@@ -73,7 +73,7 @@ impl Service for KafkaService {
         Box::pin(connection::serve(self, stream, connection))
     }
 
-    /// Only logs the reason, because the protocol has no error for a connection.
+    /// Logs the reason, but does not send it, because the protocol has no connection-level error.
     async fn refuse(self: Arc<Self>, mut stream: Stream, connection: Connection, why: LimitError) {
         let why = match why {
             LimitError::PlainText => {

@@ -47,7 +47,7 @@ pub struct Session {
 #[derive(Debug)]
 struct Identity {
     door: Door,
-    /// The client id of the last request, which `door` has as its agent.
+    /// The client id of the last request. `door` holds the same value as its user agent.
     client_id: StrBytes,
 }
 
@@ -60,7 +60,7 @@ pub struct Context {
 }
 
 impl Session {
-    /// Logs the client in by its certificate, if it has one for a known user.
+    /// Opens a session. If the client has a certificate for a known user, logs it in as that user.
     pub(crate) fn open(
         service: &KafkaService,
         connection: Connection,

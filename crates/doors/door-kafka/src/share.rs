@@ -1,8 +1,8 @@
 //! Share groups (KIP-932): the parts that their APIs have in common.
 //!
-//! Kafka's clients name a delivery by its partition and offset, and a queue names it by its lease. The `session` of a
-//! connection translates between the two, `exchange` serves a request with one call to the coordinator, and `records` joins
-//! the batches of the response.
+//! Kafka's clients identify a delivery by its partition and offset, whereas a queue identifies it by its lease. The
+//! `session` of a connection translates between the two, `exchange` serves a request with one call to the coordinator,
+//! and `records` builds the batches of the response.
 
 mod call;
 pub(crate) mod exchange;

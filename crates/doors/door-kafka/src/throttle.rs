@@ -1,5 +1,6 @@
-//! Keeps a connection within its user's rates, as in KIP-219: a response names a pause, and the next request that transfers
-//! records is not read before its end. Other requests, such as heartbeats, do not wait.
+//! Keeps a connection within its user's rate limits, as in KIP-219. A response states a throttle time, and the next
+//! request that transfers records is not read until that time has passed. Other requests, such as heartbeats, do not
+//! wait.
 
 use std::time::Duration;
 
@@ -46,8 +47,8 @@ impl Session {
         applying.find(|it| !self.delay(*it).is_zero())
     }
 
-    /// Waits out the delay that the user's bytes have caused so far. Bytes that other connections transfer in the meantime do
-    /// not extend the wait, because they could starve this connection.
+    /// Waits for the throttle delay that the user's traffic has caused so far. Bytes that the user's other connections
+    /// transfer in the meantime do not extend the wait, because those connections could otherwise starve this one.
     pub(crate) async fn wait_for(&self, rate: Quota) {
         let mut left = self.delay(rate);
         while !left.is_zero() {

@@ -1,4 +1,4 @@
-//! The conversions that the APIs of transactions share, and the transactions that a connection has learned of.
+//! The conversions that the transaction APIs share, and a connection's record of the transactions that it has seen.
 
 use std::collections::VecDeque;
 
@@ -12,15 +12,15 @@ use wire::transaction::Serial;
 use crate::cut_off::unless_cut_off;
 use crate::session::Context;
 
-/// The number of producers whose serial a connection remembers. A connection usually serves one producer, and a forgotten one
-/// costs one retry.
+/// The maximum number of producers whose transaction serial a connection remembers. A connection usually serves one
+/// producer, and forgetting a producer only costs it one retry.
 const REMEMBERED_MAX: usize = 64;
 
 /// The serial of the latest transaction that each producer has mentioned on a connection.
 ///
-/// Without a new epoch for each transaction, an EndTxn that was delayed on an abandoned connection could end the producer's
-/// next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its connection knows of. A live client
-/// whose EndTxn is refused sends it again.
+/// If the producer does not get a new epoch for each transaction, an EndTxn that was delayed on an abandoned connection
+/// could end the producer's next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its own
+/// connection has seen. If the EndTxn of a live client is refused, the client sends it again.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionSerials(Mutex<VecDeque<(ProducerId, Serial)>>);
 
@@ -45,7 +45,7 @@ pub fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
     new_id(id).map_err(|_| ResponseError::InvalidRequest)
 }
 
-/// Parses a transactional id that lists and metrics may show.
+/// Parses a transactional id. Rejects an id that contains a credential, because lists and metrics show the id.
 pub(crate) fn new_id(id: &str) -> Result<TransactionalId, transactions::InvalidId> {
     if door::listed_name(id) == id {
         id.parse()
@@ -63,7 +63,7 @@ pub(crate) async fn at_coordinator<T>(
     unless_cut_off(cx, Resource::TransactionalId(id), request).await
 }
 
-/// A negative id or epoch becomes one that no producer has.
+/// Builds a producer from a request's id and epoch. A negative id or epoch is mapped to a value that no producer has.
 pub(crate) const fn producer(id: i64, epoch: i16) -> Producer {
     Producer {
         id: ProducerId(id.cast_unsigned()),
@@ -71,7 +71,8 @@ pub(crate) const fn producer(id: i64, epoch: i16) -> Producer {
     }
 }
 
-/// Returns the code of a coordinator's error. Versions before `PRODUCER_FENCED` get `INVALID_PRODUCER_EPOCH`.
+/// Maps a coordinator's error to Kafka's code. API versions that predate `PRODUCER_FENCED` get `INVALID_PRODUCER_EPOCH`
+/// instead.
 pub const fn transaction_code(error: &TransactionError, knows_fenced: bool) -> ResponseError {
     match error {
         TransactionError::Refused(refusal) => match refusal {

@@ -1,7 +1,7 @@
 //! The door of a node that has not joined a cluster yet.
 //!
-//! The protocol has no way to describe this state in a message. Metadata lists no broker, and reports `LEADER_NOT_AVAILABLE`
-//! for each topic, which clients retry.
+//! The protocol has no error for this state. So Metadata lists no broker, and reports `LEADER_NOT_AVAILABLE` for each
+//! topic, which clients retry.
 
 use std::sync::Arc;
 use std::time::Duration;

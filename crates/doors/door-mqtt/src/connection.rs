@@ -27,7 +27,7 @@ use crate::throttling::ReadThrottle;
 
 /// The number of buffers that a connection writes before it lets other tasks run.
 const WRITES_PER_TURN: usize = 16;
-/// The maximum number of reads with which a closing connection looks for a DISCONNECT that has already arrived.
+/// The maximum number of reads that a closing connection makes to find a DISCONNECT that has already arrived.
 const LAST_READS_MAX: usize = 8;
 /// The time that a client has to read the last packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -65,7 +65,8 @@ struct SendHalf<'a> {
     limits: ClientLimits,
     unanswered_pings: usize,
     throttling: ReadThrottle<'a>,
-    /// False once a write has failed, or a refusal has gone unanswered.
+    /// False once a write has failed, or once a packet had to be refused in a protocol version that cannot express the
+    /// refusal.
     may_send: bool,
 }
 
@@ -171,7 +172,8 @@ async fn run(
         let pump = poll_fn(|cx| match sending.pump(cx) {
             Err(end) => Poll::Ready(Some(end)),
             Ok(()) if sending.output.blocked_since() != blocked_since => Poll::Ready(None),
-            // Lets the input release its memory, or continue to read.
+            // The backlog has changed. Return to the main loop, so that the input can release its memory or resume
+            // reading.
             Ok(()) if sending.backlog() != queued && (!may_read || sending.backlog().0 == 0) => {
                 Poll::Ready(None)
             }
@@ -190,7 +192,7 @@ async fn run(
                 Err(ReadError::Gone) => return CloseReason::Lost,
                 Err(ReadError::Fault(fault)) => return CloseReason::Fault(fault),
             },
-            // The alarm is set again only when it fires or must fire sooner, not for each packet.
+            // Reset the timer only when it fires or must fire sooner, not for each packet.
             () = &mut alarm, if timer.is_some() => match timer.filter(|it| *it > alarm.deadline()) {
                 Some(later) => alarm.as_mut().reset(later),
                 None if timer == silent => {
@@ -211,7 +213,7 @@ async fn run(
 }
 
 impl ReceiveHalf<'_> {
-    /// Passes the buffered packets on. Returns true if the session has room for more.
+    /// Passes the buffered packets to the session. Returns true if the session has room for more.
     fn pass_packets(&mut self, sending: &mut SendHalf<'_>) -> Result<bool, CloseReason> {
         let mut traffic = MqttTraffic::default();
         let passed = self.pass_counted(sending, &mut traffic);
@@ -259,8 +261,8 @@ impl ReceiveHalf<'_> {
         }
     }
 
-    /// Handles the packets that have already arrived. A client that disconnects and connects again at once must not lose its last
-    /// publishes, or have its will published.
+    /// Handles the packets that have already arrived, before the connection closes. Otherwise a client that disconnects
+    /// and reconnects at once could lose its last publishes, or have its will published.
     async fn last_packets(&mut self, sending: &mut SendHalf<'_>) -> Option<CloseReason> {
         for _ in 0..LAST_READS_MAX {
             timeout(Duration::ZERO, self.input.fill(&mut self.stream))
@@ -278,7 +280,7 @@ impl ReceiveHalf<'_> {
 }
 
 impl SendHalf<'_> {
-    /// Returns the memory of the client's unhandled packets, and the number of unsent ones.
+    /// Returns the memory of the client's unhandled packets, and the number of packets that wait to be sent to it.
     fn backlog(&self) -> (usize, usize) {
         let session = self.session.session();
         (session.queued_bytes(), session.unsent_packets())
@@ -289,7 +291,7 @@ impl SendHalf<'_> {
         holds_messages && self.session.is_memory_short()
     }
 
-    /// Drives the session and writes its packets, until either must wait.
+    /// Drives the session and writes its packets, until the session or the socket has to wait.
     fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.output.step = self.throttling.output_step();
         for _ in 0..WRITES_PER_TURN {
@@ -362,7 +364,7 @@ impl SendHalf<'_> {
         Ok(has_added)
     }
 
-    /// Answers the packets received so far, then stores the session while the client reads the rest.
+    /// Responds to the packets received so far, then stores the session while the client reads the remaining output.
     async fn close(mut self, end: CloseReason) {
         self.session.begin_closing();
         poll_fn(|cx| {
@@ -395,7 +397,8 @@ impl SendHalf<'_> {
         let final_packets = async {
             output.write(&mut stream).await?;
             match &end {
-                // DISCONNECT has no acknowledgement. The end of the connection shows that no crash can publish the will any more.
+                // DISCONNECT has no acknowledgement, so keep the connection open until the session is stored. Closing
+                // it then shows the client that its will can no longer be published, even after a crash.
                 CloseReason::Disconnect(_) => drop(timeout(STORE_TIMEOUT, stored).await),
                 CloseReason::Fault(fault) => {
                     limits.disconnect(&mut output.buffer, fault);

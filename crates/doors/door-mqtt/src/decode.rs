@@ -32,7 +32,8 @@ pub(crate) enum Packet {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     version: Version,
-    /// True for a bridge. In version 3 it gets the subscription options that a bridge would request in version 5.
+    /// True if the client is a bridge. In MQTT 3, a bridge gets the subscription options that it would request in MQTT
+    /// 5.
     is_bridge: bool,
     is_persistent: bool,
     aliases: Aliases,
@@ -93,7 +94,7 @@ impl Decoder {
 
     fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), ProtocolFault> {
         let is_version_5 = self.version == Version::V5;
-        // Version 3.1 marks repeats of PUBREL, SUBSCRIBE and UNSUBSCRIBE too.
+        // MQTT 3.1 also sets the DUP flag on a retransmitted PUBREL, SUBSCRIBE or UNSUBSCRIBE, so clear it.
         if let (Version::V31, Some(first @ (0x6A | 0x8A | 0xAA))) =
             (self.version, input.first_mut())
         {
@@ -251,7 +252,7 @@ fn filter(text: &str) -> Result<Filter, ProtocolFault> {
         .map_err(|it| ProtocolFault::of_name(it, INVALID_FILTER))
 }
 
-/// Checks a SUBSCRIBE of version 3, in which only the QoS follows each filter.
+/// Checks that an MQTT 3 SUBSCRIBE sets no reserved bits: the byte after each filter must hold only the QoS.
 fn has_no_reserved_options(mut body: Fields<'_>) -> Option<()> {
     body.take(2)?;
     while !body.0.is_empty() {

@@ -65,7 +65,8 @@ impl ClientLimits {
         self.put_5(to, None, |_| v5::Packet::ConnectAck(Box::new(ack.clone())));
     }
 
-    /// Writes the CONNACK of a refusal. Version 3 has none for a broken packet.
+    /// Writes the CONNACK that refuses a connection. MQTT 3 has no return code for a malformed packet, so nothing is
+    /// written in that case.
     pub(crate) fn refuse_connect(self, to: &mut BytesMut, fault: &ProtocolFault) {
         use v3::ConnectAckReason as Code;
         let return_code = match fault.code {
@@ -102,7 +103,7 @@ impl ClientLimits {
         );
     }
 
-    /// Writes nothing in version 3, where only clients send DISCONNECT.
+    /// Writes a DISCONNECT. Writes nothing in MQTT 3, where only clients send that packet.
     pub(crate) fn disconnect(self, to: &mut BytesMut, fault: &ProtocolFault) {
         if self.version == Version::V5 {
             let reason_code = fault
@@ -121,7 +122,8 @@ impl ClientLimits {
         put_3(to, v3::Packet::PingResponse);
     }
 
-    /// Writes a PUBLISH without its payload, which must follow. Returns false, and writes nothing, if it is too large.
+    /// Writes a PUBLISH without its payload, which the caller must append. Returns false, and writes nothing, if the
+    /// packet would be too large for the client.
     pub(crate) fn publish_head(
         self,
         to: &mut BytesMut,
@@ -146,7 +148,7 @@ impl ClientLimits {
         fits
     }
 
-    /// Bypasses the codec, which allocates for each packet (section 3.3.1).
+    /// Writes the head of a PUBLISH (section 3.3.1) without the codec, which would allocate for each packet.
     fn put_plain_head(self, to: &mut BytesMut, outgoing: &OutboundPublish) {
         let Delivery { entry, grant } = &outgoing.delivery;
         let name = &entry.message.name;
@@ -172,7 +174,8 @@ impl ClientLimits {
         }
     }
 
-    /// Writes any packet but PUBLISH. Fails for a refusal that the version cannot express, which must end the connection.
+    /// Writes any packet except PUBLISH. Fails if the packet is a refusal that the client's protocol version cannot
+    /// express. The caller must then close the connection.
     pub(crate) fn answer(
         self,
         to: &mut BytesMut,
@@ -300,7 +303,8 @@ impl ClientLimits {
         );
     }
 
-    /// Writes a packet with the text of `fault` if that fits the client's limit, or else without it, or else not at all.
+    /// Writes an MQTT 5 packet with the text of `fault` as its reason string. If that exceeds the client's packet size
+    /// limit, omits the text. If the packet is still too large, writes nothing.
     fn put_5(
         self,
         to: &mut BytesMut,
@@ -354,7 +358,8 @@ fn put_head_with_properties(to: &mut BytesMut, outgoing: &OutboundPublish, time:
 
     let mut head = BytesMut::new();
     let encoded = v5::Codec::default().encode(v5::Packet::Publish(Box::new(publish)), &mut head);
-    // The codec would copy the payload, which all subscribers share. So only the length is written again.
+    // The codec would copy the payload, which all subscribers share. So the packet is encoded without the payload, and
+    // only its header is rewritten, with a length that includes the payload.
     if let (Ok(()), Ok(Some(frame))) = (encoded, Frame::parse(&head)) {
         put_header(
             to,

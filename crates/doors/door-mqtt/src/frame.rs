@@ -22,7 +22,7 @@ pub(crate) struct Frame {
     pub(crate) bytes: usize,
 }
 
-/// A cursor over the body of a packet. Each step returns `None` if the body ends within its field.
+/// A cursor over the body of a packet. Each method returns `None` if the body ends in the middle of the field.
 #[derive(Debug)]
 pub(crate) struct Fields<'a>(pub(crate) &'a mut [u8]);
 
@@ -85,7 +85,8 @@ impl<'a> Fields<'a> {
         self.take(length).map(Self)
     }
 
-    /// Raises a Message Expiry Interval of 0 to one second, in the properties of a message. The codec refuses 0, which is valid.
+    /// Changes a Message Expiry Interval of 0 in a message's properties to one second. The value 0 is valid, but the
+    /// codec refuses it.
     pub(crate) fn raise_zero_expiry(mut self) -> Option<()> {
         loop {
             match *self.byte()? {

@@ -27,15 +27,15 @@ use crate::fault::{
 use crate::frame::Version;
 use crate::input::{Input, ReadError};
 
-/// The size limit of a CONNECT, which fits five fields of the largest size. Later packets may be this large too, even if the
-/// topics have a lower limit.
+/// The size limit of a CONNECT, which is enough for five fields of the maximum size. Later packets may be this large
+/// too, even if the topics have a lower limit.
 const CONNECT_BYTES_MAX: usize = 384 << 10;
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The bytes of a CONNECT up to its protocol level, at most.
+/// The maximum number of bytes in a CONNECT up to its protocol level.
 const VERSION_BYTES_MAX: usize = 14;
 
-/// The identity that a client has claimed so far, for the report of a refusal.
+/// The identity that a client has claimed so far, which is used to report a refusal.
 #[derive(Debug)]
 struct ClaimedIdentity {
     address: SocketAddr,
@@ -43,7 +43,7 @@ struct ClaimedIdentity {
     user: Option<String>,
 }
 
-/// Returns `None` once the client is refused, or has gone.
+/// Performs the handshake. Returns `None` if the client is refused or has disconnected.
 pub(crate) async fn accept(
     door: &Door,
     mut stream: &mut dyn Transport,
@@ -178,7 +178,8 @@ fn limit_fault(why: LimitError) -> ProtocolFault {
     }
 }
 
-/// Sets `version` as soon as it is known, for the answer to a packet that is refused.
+/// Receives the CONNECT. Sets `version` as soon as it is known, so that the caller can refuse an invalid packet in the
+/// client's protocol version.
 async fn receive_connect(
     input: &mut Input,
     stream: &mut &mut dyn Transport,
@@ -200,7 +201,8 @@ async fn receive_connect(
     }
 }
 
-/// Sets `has_ended` if the stream ends right after CONNECT. A client that has sent more is served without waiting for CONNACK.
+/// Sets `has_ended` if the stream ends right after CONNECT. If the client has sent more packets without waiting for
+/// CONNACK, it is served normally.
 async fn watch_for_end(
     stream: &mut dyn Transport,
     buffer: &mut BytesMut,
@@ -215,8 +217,8 @@ async fn watch_for_end(
     std::future::pending().await
 }
 
-/// Falls back from a wrong name and password to the client's certificate. Some firmware cannot leave those fields empty, and
-/// Mosquitto ignores them with `use_identity_as_username`.
+/// Logs the client in. If its name and password are wrong, falls back to its certificate. Some firmware cannot leave
+/// those fields empty, and Mosquitto ignores them with `use_identity_as_username`.
 async fn log_in(
     door: &Door,
     visitor: &IncomingClient,

@@ -1,4 +1,4 @@
-//! Receives packets within the node's memory for requests. An idle connection has no buffer.
+//! Receives packets within the node's memory budget for requests. An idle connection has no buffer.
 
 use std::future::poll_fn;
 use std::mem::MaybeUninit;
@@ -15,9 +15,10 @@ use crate::fault::{BUSY, ProtocolFault, TOO_LARGE};
 use crate::frame::Frame;
 
 const READ_BYTES: usize = 8 << 10;
-/// The part of a packet, and of the packets that wait to be handled, that the connection limit accounts for.
+/// The number of bytes that need no memory reservation, both for a partly received packet and for the packets that wait
+/// to be handled. The connection limit bounds this memory.
 const UNCOUNTED_BYTES: usize = 2 << 10;
-/// The memory of waiting packets at which a connection stops reading.
+/// A connection stops reading once its unhandled packets take this much memory.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 const QUEUE_STEP_BYTES: usize = 16 << 10;
 
@@ -71,7 +72,8 @@ impl Input {
         Ok(Some(frame).filter(|it| it.bytes <= self.buffer.len()))
     }
 
-    /// Fits the reservation to the `queued` bytes of the session, and returns true if it may get another packet.
+    /// Resizes the reservation to cover the `queued` bytes of the session's unhandled packets. Returns true if the
+    /// session may be given another packet.
     pub(crate) fn has_room(&mut self, queued: usize) -> bool {
         if queued <= UNCOUNTED_BYTES {
             self.queue.shrink_to(0);
@@ -81,7 +83,8 @@ impl Input {
         if queued > self.queue.bytes() {
             let pool = &self.budget.memory().requests;
             let lacking = queued - self.queue.bytes();
-            // The packets have already been received. If no memory is free, the connection stops reading until they are handled.
+            // The packets have already been received, so reserve their memory even if none is free. In that case the
+            // connection stops reading until they are handled.
             let more = pool.take_now(lacking + QUEUE_STEP_BYTES);
             self.queue
                 .add(more.unwrap_or_else(|| pool.take_anyway(lacking)));
@@ -96,7 +99,7 @@ impl Input {
     ) -> Result<(), ReadError> {
         let busy = |why: LimitError| ReadError::Fault(ProtocolFault::new(BUSY, why));
 
-        // A buffer may have twice the capacity that it needs.
+        // Reserve twice the buffer's length, because its capacity may be that large.
         let lacking =
             (2 * self.buffer.len()).saturating_sub(2 * UNCOUNTED_BYTES + self.upload.bytes());
         if lacking > 0 {
@@ -117,7 +120,8 @@ impl Input {
                 return Poll::Ready(Err(ReadError::Gone));
             }
 
-            // The codec allocates unless a header fits behind each packet.
+            // Leave room for a fixed header after the received bytes. Without it, the codec would allocate after each
+            // packet.
             buffer.reserve(bytes.filled().len() + 5);
             buffer.extend_from_slice(bytes.filled());
             Poll::Ready(Ok(()))

@@ -11,14 +11,16 @@ use mqtt::SharedMessage;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
-/// The size from which no packet is added, and from which a payload is not copied.
+/// The buffer accepts no more packets once it has reached this size. A payload of at least this size is not copied into
+/// the buffer.
 const BUFFER_BYTES: usize = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// The encoded packets. Nothing may be added while a `payload` is waiting behind them.
     pub(crate) buffer: BytesMut,
-    /// The message whose payload follows the buffer, and the bytes of it that are written.
+    /// The message whose payload is sent after the buffer, and the number of payload bytes that have been written so
+    /// far.
     payload: Option<(Arc<SharedMessage>, usize)>,
     /// A lower limit than [`BUFFER_BYTES`], for a client with a rate limit.
     pub(crate) step: Option<usize>,

@@ -1,4 +1,4 @@
-//! MQTT as a listener's service, and within the stream of another protocol.
+//! Serves MQTT, either as a service of the listener or tunnelled in another protocol such as WebSocket.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::handshake;
 /// Maximum lifetime of a connection to a node that has not joined a cluster.
 const WAITING_LIFETIME: Duration = Duration::from_secs(5);
 
-/// Boxed, so that only this crate compiles a connection, and a task stays small until its protocol is known.
+/// The future of a connection. It is boxed, so that only this crate compiles it, and so that a task stays small until
+/// its protocol is known.
 type BoxedConnection<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 #[derive(Debug)]
@@ -89,7 +90,8 @@ impl Service for NotReadyService {
     }
 
     async fn refuse(self: Arc<Self>, mut stream: Stream, _connection: Connection, why: LimitError) {
-        // Devices retry all the time while a node starts, and the node already logs what it waits for.
+        // Do not log the refusal. Devices retry constantly while a node starts, and the node already logs what it is
+        // waiting for.
         refuse(&mut stream, why).await;
     }
 

@@ -1,7 +1,7 @@
 //! Keeps the pings of a rate-limited client from timing out.
 //!
-//! The client's PINGREQ waits behind its own publishes, mostly on its own machine, where the node cannot read it. So the
-//! node sends a PINGRESP before it has received the request. The specification does not forbid that.
+//! The client's PINGREQ is queued behind its own publishes, mostly still on the client's machine, where the node cannot
+//! read it. So the node sends a PINGRESP before it has received the request. The specification does not forbid that.
 
 use std::time::Duration;
 
@@ -32,12 +32,14 @@ impl<'a> ReadThrottle<'a> {
         }
     }
 
-    /// Returns the bytes of messages that may wait ahead of a PINGRESP, if a rate limits them.
+    /// Returns the maximum number of message bytes that may be queued ahead of a PINGRESP, or `None` if the client has
+    /// no rate limit for output.
     pub(crate) fn output_step(&self) -> Option<usize> {
         self.activity.step(&self.tenant, Quota::BytesOutPerSecond)
     }
 
-    /// Notes a read. Returns true whenever the client has been slowed down for another half of its keep-alive time.
+    /// Records a read. Returns true each time that the client has been throttled for another half of its keep-alive
+    /// time.
     pub(crate) fn needs_pong(&mut self, now: Instant, keep_alive: Duration) -> bool {
         let delay = self.activity.delay(&self.tenant, Quota::BytesInPerSecond);
         if delay.is_zero() || keep_alive.is_zero() {

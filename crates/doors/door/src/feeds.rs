@@ -1,7 +1,8 @@
 //! Code that the two kinds of feed share. A feed is one read that serves many readers who wait at the end of a topic.
 //!
-//! A [subscription's feed](crate::subscription) reads when its fastest subscriber asks, wakes all of them, and keeps encoded
-//! records. A [filtered feed](crate::filtered) reads continuously, wakes only the readers of a key, and keeps records by key.
+//! A [subscription's feed](crate::subscription) reads when its fastest subscriber needs more records, wakes all
+//! subscribers, and caches the encoded records. A [filtered feed](crate::filtered) reads continuously, wakes only the
+//! readers whose key matches, and caches the records by key.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use wire::cursor::Cursor;
 
 use crate::{Door, ReadOptions};
 
-/// Limits on the records that a feed keeps for slower readers, apart from those of its latest read.
+/// Limits on the records that a feed keeps for slower readers. The records of its latest read are exempt.
 pub(crate) const KEPT_BYTES_MAX: usize = 4 << 20;
 pub(crate) const KEPT_FOR: Duration = Duration::from_secs(5);
 const READ_RECORDS_MAX: usize = 1024;
@@ -21,7 +22,8 @@ const READ_RECORDS_MAX: usize = 1024;
 pub(crate) struct FeedKey {
     pub(crate) topic: TopicName,
     pub(crate) options: ReadOptions,
-    /// True if the readers began with a snapshot. Their cursors record this, in case the topic changes to gossip mode.
+    /// True if the readers began with a snapshot. Their cursors record this, because it matters if the topic changes to
+    /// gossip mode.
     pub(crate) follows_snapshot: bool,
     is_passive: bool,
 }
@@ -62,8 +64,9 @@ impl FeedKey {
     }
 }
 
-/// Returns true if `cursor` is at or after `earlier` in every partition. Unlike with [`Cursor::has_reached`], a partition that
-/// `cursor` lacks does not count as offset 0, so a reader also receives a chunk that only adds a partition.
+/// Returns true if `cursor` is at or after `earlier` in every partition. Unlike in [`Cursor::has_reached`], a partition
+/// that is missing from `cursor` does not count as being at offset 0. So a reader also receives a chunk whose only
+/// change is a new partition.
 pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
     earlier.topic() == cursor.topic()
         && (earlier.positions() == cursor.positions()

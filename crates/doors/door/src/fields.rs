@@ -1,4 +1,4 @@
-//! The defaults and checks of request fields that several doors have.
+//! The defaults and the validation of request fields that several doors share.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! Polls that deliver only the records of a key or prefix.
 //!
-//! The node that the client is connected to does the filtering, so partition leaders need not know the filter. A reader scans a
-//! backlog by itself, in bounded steps. A reader of all partitions that has reached the end waits in a shared
-//! [feed](self::feed) for each topic. The feed wakes the reader only for records that match its filter.
+//! The node that the client is connected to does the filtering, so partition leaders need not know the filter. A reader
+//! that is behind scans the backlog by itself, in bounded steps. Once a reader of all partitions has reached the end,
+//! it waits in the shared [feed](self::feed) of each topic. The feed wakes the reader only for records that match its
+//! filter.
 
 mod feed;
 mod recent;
@@ -30,10 +31,10 @@ use crate::{Door, ReadOptions, Refusal, memory_cost};
 pub const FILTER_IN_GROUP: &str = "a group or queue cannot filter by key, because its members share one position, and \
                                    would skip each other's messages";
 const FILTER_BYTES_MAX: usize = 1024;
-/// The number of steps that a poll may take even if its time is up.
+/// The number of scan steps that a poll may take even if its wait time has expired.
 const STEPS_MIN: usize = 16;
-/// The shortest wait for which a poll uses a feed. A shorter poll must see every acknowledged record, and a feed may lag a
-/// little.
+/// The minimum wait time at which a poll uses a feed. A poll with a shorter wait must see every acknowledged record,
+/// but a feed may lag a little.
 const SHARED_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The maximum number of topics for which a poll uses feeds, because each feed sends its own long poll to its topic's leaders.
 const SHARED_TOPICS_MAX: usize = 128;
@@ -45,11 +46,11 @@ struct KeyScan<'a> {
     until: Instant,
     steps: usize,
     step_records: usize,
-    /// The bytes read since the scan last let other responses take their turn.
+    /// The bytes read since the scan last yielded to other responses.
     bytes: usize,
 }
 
-/// Returns the filter that a request's `key` and `key_prefix` stand for. An error has this `code`.
+/// Builds the filter from a request's `key` and `key_prefix`. If they are invalid, fails with the error code `code`.
 pub fn key_filter(
     key: Option<Bytes>,
     prefix: Option<Bytes>,
@@ -144,7 +145,8 @@ impl Door {
                     .then(|| self.client().readable_topics(&poll.topics))
                     .filter(|it| it.len() <= SHARED_TOPICS_MAX)
                     .unwrap_or_default();
-                // The subscriber stays registered during this poll's own read, because a feed starts only with two subscribers.
+                // Keep this subscriber registered even while the poll reads without the feed, because a feed starts
+                // only once it has two subscribers.
                 let subscriber = KeySubscriber::new(self, ids.keys(), ReadOptions::of(&poll));
                 let shared = self.wait_in_feeds(&subscriber, ids, &mut poll, &scan);
                 if let Some(polled) = shared.await {
@@ -244,7 +246,7 @@ impl<'a> KeyScan<'a> {
         }
     }
 
-    /// Waits for the reader's turn, and returns the record limit and the wait of its next read.
+    /// Yields to other responses if necessary, and returns the record limit and the wait time of the scan's next read.
     async fn next_step(&mut self, door: &Door) -> (usize, Duration) {
         door.budget().take_turns(&mut self.bytes).await;
         let records = self.step_records;
@@ -269,13 +271,14 @@ impl<'a> KeyScan<'a> {
     }
 }
 
-/// Returns true if a read's filtered response must go to the client, although the poll has time left.
+/// Returns true if the filtered response of a read must be sent to the client now, although the poll has time left.
 fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
     let has_items = !polled.records.is_empty() || !polled.gaps.is_empty();
     let ReadStart::Cursor(before) = &poll.start else {
         return has_items;
     };
-    // The partitions that the caller chose may not exist in the topic's successor, so the caller must see the change.
+    // The cursor has moved to the topic's successor. The caller must see that change, because the partitions that it
+    // chose may not exist in the successor.
     let has_left_topic = !before.awaits_topic() && before.topic() != polled.cursor.topic();
     let has_ended_snapshot = before.is_in_snapshot() && !polled.cursor.is_in_snapshot();
     has_items

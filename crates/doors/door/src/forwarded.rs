@@ -1,7 +1,8 @@
 //! Finds the address of a client behind trusted reverse proxies.
 //!
-//! Each proxy appends the address of its peer to a list (`X-Forwarded-For`), and the client can forge the entries
-//! before that. So the list is read from the right, and only as long as the previous hop is a trusted proxy.
+//! Each proxy appends the address of its peer to a list (`X-Forwarded-For`), but the client can forge all earlier
+//! entries. So the list is read from the right, and an entry is believed only if the hop that appended it is a trusted
+//! proxy.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,7 +12,8 @@ use crate::TrustedProxy;
 
 /// Returns the client address from these address lists, or `None` if `peer` is not trusted or reports no address.
 ///
-/// An invalid entry ends the search at the proxy that wrote it. The port is 0 unless the proxy reports it.
+/// If an entry is invalid, the search stops and returns the address of the proxy that wrote it. The port is 0 unless
+/// the proxy reports it.
 pub fn forwarded_client<'a>(
     trusted: &[TrustedProxy],
     peer: IpAddr,

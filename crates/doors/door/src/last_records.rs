@@ -21,7 +21,8 @@ pub enum LastRecords {
 }
 
 impl LastRecords {
-    /// Returns `None` for any other kind of start. The error names the request's `field`.
+    /// Parses `last:N` or `last-per-key`. Returns `None` for any other kind of start position. An error names the
+    /// request's `field`.
     pub fn parse(field: &str, text: &str) -> Result<Option<Self>, Refusal> {
         match text.strip_prefix(LAST_PREFIX).map(str::parse::<usize>) {
             None => Ok((text == LAST_PER_KEY).then_some(Self::PerKey)),
@@ -93,7 +94,8 @@ impl LastRecords {
             let mut cursor = listed.cursor;
             for (id, start) in listed.ids.values().zip(starts) {
                 let start = start?;
-                // The start may lie in a predecessor of the topic, under another id, so the topic's own entry must go.
+                // Remove the topic's own entry from the cursor, because the start position may lie in a predecessor of
+                // the topic, which has another id.
                 cursor.topics.remove(&(*id).into());
                 if !start.awaits_topic() {
                     cursor.insert(&start);

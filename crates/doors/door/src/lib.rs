@@ -1,7 +1,7 @@
 //! The protocol-neutral part of all doors: the listener and its budgets, authentication, subscriptions and errors.
 //!
-//! A door turns a request into a [`IncomingClient`], authenticates it, and gets a [`Door`] with that client's rights. It
-//! reports failures as a [`Refusal`].
+//! A door turns a request into an [`IncomingClient`], authenticates it, and gets a [`Door`] with that client's rights.
+//! It reports failures as a [`Refusal`].
 //!
 //! The streams of one topic share a read and its encodings (`subscription/feed.rs`). Readers that filter by key go
 //! through `filtered.rs`, and wait in `filtered/feed.rs`. See `docs/decisions/2026-12-30-shared-reads.md` and
@@ -64,7 +64,8 @@ pub use visitor::{IncomingClient, listed_name};
 pub struct Door {
     shared: Arc<DoorState>,
     client: Arc<Client>,
-    /// The budget of the client's user, or the one that all clients share before their login. `None` without users.
+    /// The memory budget of the client's user. Before a login, it is the budget that all unauthenticated clients share.
+    /// `None` in a cluster without users.
     budget: Option<Arc<Budget>>,
 }
 
@@ -72,7 +73,7 @@ pub struct Door {
 #[derive(Debug, Clone, Default)]
 pub struct ExtraPorts {
     pub addresses: Vec<SocketAddr>,
-    /// One for each port that could not be opened.
+    /// A warning for each port that could not be opened.
     pub warnings: Vec<String>,
 }
 
@@ -148,8 +149,8 @@ impl Door {
 
     /// Serves `port` until `shutdown` completes.
     ///
-    /// Then the port closes, long polls fail with `shutting_down`, streams end, and requests in flight get the drain
-    /// timeout to finish. The broker stays open.
+    /// At shutdown the port closes, long polls fail with `shutting_down`, streams end, and requests in flight get the
+    /// drain timeout to finish. The broker stays open.
     pub async fn serve(
         self,
         port: TcpListener,
@@ -165,7 +166,8 @@ impl Door {
         self.listener().close().await;
     }
 
-    /// Authenticates a client without waiting. Returns `None` if that needs [`Self::authenticate`], which is rare.
+    /// Authenticates a client without waiting. Returns `None` in the rare case that waiting is necessary; the caller
+    /// must then use [`Self::authenticate`].
     pub fn authenticate_now(&self, visitor: &IncomingClient) -> Option<Self> {
         let principal = self
             .client
@@ -190,7 +192,7 @@ impl Door {
         self.of(visitor, Principal::default()).0
     }
 
-    /// Returns a door for the same client, under the name that the client gives itself.
+    /// Returns a door for the same client, with `agent` as the name that the client reports for itself.
     #[must_use]
     pub fn with_agent(&self, agent: Option<Arc<str>>) -> Self {
         self.for_caller(Caller {
@@ -215,7 +217,8 @@ impl Door {
         }
     }
 
-    /// Counts the failed logins that never reach the broker: missing credentials and rejected client certificates.
+    /// Returns the number of failed logins that never reached the broker: missing credentials and rejected client
+    /// certificates.
     pub fn logins_refused(&self) -> u64 {
         self.shared.logins_missing.load(Ordering::Relaxed) + self.listener().certificates_refused()
     }
@@ -354,8 +357,8 @@ impl Door {
         visitor
             .activity
             .set_sender(principal.user(), visitor.agent.as_deref());
-        // A client with the node's own token has no tenant. It gets a separate budget, so that it is still served while a user
-        // fills the memory.
+        // A client that uses the node's own token has no tenant. It gets a separate budget, so that it is still served
+        // while a user exhausts the memory.
         let owner = principal.is_owner().then_some("");
         let client = Arc::new(self.client.for_caller(Caller {
             principal,

@@ -10,7 +10,8 @@ use model::NodeId;
 
 use crate::Door;
 
-/// The replica and the order of a read. The default reads from the leaders, partition by partition.
+/// The options that choose the replica to read from and the order of the records. The default reads from the leaders,
+/// partition by partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadOptions {
     pub(crate) copy: Option<NodeId>,
@@ -46,7 +47,8 @@ impl ReadOptions {
         request
     }
 
-    /// Builds a poll of several topics that only resolves `start`. The caller sets the record limit and the wait.
+    /// Builds a poll of several topics that only resolves `start`. To read records with it, the caller sets the record
+    /// limit and the wait.
     pub fn multi_poll(
         self,
         door: &Door,

@@ -20,7 +20,7 @@ const PARTITION_BYTES: usize = 80;
 /// The topics of a reader.
 #[derive(Debug, Clone, Copy)]
 pub enum ReaderTopics<'a> {
-    /// A topic, and the chosen partitions unless it reads all.
+    /// One topic, and the selected partitions, or `None` if the reader reads all partitions.
     One(&'a TopicName, Option<&'a [PartitionIndex]>),
     Several(&'a TopicSet),
 }
@@ -44,10 +44,12 @@ pub(crate) struct ActiveMembers {
 struct MemberEntry(Arc<ActiveMembers>, u64);
 
 impl Door {
-    /// Reserves the memory of a reader, unless the amount is small. `member` names the reader's group and consumer.
+    /// Reserves memory for a reader's state. Small amounts are not reserved. `member` names the reader's group and
+    /// consumer.
     ///
-    /// A group member reads only its share of the partitions, which the budget for groups already bounds. So the partitions are
-    /// not counted for a member's first reader, only for further readers that it has at the same time.
+    /// A group member reads only its share of the partitions, and the budget for groups already bounds that share. So
+    /// the partitions are not counted for a member's first reader. They are counted only for additional readers that
+    /// the same member has at the same time.
     pub async fn reserve_reader(
         &self,
         topics: ReaderTopics<'_>,

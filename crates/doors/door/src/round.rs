@@ -34,7 +34,8 @@ type Outcome = Result<MessageReceipt, Refusal>;
 #[derive(Debug, Default)]
 struct ConcurrentPublishes(SortedMap<TopicName, TopicMessages>);
 
-/// A wave's messages for one topic, by requested partition. Either all of them name a partition, or none does.
+/// The messages for one topic that are published concurrently, by requested partition. Either all of them name a
+/// partition, or none does.
 #[derive(Debug)]
 struct TopicMessages {
     acks: Acks,
@@ -107,7 +108,7 @@ async fn publish_waves<E: From<Refusal>>(
     outcomes.into_iter().flatten().collect()
 }
 
-/// Returns the error for a publish that has neither a receipt nor a refusal.
+/// Returns the error for a message for which the publish produced neither a receipt nor a refusal.
 pub fn no_receipt() -> Refusal {
     Refusal::new(ErrorCode::InternalError, "there is no receipt")
 }

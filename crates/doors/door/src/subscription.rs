@@ -29,7 +29,7 @@ use self::page::{Position, TopicRun};
 use self::source::Source;
 use crate::{Door, ReadOptions, ReaderMemory};
 
-/// With more partitions than this, cursors are long, so only the last record of each fetch carries one.
+/// Above this number of partitions, cursors are long, so only the last record of each fetch carries a cursor.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
 /// Approximate memory overhead of one buffered record.
 const OVERHEAD_BYTES: usize = 128;
@@ -40,8 +40,8 @@ pub struct Subscription {
     door: Door,
     source: Source,
     filter: Option<Box<KeyFilter>>,
-    /// The registration with the topic's shared feed, for a read of a whole topic without a group. It is set only after the
-    /// first poll, because that poll validates the cursor and sees all earlier records.
+    /// The registration with the topic's shared feed. Only a read of a whole topic without a group has one. It is set
+    /// only after the first poll, because that poll validates the cursor and sees all records published before it.
     subscriber: Option<Subscriber>,
     /// `None` without a group.
     assignment: Option<Assignment>,
@@ -51,7 +51,7 @@ pub struct Subscription {
     end: Position,
     /// Prefetched items. If they are evicted under memory pressure, they are read again from `cursor`.
     prefetched: Evictable<VecDeque<Delivery>>,
-    /// With several topics: the topics of the last popped item and of the prefetched ones.
+    /// The topics of the last popped item and of the prefetched items. Only used in a subscription to several topics.
     runs: VecDeque<TopicRun>,
     /// A change of the unavailable partitions, to be delivered before the prefetched items.
     availability_change: Option<Delivery>,
@@ -60,8 +60,7 @@ pub struct Subscription {
     polled: Instant,
     /// The earliest time for the next poll.
     next_poll: Instant,
-    /// The bytes delivered since the subscription last let other responses take their turn. Reset when the client has caught
-    /// up.
+    /// The bytes delivered since the subscription last yielded to other responses. Reset when the client has caught up.
     sent: usize,
     memory: ReaderMemory,
     _slot: ReaderSlot,
@@ -83,7 +82,8 @@ pub struct MemberSettings {
 pub enum Delivery {
     Record(Delivered),
     Gap(Gap),
-    /// The full list of unavailable partitions, sent whenever it changes. Names the topics only if there are several.
+    /// The full list of unavailable partitions, sent whenever it changes. Entries include the topic name only in a
+    /// subscription to several topics.
     Unavailable(Vec<(Option<TopicName>, PartitionOutage)>),
 }
 
@@ -221,7 +221,8 @@ impl Subscription {
         }
     }
 
-    /// Returns the topic of the last record or gap, if the client must be given it. With one topic it is implied.
+    /// Returns the topic name to send with the last record or gap. Returns `None` in a subscription to one topic, where
+    /// the topic is implied.
     #[inline]
     pub fn label(&self) -> Option<&TopicName> {
         self.runs.front().map(|run| &run.name)
@@ -231,7 +232,7 @@ impl Subscription {
         self.cursor.encode()
     }
 
-    /// Returns the number of entries in the cursor, to which its length is roughly proportional.
+    /// Returns the number of entries in the cursor. The length of the encoded cursor is roughly proportional to it.
     pub fn cursor_entries(&self) -> usize {
         self.cursor.entries()
     }
@@ -245,8 +246,8 @@ impl Subscription {
         self.assignment.as_ref()
     }
 
-    /// Returns about `bytes_max` of the next items, if the feed has encoded them once for all subscribers. Advances the cursor
-    /// past them.
+    /// Returns about `bytes_max` bytes of the next items in encoded form, and advances the cursor past them. This works
+    /// only for items that the feed has encoded once for all subscribers.
     pub fn pop_encoded(&mut self, encoding: &'static Encoding, bytes_max: usize) -> Option<Bytes> {
         let is_next = self.unavailable.is_empty() && !self.has_more();
         match (&self.subscriber, &mut self.cursor) {
@@ -301,8 +302,8 @@ impl Subscription {
     }
 }
 
-/// Returns the memory to reserve for items of these sizes. An item larger than any batch is a slice of a decompressed
-/// batch, whose memory is already counted; it is charged just enough to be evictable.
+/// Returns the memory to reserve for items of these sizes. An item that is larger than any stored batch must be a slice
+/// of a decompressed batch, whose memory is already counted. Such an item is charged only enough to make it evictable.
 pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
     let memory_cost = |bytes| match bytes {
         ..=BATCH_BYTES_MAX => bytes + OVERHEAD_BYTES,
@@ -311,7 +312,8 @@ pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
     sizes.map(memory_cost).sum()
 }
 
-/// Returns the cursor with only the `wanted` partitions. Fails if the topic exists, and lacks one of them.
+/// Returns the cursor with only the `wanted` partitions. Fails if the topic exists but does not have one of those
+/// partitions.
 fn only(
     cursor: &Cursor,
     topic: &TopicName,

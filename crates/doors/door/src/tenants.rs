@@ -1,4 +1,4 @@
-//! Counts connections and readers towards their users, and reports the node's budgets.
+//! Counts connections and readers towards their users' quotas, and reports the node's budgets.
 
 use broker::{AccessError, ClusterMonitor};
 use listener::{Activity, LimitError, PAUSE_MAX, ReaderSlot};
@@ -58,7 +58,7 @@ impl Door {
                 && self.listener().assign(connection, tenant).is_ok()
     }
 
-    /// Returns a warning for each budget that is full. Only a client that may describe the cluster gets any.
+    /// Returns a warning for each budget that is full. Returns none unless the client may describe the cluster.
     pub(crate) fn budget_warnings(&self) -> Vec<String> {
         let Ok(monitor) = self.client.describe_cluster() else {
             return Vec::new();

@@ -5,11 +5,11 @@ use model::TopicName;
 
 use crate::Door;
 
-/// A message of a transaction, in the form that the doors have for a publish.
+/// A message of a transaction, in the same form that the doors use for a publish.
 #[derive(Debug)]
 pub struct RequestedMessage {
     pub message: TransactMessage,
-    /// True if the client gave it an id, a delay or an acknowledgement level.
+    /// True if the client gave the message an id, a delay or an acknowledgement level.
     pub has_options: bool,
 }
 

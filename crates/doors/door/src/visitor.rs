@@ -31,7 +31,8 @@ impl Door {
         let trusted = &self.shared.trusted_proxies;
         let peer = connection.client;
         let mut forwarded_for = forwarded_for.peekable();
-        // The certificate of a proxy's connection must not log in every client that the proxy forwards.
+        // If the connection comes from a proxy, its client certificate is the proxy's. It must not log in every client
+        // that the proxy forwards.
         let is_proxy = forwarded_for.peek().is_some() && is_trusted(trusted, peer.ip());
         let certificate = connection.certificate.as_ref().filter(|_| !is_proxy);
         let proof = match (proof, certificate) {

@@ -104,7 +104,8 @@ impl<'a> BodyReader<'a> {
         self.body = Body::empty();
     }
 
-    /// Splits off the reservation for `bytes` that the caller now processes, and restarts the slow-upload timer.
+    /// Splits off the reservation for `bytes` bytes that the caller is about to process, and restarts the slow-upload
+    /// timer.
     pub fn serve(&mut self, bytes: usize) -> Reservation {
         self.memory.serve(bytes)
     }
@@ -192,7 +193,8 @@ pub async fn gunzip(
     budget: &Budget,
     limit: usize,
 ) -> Result<(Bytes, Reservation), LimitError> {
-    // The trailer states the size, but only that of the last member, and it may be wrong.
+    // The gzip trailer states the uncompressed size. Use it only as a hint, because it covers only the last gzip member
+    // and may be wrong.
     let stated = packed
         .0
         .last_chunk()

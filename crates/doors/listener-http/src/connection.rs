@@ -60,7 +60,8 @@ impl Connection {
         }
     }
 
-    /// Completes once the client has closed its sending side. Only a write can reveal whether the client still reads.
+    /// Completes once the client has closed its sending side. The client may still be reading; only a write can reveal
+    /// that.
     pub async fn half_closed(&self) {
         self.half_closed.notified().await;
     }

@@ -1,8 +1,9 @@
 //! Distinguishes clients that half-close after their request from clients that have disconnected.
 //!
-//! Both look like end of input. Only a write reveals the difference, because a closed socket responds with a TCP reset.
-//! If the response takes long, the client is sent `100 Continue`, which HTTP/1.1 clients must ignore (RFC 9110, section
-//! 15.2). Event streams send a heartbeat instead. So an abandoned long poll frees its slot quickly.
+//! Both cases look like the end of the input. Only a write reveals the difference, because a closed socket responds
+//! with a TCP reset. So if the response takes long, the client is sent `100 Continue`, which HTTP/1.1 clients must
+//! ignore (RFC 9110, section 15.2). Event streams send a heartbeat instead. This way an abandoned long poll frees its
+//! slot quickly.
 
 use std::io;
 use std::pin::Pin;
@@ -92,7 +93,8 @@ fn send_probe(cx: &mut Context<'_>, stream: &mut Stream, is_http_10: bool) -> io
     }
     match stream.poll_write_untimed(cx, INTERIM)? {
         Poll::Ready(written) if written < INTERIM.len() => Err(io::ErrorKind::WriteZero.into()),
-        // A blocked write is fine: the client has not yet read an earlier response, which serves as the probe.
+        // A blocked write is fine: it means that an earlier response is still unread, and that response serves as the
+        // probe.
         _ => Ok(()),
     }
 }

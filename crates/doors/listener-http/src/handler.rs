@@ -21,7 +21,8 @@ pub trait Handler: Send + Sync {
     /// The body must be available without waiting.
     fn refuse(&self, why: LimitError, headers: &HeaderMap) -> Response<Body>;
 
-    /// Returns the paths that are served even beyond the connection limit, so that a busy node does not look dead to a monitor.
+    /// Returns the paths that are served even if the connection limit has been reached, so that a busy node does not
+    /// look dead to a monitor.
     fn health_paths(&self, _: Version) -> Vec<&'static str> {
         Vec::new()
     }

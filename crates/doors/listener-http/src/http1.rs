@@ -47,7 +47,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Boxes [`run_hyper`], so that a parked connection does not retain that future's memory, and only this crate compiles it.
+/// Boxes the future of [`run_hyper`], so that a parked connection does not retain that future's memory, and so that
+/// only this crate compiles it.
 fn start_hyper<'a>(
     socket: Box<Socket>,
     exchange: &'a Arc<RequestState>,

@@ -42,7 +42,8 @@ use crate::{Connection, ConnectionReuse, Handler};
 const PING_TIMEOUT_INTERVALS: u64 = 2;
 /// Time for a client without requests to react to GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Stream errors after which the connection closes, because RST_STREAM frames pile up if the client does not read.
+/// The number of stream errors after which the connection is closed. The limit is needed because RST_STREAM frames pile
+/// up if the client does not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
 /// Boxed here, so that the crates that accept connections do not compile this code again.
@@ -125,10 +126,12 @@ fn builder(limits: &Limits) -> Builder {
         .max_header_list_size(narrow(HTTP_HEAD_BYTES_MAX))
         .max_send_buffer_size(UNCOUNTED_BYTES)
         .initial_window_size(window)
-        // Room for all stream windows, so that an unread stream never blocks another.
+        // Make the connection window as large as all stream windows together, so that an unread stream never blocks
+        // another.
         .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
         .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
-        // Disable two flood limits of `h2`: the queues that they guard are emptied every `FRAMES_PER_TURN` frames.
+        // Effectively disable two flood limits of `h2`. That is safe, because the queues that they guard are emptied
+        // every `FRAMES_PER_TURN` frames.
         .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
         .data_frame_budget(usize::MAX);
     builder
@@ -138,13 +141,13 @@ fn narrow(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// Pings the client, and returns when it counts as dead.
+/// Pings the client periodically, and returns when the client is considered dead.
 async fn until_dead(pings: Option<PingPong>, meter: &TrafficMeter, interval: Duration) {
     let Some(mut pings) = pings else {
         return pending().await;
     };
     let mut keepalive = Keepalive::new(PING_TIMEOUT_INTERVALS);
-    // The number of bytes sent before the unanswered ping.
+    // While a ping is unanswered, the number of bytes that were sent before it.
     let mut unanswered = None;
     loop {
         sleep(interval).await;
@@ -189,7 +192,8 @@ impl Server<'_> {
     /// Reads up to `FRAMES_PER_TURN` frames, then drains all new requests and body data from `h2`.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         self.meter.begin_turn();
-        // The uploads must not wake this task for data that it is about to drain: each frame would cost a second turn.
+        // Use a no-op waker, so that the uploads do not wake this task for data that it is about to drain anyway.
+        // Otherwise each frame would cost a second turn.
         let mut no_waker = Context::from_waker(Waker::noop());
         self.poll_uploads(&mut no_waker);
         while let Poll::Ready(accepted) = self.h2.poll_accept(cx) {

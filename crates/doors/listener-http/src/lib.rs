@@ -4,7 +4,7 @@
 //! request bodies within the listener's memory budget. [`websocket`] has the framing of upgraded connections. This crate knows
 //! neither routes nor the broker.
 //!
-//! While a poll waits, `parking.rs` keeps only its socket and its future. See
+//! While a long poll waits, `parking.rs` keeps only the connection's socket and the request's future. See
 //! `docs/decisions/2026-12-25-parked-connections.md`.
 
 mod body;

@@ -1,8 +1,9 @@
 //! Parks an HTTP/1 connection during a long poll, to save memory.
 //!
 //! hyper keeps two 8 KiB buffers per connection, which would be most of the cost of a long poll. So a waiting request
-//! drops its hyper connection and keeps only the socket. When the response is ready, a new hyper connection reads a
-//! placeholder request with the same HTTP version and keep-alive setting, and sends the response to it.
+//! drops its hyper connection and keeps only the socket. When the response is ready, a new hyper connection is created.
+//! It is fed a placeholder request with the same HTTP version and keep-alive setting, and sends the real response as
+//! the response to that placeholder.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -35,8 +36,8 @@ pub(crate) struct RequestState(Mutex<State>);
 #[derive(Default)]
 struct State {
     request: Option<InFlightRequest>,
-    /// True if the last request was parked. Thousands of polls can complete at once, so their idle connections are
-    /// parked too.
+    /// True if the last request was parked. The connection is then also parked while it is idle, because thousands of
+    /// polls can complete at once.
     parks_when_idle: bool,
     has_served: bool,
 }
@@ -45,7 +46,8 @@ struct State {
 struct InFlightRequest {
     response: MaybeDone<BoxFuture<'static, Response<Body>>>,
     placeholder: Option<&'static [u8]>,
-    /// Body bytes that the door has not read. A new hyper connection would parse them as the next request.
+    /// The number of body bytes that the door has not read yet. A new hyper connection would parse those bytes as the
+    /// next request.
     unread: Option<Arc<AtomicU64>>,
 }
 
@@ -94,8 +96,9 @@ impl RequestState {
         is_needless && connection.is_flushed()
     }
 
-    /// Returns whether shutdown may close the connection at once. A graceful shutdown could hang here: a new hyper
-    /// connection mistakes a stray line break for the start of its first request, and waits for the rest.
+    /// Returns whether shutdown may close the connection at once, because no request is in progress. hyper's graceful
+    /// shutdown could hang in this state: a new hyper connection mistakes a stray line break for the start of its first
+    /// request, and waits for the rest.
     pub(crate) fn is_between_requests(&self, connection: &Connection) -> bool {
         let is_quiet = matches!(connection.phase(), Phase::Head | Phase::Idle);
         is_quiet && connection.is_flushed() && self.0.lock().has_served
@@ -141,8 +144,8 @@ impl InFlightRequest {
     }
 }
 
-/// Returns a request head for which hyper frames the response as it would for `request`. Unusual requests have none,
-/// and are not parked.
+/// Returns the head of a placeholder request, for which hyper frames the response in the same way as for `request`.
+/// Returns `None` for unusual requests, which are not parked.
 fn placeholder_for(request: &Request<Incoming>) -> Option<&'static [u8]> {
     let is_usual = matches!(*request.method(), Method::GET | Method::POST)
         && !request.headers().contains_key(UPGRADE)

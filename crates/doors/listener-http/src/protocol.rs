@@ -21,7 +21,8 @@ impl Protocol {
     /// Returns the protocol that starts with these bytes, or `None` if more bytes are needed.
     pub fn of(first: &[u8]) -> Option<Self> {
         match first {
-            // A handshake record, its version and length, and the type of a ClientHello.
+            // The bytes are the type of a TLS handshake record, its version and length, and the message type of a
+            // ClientHello.
             [TLS_HANDSHAKE, 3, _, _, _, 1, ..] => Some(Self::Tls),
             [TLS_HANDSHAKE] | [TLS_HANDSHAKE, 3, ..] if first.len() < 6 => None,
             _ => {

@@ -1,4 +1,5 @@
-//! HTTP as a listener's service: detects the HTTP version, and refuses connections with a proper response.
+//! Serves HTTP as a service of the listener. It detects the HTTP version, and refuses connections with a proper HTTP
+//! response.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use crate::{Handler, Protocol, http1, http2};
 
 /// Maximum lifetime of a connection that serves a single request.
 const SINGLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time in which a connection beyond the limit must start its health check.
+/// The time within which a connection that exceeds the connection limit must start its health check request.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes read of a refused request, so that the client receives the refusal instead of a reset.
+/// The number of bytes of a refused request that are read, so that the client receives the refusal instead of a TCP
+/// reset.
 const REFUSED_BYTES: usize = 16 * 1024;
 
 pub struct HttpService {
@@ -40,7 +42,7 @@ impl HttpService {
         Arc::new(Self { handler, reuse })
     }
 
-    /// Refuses a connection beyond the limit, unless it sends a health check.
+    /// Serves a connection that exceeds the connection limit. It is refused unless its request is a health check.
     async fn serve_health_check(&self, mut socket: Box<Socket>, why: LimitError) {
         let paths = self.handler.health_paths(Version::HTTP_11);
         let request_lines: Vec<_> = paths

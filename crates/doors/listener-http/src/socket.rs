@@ -20,7 +20,7 @@ use crate::half_closed::HalfCloseDetector;
 pub(crate) struct Socket {
     stream: Stream,
     pub(crate) connection: Arc<Connection>,
-    /// Bytes that were received ahead, and that the next read returns first.
+    /// Bytes that were read ahead from the stream. The next read returns them first.
     ahead: Vec<u8>,
     /// The phase for which the read timer runs.
     timed: Phase,
@@ -125,7 +125,8 @@ impl AsyncRead for Socket {
         if !this.ahead.is_empty() {
             let count = this.ahead.len().min(buf.remaining());
             buf.put_slice(this.ahead.drain(..count).as_slice());
-            // Append the rest of the head in the same read, or hyper would double its buffer.
+            // Fill the rest of the buffer from the stream in the same read. If the request head arrived in two reads,
+            // hyper would double its buffer.
             if buf.remaining() > 0 {
                 let _ = Pin::new(&mut this.stream).poll_read(cx, buf)?;
             }
@@ -168,8 +169,8 @@ impl AsyncWrite for Socket {
         true
     }
 
-    /// Flushes, and starts the idle timeout. That must happen here: after a response, hyper does not read again until
-    /// the socket is readable.
+    /// Flushes the output, and starts the idle timeout. The timeout must start here, because after a response hyper
+    /// does not read again until the socket is readable.
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.sync_read_timer();

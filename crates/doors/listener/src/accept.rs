@@ -30,7 +30,8 @@ const OVER_LIMIT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
 
-/// Client connections that share their limits and their shutdown, on one or more ports. Cheap to clone.
+/// The listener for client connections on one or more ports. All its connections share the same limits and shut down
+/// together. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Listener(Arc<ListenerState>);
 
@@ -101,8 +102,9 @@ impl Listener {
         }
     }
 
-    /// Opens a connection in memory, as if a client on this machine had connected to `address` without TLS. It suits tests with
-    /// a paused clock, which would advance while bytes are in a real socket, but does not while they are in this pipe.
+    /// Opens an in-memory connection, as if a client on this machine had connected to `address` without TLS. It is
+    /// meant for tests with a paused clock. Such a clock advances while bytes are in transit in a real socket, but not
+    /// while they are in this pipe.
     #[cfg(feature = "testing")]
     pub fn connect_in_memory(
         &self,
@@ -152,7 +154,7 @@ impl Listener {
         self.0.transport.tls.as_ref()
     }
 
-    /// Returns true if the PROXY protocol is accepted from any address.
+    /// Returns true if at least one proxy is allowed to send a PROXY protocol header.
     pub fn has_proxies(&self) -> bool {
         !self.0.transport.proxies.is_empty()
     }
@@ -165,15 +167,16 @@ impl Listener {
         self.0.slots.connections() as u64
     }
 
-    /// Returns the state of the limit for MQTT connections, or for the others.
+    /// Returns the usage and the limit of MQTT connections if `is_mqtt` is true, and of all other connections if not.
     pub fn connection_budget(&self, is_mqtt: bool) -> Budget {
         self.0.slots.budget(is_mqtt)
     }
 
-    /// Counts a connection and its bytes towards the user who has logged in. Fails if that user may not have another one.
+    /// Counts a connection and its bytes towards the quotas of the user who has logged in. Fails if that user may not
+    /// open another connection.
     pub fn assign(&self, connection: &Activity, tenant: Tenant) -> Result<(), Shortage> {
         let mut budget = self.connection_budget(connection.is_mqtt.load(Ordering::Relaxed));
-        // The budget already counts this connection, which must not be counted twice.
+        // The budget's usage already includes this connection, so subtract it to avoid counting it twice.
         budget.release(1);
         QuotaHolding::acquire(tenant, Quota::Connections, budget)
             .map(|it| connection.set_holding(it))
@@ -234,7 +237,7 @@ impl Listener {
         let full = LimitError::Connections(connections_max);
         if let Some(slot) = slot {
             let lifetime = service.lifetime_max();
-            // Boxed, because the task would otherwise keep the memory for the TLS handshake's future as long as the connection
+            // Box the TLS handshake's future. Otherwise the task would keep its memory for as long as the connection
             // lives.
             let opening = Box::pin(self.clone().open(
                 transport,
@@ -311,9 +314,9 @@ impl Listener {
     }
 }
 
-/// Accepts a connection, and registers it with tokio again, so that its readiness comes from the kernel. Tokio assumes that a
-/// newly accepted socket is readable. A wait for the first bytes would then end at once, and the first read would not notice
-/// that the client has disconnected.
+/// Accepts a connection, and registers it with tokio again, so that its readiness comes from the kernel. Without that,
+/// tokio assumes that a newly accepted socket is readable. A wait for the first bytes would then end at once, and the
+/// first read would not notice that the client has disconnected.
 async fn next_connection(port: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (tcp, client) = port.accept().await?;
     Ok((TcpStream::from_std(tcp.into_std()?)?, client))
@@ -350,7 +353,7 @@ async fn recover(
             tokio::task::yield_now().await;
         }
         AcceptFailure::OtherResource => {
-            // Usually out of memory. An immediate retry would fail the same way.
+            // This error usually means that the system is out of memory, so an immediate retry would fail the same way.
             tracing::warn!(%error, "accept failed");
             sleep(RETRY_DELAY).await;
         }

@@ -39,7 +39,7 @@ impl BlockBuffer {
             };
             let (here, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - block.len()));
             let begin = block.len();
-            // `Vec`'s own doubling could exceed the block size that `held` assumes.
+            // Reserve the exact capacity, because `Vec`'s own doubling could exceed the block size that `held` assumes.
             block.reserve_exact((begin + here.len()).next_power_of_two() - begin);
             block.extend_from_slice(here);
             change(block.get_mut(begin..).unwrap_or_default());

@@ -22,12 +22,12 @@ use crate::{LimitError, Limits, Listener};
 pub const UNCOUNTED_BYTES: usize = 64 * 1024;
 /// Size of the chunks in which a large response is written.
 pub const PIECE_BYTES: usize = 16 * 1024;
-/// The number of bytes that a response sends before it lets other tasks run, however fast its client is.
+/// The number of bytes that a response sends before it yields to other tasks, however fast its client is.
 const TURN_BYTES: usize = 64 * 1024;
-/// Minimum time before the memory of a response that can be read again from the log is reclaimed.
+/// The minimum time for which a response that can be reread from the log keeps its memory before it may be evicted.
 const EVICTION_DELAY: Duration = Duration::from_millis(100);
-/// Limits on how many of a user's finished responses may wait for the budget, and for how long. Such responses already occupy
-/// memory, so both limits are small.
+/// Limits on how many of a user's finished responses may wait for a memory reservation, and for how long. Such
+/// responses already occupy memory, so both limits are small.
 const RESPONSES_WAITING_MAX: usize = 4;
 const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -37,8 +37,8 @@ pub struct Budget {
     node: Arc<NodeState>,
     memory: Memory,
     responses_waiting: Semaphore,
-    /// Limits this user's concurrent decompressions. It has as many permits as the node's semaphore, so another user waits for
-    /// at most one round of this user's decompressions.
+    /// Limits this user's concurrent decompressions. It has as many permits as the node-wide semaphore, so another user
+    /// waits for at most one round of this user's decompressions.
     decompressions: Semaphore,
 }
 
@@ -46,7 +46,8 @@ pub struct Budget {
 struct NodeState {
     listener: Listener,
     processors: usize,
-    /// Limits the finished responses of all users that wait for the budget. It has twice as many permits as one user has.
+    /// Limits the number of finished responses that wait for a memory reservation, across all users. It has twice as
+    /// many permits as one user may take.
     responses_waiting: Semaphore,
     /// One permit per CPU.
     decompressions: Arc<Semaphore>,
@@ -54,7 +55,7 @@ struct NodeState {
 }
 
 impl Budget {
-    /// Creates the node's memory, and returns the budget for a cluster without users.
+    /// Creates the node's memory pools, and returns the budget that all clients share in a cluster without users.
     pub fn new(listener: &Listener) -> Self {
         let processors = available_parallelism().map_or(1, NonZero::get);
         let node = NodeState {
@@ -67,7 +68,7 @@ impl Budget {
         Self::of(Arc::new(node), Memory::new(listener.limits().memory))
     }
 
-    /// Returns a budget in the same memory for a new user.
+    /// Returns a budget for a new user, which draws on the same memory pools as this one.
     pub fn for_user(&self) -> Arc<Self> {
         let memory = Memory {
             requests: self.memory.requests.for_user(),
@@ -81,7 +82,7 @@ impl Budget {
         &self.memory
     }
 
-    /// Lets other responses run if this one has sent a full turn of bytes, and then resets the count in `sent`. Cancel safe.
+    /// Yields to other responses if `sent` has reached the byte limit of one turn, and then resets `sent`. Cancel safe.
     pub async fn take_turns(&self, sent: &mut usize) {
         if *sent >= TURN_BYTES {
             Box::pin(self.node.turns.next()).await;
@@ -155,8 +156,9 @@ impl Budget {
         }
     }
 
-    /// Counts a large response that cannot be read again, such as a topic list, against the budget and splits it into
-    /// chunks. The chunks end in an error if the client reads slowly while other clients need the memory.
+    /// Counts a large response against the budget, and splits it into chunks. This is for responses that cannot be read
+    /// again from the log, such as a topic list. The chunks end with an error if the client reads slowly while other
+    /// clients need the memory.
     pub async fn counted(
         &self,
         response: Bytes,
@@ -185,7 +187,8 @@ impl Budget {
         cut_off(&self.node.listener)
     }
 
-    /// Like [`Self::counted`], but exceeds the budget rather than fail. For responses built from reserved memory.
+    /// Like [`Self::counted`], but exceeds the budget instead of failing. Use it for responses that were built from
+    /// memory that was already reserved.
     pub fn counted_anyway(
         &self,
         response: Bytes,

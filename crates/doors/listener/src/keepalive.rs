@@ -1,14 +1,14 @@
 //! Detects dead clients with pings at a fixed interval. Used by WebSocket and HTTP/2.
 //!
-//! Time is counted in pings, so a stall of the node never times out a client. A ping queues behind the data that was
-//! sent before it, so unread data extends the timeout.
+//! Time is counted in ping intervals, so a stall of the node never makes a client time out. A ping is queued behind the
+//! data that was sent before it, so data that the client has not read yet extends the timeout.
 
 /// Bytes that the slowest supported client reads per ping interval.
 const BYTES_PER_PING: u64 = 4096;
 /// Maximum number of extra intervals granted for unread data: an hour at the default interval.
 const EXTRA_PINGS_MAX: u64 = 240;
 
-/// The liveness of one connection. Positions are byte counts since its start.
+/// The liveness state of one connection. Positions are byte counts since the start of the connection.
 #[derive(Debug)]
 pub struct Keepalive {
     /// Number of intervals without input after which a client with no unread data counts as dead.
@@ -30,7 +30,7 @@ impl Keepalive {
         }
     }
 
-    /// Ends an interval, and returns whether the client counts as alive. If so, the caller sends a ping.
+    /// Ends a ping interval, and returns whether the client counts as alive. If it does, the caller must send a ping.
     pub fn tick(&mut self, received: u64, sent: u64) -> bool {
         if self.received.replace(received) == Some(received) {
             self.intervals_left = self.intervals_left.saturating_sub(1);
@@ -47,7 +47,7 @@ impl Keepalive {
         self.confirmed = sent;
     }
 
-    /// Restarts the timeout at the next tick, as input does.
+    /// Restarts the timeout at the next tick, as if input had arrived.
     pub const fn restart(&mut self) {
         self.received = None;
     }

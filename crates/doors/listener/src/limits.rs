@@ -18,9 +18,10 @@ pub struct Limits {
     /// Maximum time between two requests on a connection.
     pub idle_timeout: Duration,
     pub ping_interval: Duration,
-    /// Maximum time that a write may wait for the client to read.
+    /// Maximum time that a write may block because the client is not reading.
     pub write_timeout: Duration,
-    /// Time after which a slow upload, or a response that cannot be reread from the log, fails if memory is short.
+    /// The time after which a slow transfer may be failed if memory is short. It applies to uploads, and to responses
+    /// that cannot be reread from the log.
     pub slow_timeout: Duration,
     /// Maximum time that a request waits for memory.
     pub memory_timeout: Duration,
@@ -28,9 +29,9 @@ pub struct Limits {
     pub drain_timeout: Duration,
     /// Maximum size of a request body, and of one message within a stream.
     pub body_bytes_max: usize,
-    /// The limit for connections other than those of MQTT. At least 1.
+    /// The maximum number of connections other than MQTT connections. At least 1.
     pub connections_max: usize,
-    /// The limit for MQTT connections. One with TLS counts as three.
+    /// The maximum number of MQTT connections. A connection with TLS counts as three.
     pub mqtt_connections_max: usize,
     /// The limit for all connections together, each of which needs a file descriptor.
     pub sockets_max: usize,
@@ -114,7 +115,7 @@ impl Default for Limits {
             body_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(75),
             ping_interval: Duration::from_secs(15),
-            // A client that reads 1 KB/s may open its TCP window only once a minute.
+            // The timeout is this long because a client that reads 1 KB/s may open its TCP window only once a minute.
             write_timeout: Duration::from_secs(120),
             slow_timeout: Duration::from_secs(5),
             memory_timeout: Duration::from_secs(10),

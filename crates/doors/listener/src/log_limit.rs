@@ -10,7 +10,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct LogLimit {
     lines_max: usize,
-    /// The start of the current period, and the number of its lines.
+    /// The start of the current period, and the number of lines logged in it.
     period: Mutex<Option<(Instant, usize)>>,
 }
 

@@ -75,7 +75,8 @@ impl Pacer {
 }
 
 impl Activity {
-    /// Returns the bytes that the connection transfers between two pauses, or `None` if the tenant has no such rate.
+    /// Returns the number of bytes that the connection transfers between two pauses, or `None` if the tenant has no
+    /// limit for this rate.
     #[inline]
     pub fn step(&self, tenant: &Tenant, rate: Quota) -> Option<usize> {
         let step = usize::try_from(tenant.limit(rate)? / STEPS_PER_SECOND).unwrap_or(usize::MAX);

@@ -1,6 +1,8 @@
-//! The PROXY protocol of HAProxy, versions 1 and 2: a header before all other bytes, which names the proxy's client.
+//! HAProxy's PROXY protocol, versions 1 and 2. A proxy sends a header with the address of its client before all other
+//! bytes of a connection.
 //!
-//! The header is optional, so that a proxy's machine can also run health checks and commands. Its TLVs are skipped.
+//! The header is optional, so that health checks and commands can also connect from the proxy's machine. The header's
+//! TLVs are skipped.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,7 +20,8 @@ use tokio::time::sleep;
 
 use crate::log_limit::LogLimit;
 
-/// The beginnings of both versions, as far as needed to tell them from all other protocols.
+/// The first bytes of a version 1 and a version 2 header, as many as are needed to distinguish them from all other
+/// protocols.
 const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
 /// The maximum size of a header. It leaves room for a client certificate among the TLVs.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
@@ -40,7 +43,8 @@ enum Preamble {
     Invalid(&'static str),
 }
 
-/// Consumes the header, if there is one, and nothing after it. Returns the client's address. The caller sets the timeout.
+/// Consumes the PROXY header, if there is one, and no bytes after it. Returns the client's address. The caller must
+/// apply a timeout.
 pub(crate) async fn receive(
     tcp: &mut TcpStream,
     proxy: SocketAddr,

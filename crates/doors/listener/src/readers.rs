@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
 
-/// Timeout for a read when all reader slots are taken: long enough to return records that already exist.
+/// The timeout for a read when all reader slots are taken. It is long enough to return records that already exist.
 const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -54,7 +54,8 @@ impl ReaderSlots {
         })
     }
 
-    /// Runs `read` in a slot. If no slot is free, fails unless `read` completes promptly.
+    /// Runs `read` while holding a reader slot. If no slot is free, runs it without one, and fails unless it completes
+    /// promptly.
     pub async fn wait<T>(
         &self,
         tenant: Tenant,

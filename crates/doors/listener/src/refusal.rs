@@ -9,7 +9,8 @@ use tokio::time::{Instant, timeout};
 use crate::proxy_protocol::without_header;
 use crate::{LimitError, Service};
 
-/// Total time per [`PERIOD`] that the loop waits for first bytes, so that silent clients cannot stall it.
+/// The total time per [`PERIOD`] that the accept loop may wait for clients' first bytes. It is limited so that silent
+/// clients cannot stall the loop.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) const RECEIVED_BYTES_MAX: usize = 4096;
@@ -38,7 +39,8 @@ impl ConnectionRejecter {
             let _ = timeout(WAIT_MAX.saturating_sub(self.waited), tcp.readable()).await;
             self.waited += started.elapsed();
         }
-        // Bypasses tokio, which may not know yet that the socket is ready. The socket stays non-blocking.
+        // Use the standard library's socket, because tokio may not know yet that the socket is ready. The socket stays
+        // non-blocking.
         let Ok(mut tcp) = tcp.into_std() else { return };
         let mut buffer = [0; RECEIVED_BYTES_MAX];
         let count = tcp.read(&mut buffer).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The open connections of a listener, with the facts that tell an operator who is behind each.
+//! The open connections of a listener, with the details that let an operator identify each client.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub struct Activity {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     sender: Mutex<ClientInfo>,
-    /// The listener's start time. All its connections use it as the origin of the clock for rate limits.
+    /// The listener's start time. All its connections use it as time zero of the clock for rate limits.
     epoch: Instant,
     pub(crate) is_mqtt: AtomicBool,
     is_paced_by_service: AtomicBool,
     is_foreign_page: AtomicBool,
-    /// The connection's unit of the connection quota of its latest user.
+    /// The permit that counts this connection towards the connection quota of its most recent user.
     holding: Mutex<Option<QuotaHolding>>,
     tenant_changes: AtomicU32,
     pub(crate) dismissed: SetOnce<()>,
@@ -143,8 +143,8 @@ impl Activity {
         let _ = self.dismissed.set(());
     }
 
-    /// Records that a web page of another site has opened the connection. Such a page must not use the rights that its browser
-    /// has without a password: those of anonymous clients, and those of a client certificate.
+    /// Records that a web page of another site has opened the connection. Such a page must not use the rights that its
+    /// browser has without a password: the rights of anonymous clients, and those of a client certificate.
     pub fn mark_as_foreign_page(&self) {
         self.is_foreign_page.store(true, Relaxed);
     }
@@ -172,7 +172,8 @@ impl Activity {
         model::Instant::ZERO.after(self.epoch.elapsed())
     }
 
-    /// Counts the connection towards a user. The first user is also charged for the bytes received before the login.
+    /// Counts the connection towards a user's quota. The connection's first user is also charged for the bytes received
+    /// before the login.
     pub(crate) fn set_holding(&self, holding: QuotaHolding) {
         let mut held = self.holding.lock();
         if held.is_none() {

@@ -35,43 +35,43 @@ pub trait Service: Send + Sync + 'static {
         ready(())
     }
 
-    /// Returns the bytes to send when the listener has no slot or file descriptor even for [`Self::refuse`]. They are sent
-    /// without TLS. `received` is the client's input so far, and may be empty.
+    /// Returns the bytes to send when the listener does not even have a slot or file descriptor to call
+    /// [`Self::refuse`]. The bytes are sent without TLS. `received` is the client's input so far, and may be empty.
     fn refusal(&self, _: LimitError, _received: &[u8]) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Returns the maximum lifetime of a connection, if there is one. Clients beyond the connection limit then wait in the
-    /// accept queue instead of being refused, because a slot becomes free soon.
+    /// Returns the maximum lifetime of a connection, if there is one. If there is, clients beyond the connection limit
+    /// wait in the accept queue instead of being refused, because a slot becomes free soon.
     fn lifetime_max(&self) -> Option<Duration> {
         None
     }
 
-    /// Returns the kinds of clients that the service has, which decide the slot in which a connection starts.
+    /// Returns the kinds of clients that the service accepts. This decides which kind of slot a new connection takes.
     fn clients(&self) -> Clients {
         Clients::Ordinary
     }
 }
 
-/// The kinds of clients on a port. Those of MQTT have their own connection limit.
+/// The kinds of clients on a port. MQTT clients have their own connection limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Clients {
     Ordinary,
     /// The service calls [`Connection::count_as_mqtt`] for each connection.
     Mqtt,
-    /// Both ordinary and MQTT clients. While the ordinary slots are taken, a connection waits for its first byte in an MQTT
-    /// slot, so that more devices can connect at once than there are ordinary slots.
+    /// Both ordinary and MQTT clients. While all ordinary slots are taken, a new connection holds an MQTT slot until
+    /// its first byte reveals its protocol. So more devices can connect at once than there are ordinary slots.
     Mixed,
 }
 
-/// A client's identity and its connection slot. Keep it as long as the [`Stream`]: dropping it frees the slot, and shutdown
-/// stops waiting for the connection.
+/// A client's identity and its connection slot. Keep it for as long as the [`Stream`]: dropping it frees the slot, and
+/// shutdown then no longer waits for the connection.
 #[derive(Debug)]
 pub struct Connection {
     pub listener: Listener,
     /// The peer's address, or the one in its PROXY protocol header.
     pub client: SocketAddr,
-    /// The start of the header timeout for the first request.
+    /// The time from which the header timeout of the first request is counted.
     pub opened: Instant,
     pub is_encrypted: bool,
     /// The subject of the client certificate, verified in the TLS handshake.
@@ -98,7 +98,7 @@ impl Connection {
         self.listener.is_closing() || self.activity.dismissed.initialized()
     }
 
-    /// Moves the connection into an MQTT slot, and frees the one that it had. Fails if no MQTT slot is free.
+    /// Moves the connection into an MQTT slot, and frees its previous slot. Fails if no MQTT slot is free.
     pub fn count_as_mqtt(&self) -> Result<(), LimitError> {
         let kind = if self.is_encrypted {
             SlotKind::MqttWithTls

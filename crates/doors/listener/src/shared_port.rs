@@ -1,4 +1,5 @@
-//! Serves a text protocol, a binary protocol and MQTT on one port. The client's first byte, after TLS, selects one.
+//! Serves a text protocol, a binary protocol and MQTT on one port. The first byte that the client sends, after the TLS
+//! handshake if there is one, selects the protocol.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -14,16 +15,17 @@ use crate::refusal::RECEIVED_BYTES_MAX;
 use crate::slots::SlotKind;
 use crate::{Clients, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
 
-/// The largest first byte of a binary request, which starts with its big-endian 32-bit length: below 48 MiB.
+/// The largest first byte of a binary request. Such a request starts with its length as a big-endian 32-bit number, so
+/// this allows lengths below 48 MiB.
 const BINARY_FIRST_BYTE_MAX: u8 = 2;
 /// The first byte of MQTT's CONNECT packet.
 const MQTT_CONNECT: u8 = 0x10;
 const HTTP_GET: u8 = b'G';
-/// Time in which a connection beyond the limit must send its first byte.
+/// The time within which a connection that exceeds the connection limit must send its first byte.
 const OVER_LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Three services on one port. Nothing is sent to a client whose protocol is unknown: a client of the binary protocol would
-/// read text as a huge length.
+/// Three services on one port. Nothing is sent to a client until its protocol is known, because a client of the binary
+/// protocol would interpret text as a huge length.
 #[derive(Debug)]
 pub struct SharedPort<T, B, M> {
     text: Arc<T>,
@@ -53,8 +55,8 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         })
     }
 
-    /// Returns the service of an MQTT port. `upgrades` gets the connections that begin like a WebSocket handshake, and the MQTT
-    /// service all others.
+    /// Returns the service for an MQTT port. Connections that begin like a WebSocket handshake go to `upgrades`, and
+    /// all others go to the MQTT service.
     pub fn for_mqtt(&self, upgrades: Arc<T>) -> Arc<Self> {
         Arc::new(Self {
             text: upgrades,
@@ -85,7 +87,7 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         // Boxed, so that the other branches do not enlarge the tasks of idle text connections.
         let boxed: BoxFuture<'static, ()> = match branch {
             DetectedProtocol::Mqtt => Box::pin(Arc::clone(&self.mqtt).serve(stream, connection)),
-            // The connection may have started in an MQTT slot.
+            // The connection may have started in an MQTT slot, in which case it now needs an ordinary slot.
             _ if !connection.slot.change_to(SlotKind::Ordinary) => {
                 Box::pin(Arc::clone(self).refuse_in_mqtt_slot(stream, connection))
             }

@@ -33,7 +33,8 @@ pub(crate) enum SlotKind {
     Ordinary,
     Mqtt,
     MqttWithTls,
-    /// An extra slot, in which a service can refuse a connection beyond the limits, or respond to its health check.
+    /// An extra slot for a connection that exceeds the limits. It lets a service refuse the connection, or respond to
+    /// its health check.
     Reserve,
 }
 
@@ -62,12 +63,12 @@ impl Slots {
         })
     }
 
-    /// Returns the number of connections, without those in the reserve.
+    /// Returns the number of connections, excluding those in reserve slots.
     pub(crate) fn connections(&self) -> usize {
         self.taken.borrow().connections()
     }
 
-    /// Returns the state of the limit for MQTT connections, or for the others.
+    /// Returns the usage and the limit of MQTT connections if `is_mqtt` is true, and of all other connections if not.
     pub(crate) fn budget(&self, is_mqtt: bool) -> Budget {
         let taken = *self.taken.borrow();
         let (max, used) = if is_mqtt {
@@ -96,7 +97,8 @@ impl Slots {
         let _ = self.taken.subscribe().wait_for(holds).await;
     }
 
-    /// Takes a slot and frees `old`, or changes nothing and returns false if that would exceed a limit.
+    /// Takes a slot of kind `new` and frees the `old` one. If that would exceed a limit, changes nothing and returns
+    /// false.
     fn exchange(&self, old: Option<SlotKind>, new: SlotKind) -> bool {
         self.taken.send_if_modified(|taken| {
             let mut next = *taken;
@@ -130,7 +132,8 @@ impl Slot {
         *kind == new
     }
 
-    /// Enlarges the slot for the memory of a TLS session. Returns false if the limit has no room for that.
+    /// Increases the slot's weight to account for the memory of a TLS session. Returns false if that would exceed the
+    /// limit.
     pub(crate) fn cover_tls(&self) -> bool {
         let is_too_small = *self.kind.lock() == SlotKind::Mqtt;
         !is_too_small || self.change_to(SlotKind::MqttWithTls) || self.change_to(SlotKind::Reserve)

@@ -25,8 +25,8 @@ use crate::proxy_protocol::is_header_next;
 use crate::transport::{Io, Transport};
 use crate::{Activity, Listener, Timer};
 
-/// Limits on the time and the bytes that a closing connection discards. Many clients read an error response only after
-/// they have sent their whole request.
+/// Limits on how long a closing connection discards input, and on how many bytes. Discarding is needed because many
+/// clients read an error response only after they have sent their whole request.
 pub const LINGER: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: usize = 2 * HTTP_BODY_BYTES_MAX;
 const LINGER_READ_BYTES: usize = 4096;
@@ -51,7 +51,8 @@ struct LingeringClose {
 
 impl Stream {
     pub(crate) fn new(transport: Transport, listener: Listener, activity: Arc<Activity>) -> Self {
-        // Otherwise the kernel buffers megabytes for a slow client. Bytes in flight do not count towards this limit.
+        // Limit the socket's unsent bytes. Otherwise the kernel buffers megabytes for a slow client. Bytes in flight do
+        // not count towards this limit.
         let unsent = u32::try_from(listener.limits().memory.unsent).unwrap_or(u32::MAX);
         if let Some(tcp) = transport.tcp() {
             system::os::NATIVE.limit_unsent(tcp.as_fd(), unsent);
@@ -90,7 +91,7 @@ impl Stream {
         self.write_timer.is_running()
     }
 
-    /// Writes without starting the write timeout, for bytes that the caller drops if the socket is full.
+    /// Writes without starting the write timeout. Use it for bytes that the caller discards if the socket is full.
     pub fn poll_write_untimed(
         &mut self,
         cx: &mut Context<'_>,
@@ -114,12 +115,13 @@ impl Stream {
         poll_fn(|cx| self.poll_peek(cx)).await
     }
 
-    /// Returns true if the input begins with a PROXY protocol header, which the listener has not accepted.
+    /// Returns true if the input begins with a PROXY protocol header that the listener did not accept.
     pub(crate) fn has_proxy_header(&self) -> bool {
         matches!(&self.transport, Transport::Plain(tcp) if is_header_next(tcp))
     }
 
-    /// Returns true if these bytes have arrived without TLS, and are the next ones.
+    /// Returns true if the connection does not use TLS, and its next unread bytes have already arrived and equal
+    /// `expected`.
     pub(crate) fn has_next(&self, expected: &[u8]) -> bool {
         let mut next = vec![0; expected.len()];
         matches!(&self.transport, Transport::Plain(tcp) if tcp.peek(&mut next).now_or_never().is_some())

@@ -18,10 +18,11 @@ use crate::{Clients, Listener, TrustedProxy, is_trusted, proxy_protocol};
 /// The content type of the first TLS record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Limit of rustls's send buffer. Small, because draining it does not count as progress for the write timeout.
+/// The size limit of rustls's send buffer. It is small, because draining that buffer does not count as progress for the
+/// write timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
-/// The steps that may come before a connection's protocol.
+/// The options for the steps that may precede a connection's protocol: a PROXY header, TLS and a fixed reply.
 #[derive(Debug, Clone, Default)]
 pub struct TransportOptions {
     /// The proxies that may send a PROXY protocol header.
@@ -30,7 +31,7 @@ pub struct TransportOptions {
     pub fixed_reply: Option<FixedReply>,
 }
 
-/// A request that a [`SharedPort`](crate::SharedPort) answers itself, without TLS or a login.
+/// A fixed request and its reply. A [`SharedPort`](crate::SharedPort) responds to it itself, without TLS or a login.
 #[derive(Debug, Clone)]
 pub struct FixedReply {
     pub request: &'static [u8],
@@ -65,7 +66,7 @@ impl Tls {
 pub(crate) enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
-    /// A pipe, buffered so that it can be peeked, and the address that counts as its local one.
+    /// An in-memory pipe, buffered so that it can be peeked, and the address to report as its local address.
     #[cfg(feature = "testing")]
     Memory(Box<(tokio::io::BufReader<tokio::io::DuplexStream>, SocketAddr)>),
 }
@@ -103,7 +104,8 @@ impl Transport {
 
         let mut config = tls.server.config();
         if clients == Clients::Mqtt {
-            // A browser may offer HTTP/2 for a WebSocket, but such a port upgrades only HTTP/1.1.
+            // Do not offer HTTP/2. A browser may otherwise choose it for a WebSocket, but this port supports the
+            // upgrade only on HTTP/1.1.
             Arc::make_mut(&mut config)
                 .alpn_protocols
                 .retain(|it| it != b"h2");

@@ -1,8 +1,8 @@
 //! Makes large responses take turns, so that other requests do not queue behind all of them.
 //!
-//! The runtime polls ready tasks in order. If hundreds of busy responses merely yielded, a small request would have to wait for
-//! one turn of each of them, at each of its steps. So large responses wait in this queue instead, and only a few are ready at a
-//! time.
+//! The runtime polls ready tasks in order. If hundreds of busy responses merely yielded, a small request would have to
+//! wait for one turn of every busy response each time it is woken. So large responses wait in this queue instead, and
+//! only a few of them are ready at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ struct State {
     is_dispatching: bool,
 }
 
-/// Counts a response as yielding until it is dropped.
+/// A guard that counts a response as yielding until the guard is dropped.
 struct YieldGuard<'a>(&'a Mutex<State>);
 
 impl ResponseScheduler {
     /// Lets other tasks run, and returns when it is the caller's turn again. Cancel safe.
     ///
-    /// A separate task serves the queue. A semaphore would not do: a response that is no longer polled would keep its permit
-    /// and block all others.
+    /// A separate task serves the queue. A semaphore would not work here, because a response that is no longer polled
+    /// would keep its permit and block all others.
     pub(crate) async fn next(&self) {
         let queued = {
             let mut state = self.0.lock();
@@ -59,7 +59,7 @@ impl ResponseScheduler {
 
 async fn dispatch(state: Arc<Mutex<State>>) {
     loop {
-        // The runtime resumes this task once it has run the ready ones, and has polled the sockets.
+        // The runtime resumes this task only after it has run the other ready tasks and polled the sockets.
         yield_now().await;
         let mut state = state.lock();
         let count = state.queue.len().min(READY_MAX);

@@ -42,7 +42,7 @@ fn without(command: Command, value: &dyn Fn(&OsStr) -> Option<OsString>) -> Comm
     command.mut_subcommands(|below| without(below, value))
 }
 
-/// Removes the empty elements of a list. Returns `None` if there are none.
+/// Removes the empty elements of a list. Returns `None` if the list has no empty element.
 fn without_empty_elements(text: &OsStr, delimiter: char) -> Option<String> {
     let elements = text.to_str()?.split(delimiter);
     let kept = Vec::from_iter(elements.clone().filter(|it| !it.trim().is_empty()));

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use clap::{Arg, Command};
 use terminal::exit::CODES_HELP;
 
-/// A script that a test runs. An example is a comment and the line after it.
+/// The examples for the help, as a shell script that a test runs. Each example is a comment followed by one command
+/// line.
 const EXAMPLES: &str = include_str!("examples.sh");
 /// The maximum number of examples that a command's help takes from its subcommands.
 const INHERITED_EXAMPLES_MAX: usize = 5;
@@ -14,7 +15,7 @@ const SUMMARY_OPTIONS_MAX: usize = 8;
 
 /// The commands that the overview describes.
 const EVERYDAY: [&str; 7] = ["serve", "pub", "sub", "topic", "group", "status", "local"];
-/// The commands that the overview only names, by group.
+/// The commands that the overview lists by name only, without a description, arranged in groups.
 const GROUPS: [(&str, &str); 7] = [
     ("Messages", "last, browse, transaction, mqtt, key"),
     ("Cluster", "node, init, discovery, fleet, ready"),
@@ -109,7 +110,7 @@ fn shape_command(mut command: Command, parents: &[&str], detail: HelpDetail) -> 
     command.mut_subcommands(|it| shape_command(it, &path, detail))
 }
 
-/// Returns the examples of a command, or the first one of each of its subcommands.
+/// Returns the examples of a command. For a command with subcommands, returns the first example of each subcommand.
 fn examples_of(command: &Command, path: &[&str]) -> Vec<Example> {
     let mut found = Vec::from_iter(
         examples().filter(|it| it.words().take(path.len()).eq(path.iter().copied())),

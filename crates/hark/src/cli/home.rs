@@ -8,7 +8,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser as _, ValueParser};
 use terminal::output::note;
 use toml::{Table, Value};
 
-/// Makes every option that takes a path expand it.
+/// Makes every option that takes a path expand a leading `~/`.
 pub(super) fn in_options(command: Command) -> Command {
     let command = command.mut_args(|option| {
         if option.get_value_parser().type_id() == ValueParser::path_buf().type_id() {
@@ -20,7 +20,8 @@ pub(super) fn in_options(command: Command) -> Command {
     command.mut_subcommands(in_options)
 }
 
-/// Expands the paths in the tables of a settings file. Returns true if there were any. No other value begins with `~`.
+/// Expands a leading `~` in the values of a settings file's tables. Returns true if any value was expanded. Only paths
+/// begin with `~`, so the keys need not be checked.
 pub(crate) fn in_settings(settings: &mut Table) -> Result<bool, String> {
     let mut has_changed = false;
     let tables = settings.iter_mut().filter_map(|(_, it)| it.as_table_mut());
@@ -38,7 +39,7 @@ fn expand(path: PathBuf) -> Result<PathBuf, &'static str> {
     let Ok(rest) = path.strip_prefix("~") else {
         return Ok(path);
     };
-    // Release 0.3.0 took the tilde literally, and may have stored data there.
+    // Release 0.3.0 treated the tilde as a literal directory name, and may have stored data in that directory.
     if Path::new("~").is_dir() && path.exists() {
         let shown = path.display();
         note(&format!(

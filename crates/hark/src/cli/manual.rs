@@ -13,7 +13,7 @@ use super::{Cli, help};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
 const FOREIGN_OPTIONS: &[&str] = &["batch", "locked", "profile", "release", "loads"];
-/// Parts of paths whose strings are not messages of the program.
+/// Path fragments that identify source files whose string literals are not messages of the program.
 const NOT_MESSAGES: [&str; 6] = [
     "test",
     "/examples/",
@@ -22,7 +22,8 @@ const NOT_MESSAGES: [&str; 6] = [
     "/cli/",
     "/advice.rs",
 ];
-/// Code spans that begin with `hark` but are neither commands nor [`KEY_LABELS`]: Python, and a synopsis.
+/// Code spans that begin with `hark` but are neither commands nor [`KEY_LABELS`]: a Python assignment, and a usage
+/// synopsis.
 const NOT_COMMANDS: [&str; 2] = ["hark = ", "hark COMMAND"];
 
 fn pages() -> Vec<(String, String)> {
@@ -31,7 +32,7 @@ fn pages() -> Vec<(String, String)> {
     paths.iter().map(|path| read(path)).collect()
 }
 
-/// Returns the string literals of each source file, up to its tests.
+/// Returns the string literals of each source file, excluding its test module.
 fn messages() -> Vec<(String, String)> {
     let mut paths = Vec::new();
     files(&root().join("crates"), &[".rs"], &mut paths);

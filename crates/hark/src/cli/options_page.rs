@@ -132,8 +132,8 @@ fn synopsis(argument: &Arg) -> String {
     Vec::from_iter(all.map(|it| format!("`{it}`"))).join(", ")
 }
 
-/// Returns the help of an argument with its possible values, and its default. clap does not know a default that the
-/// settings file may override. Such a default is written in the help text as `[default: …]` instead.
+/// Returns an argument's help text with its possible values, and its default. If the settings file may override a
+/// default, clap does not know that default. It is then taken from `[default: …]` in the help text.
 fn meaning_and_default(argument: &Arg) -> (String, String) {
     let help = argument.get_long_help().or_else(|| argument.get_help());
     let help = help.map(ToString::to_string).unwrap_or_default();

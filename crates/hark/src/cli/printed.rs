@@ -87,7 +87,7 @@ fn fault(mut command: &Command, line: &str) -> Option<String> {
             break;
         }
 
-        // Drop a format placeholder, or the alternatives after the first.
+        // Cut the word at a format placeholder, or after the first of several alternatives.
         let word = word.split(['{', '\\']).next().unwrap_or_default();
         if let Some(option) = word.strip_prefix("--") {
             let name = option.split(['=', '{']).next().unwrap_or_default();
@@ -158,7 +158,7 @@ fn every_command_that_is_mentioned_exists() {
     for path in &sources {
         let text = fs::read_to_string(path).unwrap();
         let is_command = |line: &String| {
-            // One more label begins like the commands of `hark key`.
+            // Skip a key label that begins with `hark key` but is not a `hark key` command.
             let is_like_key_command =
                 line.starts_with("hark key") && !line.starts_with("hark key ");
             !is_like_key_command && !KEY_LABELS.iter().any(|it| line.starts_with(it))

@@ -14,7 +14,7 @@ use terminal::text::harmless;
 use super::{command, read, secrets};
 
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
-    // Colours are control characters too, so the arguments are parsed again without them.
+    // The escaping would also affect colour codes, so parse the arguments again to get the error without colours.
     let Err(plain) = read(command(arguments).styles(Styles::plain()), arguments) else {
         error.exit();
     };
@@ -55,7 +55,8 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
         registry.add("", argument);
         registry.add("", without_option(argument));
         registry.add("", argument.trim_start_matches('-'));
-        // An address may lack its scheme, and its login may be a single word.
+        // Mask every argument that contains `@`, because an address may lack its scheme, and its login may be a single
+        // word.
         if argument.contains('@') {
             text = text.replace(argument, &UrlText::from(argument.as_str()).to_string());
         }
@@ -64,8 +65,8 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
     registry.redact(&text).into_owned()
 }
 
-/// Replaces the error about a value that is, or was split from, an address with a password. A parser's own message may
-/// repeat any part of that password as a host or a port.
+/// Builds a replacement for an error about an address that contains a password, or about a list element that was split
+/// from such an address. The parser's own message may repeat any part of that password as a host or a port.
 fn about_login<'a>(error: &clap::Error, values: impl Iterator<Item = &'a str>) -> Option<String> {
     let (option, part) = invalid_value(error)?;
     let is_source = |address: &&str| {
@@ -99,8 +100,8 @@ fn without_option(argument: &str) -> &str {
     }
 }
 
-/// Returns the environment variable that holds an invalid value. clap's error names only the option, although the user
-/// has not typed that option.
+/// Returns the environment variable that holds an invalid value. clap's error names only the option, which is
+/// misleading if the value came from a variable.
 fn variable_at_fault(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
     let (option, value) = invalid_value(error)?;
     let long = option.split([' ', '=', '[']).next()?.strip_prefix("--")?;
@@ -114,7 +115,8 @@ fn variable_at_fault(error: &clap::Error, arguments: &[OsString]) -> Option<Stri
     found.map(|(name, _)| name)
 }
 
-/// Returns an unexpected word that follows the name of a user, as in `hark user add ann PASSWORD`.
+/// Returns the unexpected word of a parse error if that word follows a user name, as in `hark user add ann PASSWORD`.
+/// Such a word may be a password.
 fn word_after_user<'a>(error: &'a clap::Error, arguments: &[String]) -> Option<&'a str> {
     let unexpected = error.get(ContextKind::InvalidSubcommand);
     let ContextValue::String(word) = unexpected.or_else(|| error.get(ContextKind::InvalidArg))?

@@ -21,7 +21,7 @@ const SECRET_FILES: [&str; 9] = [
 ];
 /// Arguments that are the user's data or commands, and may contain anything.
 const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"];
-/// Options whose commands reject a secret with a more specific message.
+/// Options that are not checked here, because their commands reject a secret with a more specific message.
 const CHECKED_LATER: [&str; 3] = ["token-file", "open", "seal"];
 /// Arguments whose ordinary values may look like `NAME:PASSWORD`.
 const WITH_COLONS: [&str; 7] = [
@@ -57,7 +57,7 @@ impl ArgumentValues {
             let texts = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
             let mut texts = Vec::from_iter(texts.map(|it| it.to_string_lossy().into_owned()));
 
-            // clap has split a list at every comma, even within a password.
+            // clap has split a list at every comma, even at a comma within a password.
             if argument.get_value_delimiter() == Some(',') && !texts.is_empty() {
                 texts = redact::split_urls(&texts.join(","))
                     .map(str::to_owned)
@@ -103,7 +103,7 @@ impl ArgumentValues {
 
     /// Rejects a value that contains a token or a key, before it becomes the name of a file, a node or a topic.
     pub(crate) fn refuse_credentials(&self) -> Outcome {
-        // The URL of a webhook may contain the receiver's token.
+        // `post` is exempt too, because the URL of a webhook may contain the receiver's token.
         let exempt = [&DATA[..], &CHECKED_LATER, &["post"]].concat();
         let mut checked = self.other_than(&exempt).filter(|_| !self.is_removal);
         let Some(value) = checked.find(|value| value.contains_credential()) else {
@@ -155,7 +155,7 @@ impl Value {
         }
     }
 
-    /// Returns the value without a URL's user info, where a token is allowed.
+    /// Returns the value without the user info of a URL, because a token is allowed in that part.
     fn without_login(&self) -> &str {
         let is_url = ["server", "discovery"].contains(&self.name.as_str());
         let parts = self.text.rsplit_once('@').filter(|_| is_url);
@@ -184,7 +184,7 @@ pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     all.filter(|(name, _)| name.starts_with("HARK_") || name == "PUBSUB_STORAGE_KEY")
 }
 
-/// Removes the values of variables that may be secrets from the help.
+/// Hides the values of environment variables in the help if they may be secrets.
 pub(super) fn hide_in_help(command: Command) -> Command {
     let command = command.mut_args(|option| {
         let Some(value) = option.get_env().and_then(std::env::var_os) else {

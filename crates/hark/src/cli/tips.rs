@@ -15,7 +15,8 @@ const FROM: &str = "write --from earliest, or --from with an offset or a time";
 const READERS: &str = "pub sub last browse";
 const ANY: &str = "";
 
-/// Options that Hark lacks, each with the commands to which its tip applies. The first matching entry is used.
+/// Options that Hark does not have, each with a tip and the commands to which that tip applies. The first matching
+/// entry is used.
 const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
     ("--topic", READERS, TOPIC),
     ("-t", READERS, TOPIC),
@@ -56,7 +57,8 @@ const UNKNOWN_COMMANDS: [(&str, &str); 3] = [
     ("version", "write `hark --version`"),
 ];
 
-/// Replaces the tips of an error, if there is a better one. `command` is the first word that names a top-level command.
+/// Replaces clap's tips in an error if there is a better tip. `command` is the first word that names a top-level
+/// command.
 pub(super) fn improve(
     mut error: clap::Error,
     command: &str,
@@ -66,7 +68,7 @@ pub(super) fn improve(
     if let Some(tip) = tip(&error, command, &words) {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
-        // clap's usage line would list the option that clap has guessed.
+        // Remove the usage line, because it would list the option that clap has guessed.
         error.remove(ContextKind::Usage);
         error.insert(
             ContextKind::Suggested,

@@ -1,7 +1,7 @@
 //! Reports connection options on the command line of a command that does not use them.
 //!
-//! They are global, so clap accepts them everywhere. Variables and the settings file apply to all commands on purpose,
-//! and are not reported.
+//! Connection options are global, so clap accepts them for every command. Environment variables and the settings file
+//! are meant to apply to all commands, so they are not reported.
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -62,8 +62,9 @@ impl UnusedOptions {
         }
     }
 
-    /// Reports the unused options. This is only a warning, so that a shell alias with `--server` works for every command. A
-    /// benchmark fails instead, because the user would mistake its results for those of that server.
+    /// Reports the unused options. This is only a warning, so that a shell alias with `--server` works for every
+    /// command. The exception is a benchmark, which fails, because the user would mistake its results for those of that
+    /// server.
     pub(crate) fn report(&self) -> Outcome {
         if self.options.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Finds the variables that are probably meant for Hark, but have a wrong name.
+//! Finds environment variables that are probably meant for Hark, but have a wrong name.
 
 use std::cell::LazyCell;
 
@@ -6,7 +6,7 @@ use clap::Command;
 
 use super::all_arguments;
 
-/// Names that other programs use, each with Hark's variable.
+/// Variable names that other programs use, each with Hark's equivalent.
 const USUAL_VARIABLES: [(&str, &str); 5] = [
     ("HARK_URL", "HARK_SERVER"),
     ("HARK_BROKER", "HARK_SERVER"),
@@ -37,8 +37,8 @@ fn known_variables(command: &Command) -> Vec<&str> {
     known.chain(SECRET_VARIABLES).collect()
 }
 
-/// Returns a warning if `name` is another program's name for a variable, or is one edit away from a known name. Other
-/// unknown names are accepted, because Kubernetes and `hark sub --exec` set some.
+/// Returns a warning if `name` is another program's name for one of Hark's variables, or is one edit away from a known
+/// name. Other unknown names are accepted, because Kubernetes and `hark sub --exec` set such variables.
 fn mistyped_variable(known: &[&str], name: &str) -> Option<String> {
     if known.contains(&name) {
         return None;

@@ -107,7 +107,8 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
     present.retain(|rule| named.contains(rule));
 
     if present.is_empty() {
-        // Validate only now: a rule stored by an earlier release must be removable even if it is no longer valid.
+        // Validate only at this point, because a rule that an earlier release stored must be removable even if it is no
+        // longer valid.
         args.check()?;
         let why = format!(
             "there is no such rule; list them with `{} acl list`",

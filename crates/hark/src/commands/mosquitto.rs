@@ -1,4 +1,4 @@
-//! `hark mqtt import`: adds the users and rules of Mosquitto's files.
+//! `hark mqtt import`: imports users and rules from Mosquitto's files.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `hark quota`: sets the limits of users, and shows who holds a node's budgets.
+//! `hark quota`: sets the limits of users, and shows which users consume a node's budgets.
 
 use std::time::Duration;
 

@@ -113,7 +113,8 @@ async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, 
     for address in ports.clients {
         let urls = [false, true].map(|it| node::local_url(address, it));
         match probe_local(&urls, in_sync).await? {
-            // A Kafka or MQTT port closes the connection without an HTTP response.
+            // An error without a code may come from a Kafka or MQTT port, which closes the connection without an HTTP
+            // response. So try the next port.
             Err(error) if error.code().is_none() => first_error = first_error.or(Some(error)),
             answer => return Ok(answer),
         }
@@ -130,7 +131,7 @@ async fn probe_local(
     in_sync: bool,
 ) -> Outcome<Result<HealthAnswer, CallError>> {
     let client = |url: &str| {
-        // A certificate rarely covers the listen address, and the request contains no secret.
+        // Accept any certificate: a certificate rarely covers the listen address, and the request contains no secret.
         let access = Access {
             accepts_any_certificate: true,
             ..Access::default()

@@ -1,4 +1,4 @@
-//! `hark transaction`: lists the transactions that hold readers back, and aborts one.
+//! `hark transaction`: lists the open transactions that block readers, and aborts a transaction.
 
 use clap::Subcommand;
 use hark_client::Request;

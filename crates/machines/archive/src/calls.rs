@@ -1,4 +1,4 @@
-//! The calls of `POST /admin/backup`. Any node answers them, and each may be repeated.
+//! The calls of `POST /admin/backup`. Any node can serve them, and each is safe to retry.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -16,7 +16,7 @@ use crate::contents::{DelayedMessage, SavedAccess, SavedGroup, SavedSession, Sav
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     DescribeCluster,
-    /// Like `DescribeCluster`, from a catalog that may be stale. It needs no majority.
+    /// Like `DescribeCluster`, but uses the local catalog, which may be stale. It needs no majority.
     DescribeLastKnown,
     ReadAccess,
     /// Reads a page of the groups and queues in one partition of `__groups`.
@@ -33,17 +33,18 @@ pub enum Request {
         topic: TopicName,
         after: Option<String>,
     },
-    /// Describes a topic, with ends that include every record that was acknowledged before the call.
+    /// Describes a topic. The end offsets include every record that was acknowledged before the call.
     DescribeTopic(TopicName),
     Read(ReadLogRequest),
-    /// Pauses the commits of all transactions for a few seconds at most. Returns [`Response::Paused`], or [`Response::Done`]
-    /// if the cluster has had no transaction, or has nodes that cannot pause.
+    /// Pauses the commits of all transactions for a few seconds at most, and returns [`Response::Paused`]. Returns
+    /// [`Response::Done`] instead if the cluster has never had a transaction, or has nodes that cannot pause.
     PauseCommits,
     /// Records which transactions are committed, and ends the pause. Returns [`Response::Cut`].
     Cut(CommitPause),
     /// Like `DescribeTopic`, but the end offsets include the records of open transactions.
     DescribePastOpen(TopicName),
-    /// Like `Read` in leader mode, with the batches of open transactions. Returns [`Response::BatchesPastOpen`].
+    /// Like `Read` in leader mode, but includes the batches of open transactions. Returns
+    /// [`Response::BatchesPastOpen`].
     ReadPastOpen(ReadLogRequest),
     /// Like `DescribeTopic`, or like `DescribePastOpen` if `is_past_open` is set. Returns [`Response::TopicState`]. With
     /// `skips_unavailable`, the call succeeds even if some leaders do not answer.
@@ -52,7 +53,8 @@ pub enum Request {
         is_past_open: bool,
         skips_unavailable: bool,
     },
-    /// Creates a hidden topic with these links, or resumes the one that `backup` has begun.
+    /// Begins the restore of a topic by creating it, with all its links, as a hidden topic. If a restore from the same
+    /// `backup` has already begun, resumes it.
     BeginTopic {
         topic: Box<SavedTopic>,
         backup: String,
@@ -60,14 +62,15 @@ pub enum Request {
     Append(AppendLogRequest),
     /// Adds commits to a group, or replaces the state of a queue.
     PutGroup(Box<SavedGroup>),
-    /// Stores sessions, each with those of its topics that are being restored. Returns [`Response::SessionsStored`].
+    /// Stores MQTT sessions. Each session comes with the list of its topics that are being restored. Returns
+    /// [`Response::SessionsStored`].
     PutSessions(Vec<(SavedSession, Vec<TopicName>)>),
     PutDelayed {
         topic: TopicId,
         messages: Vec<DelayedMessage>,
     },
-    /// Adds the users and rules, and then reveals the topics. One call does both, because the first user may lock the
-    /// caller out.
+    /// Adds the users and rules, and then makes the restored topics visible. One call does both, because adding the
+    /// first user may lock the caller out.
     Finish {
         topics: Vec<TopicId>,
         access: SavedAccess,
@@ -87,7 +90,7 @@ pub enum Response {
         sessions: Vec<SavedSession>,
         next: Option<String>,
     },
-    /// False if the memory for sessions is used up.
+    /// True if the sessions were stored, and false if the memory for sessions is used up.
     SessionsStored(bool),
     /// A page of delayed messages. `is_incomplete` is true if a node that may hold more of them did not answer.
     Delayed {
@@ -104,17 +107,20 @@ pub enum Response {
     },
     TopicState(Box<TopicState>),
     Batches(BatchPage),
-    /// The pause of commits, or `None` if a coordinator or an earlier commit was too slow.
+    /// The pause of commits, or `None` if the pause could not begin because a coordinator or an earlier commit was too
+    /// slow.
     Paused(Option<CommitPause>),
     /// The committed transactions of each log, or `None` if the pause had already ended or a coordinator has changed.
     Cut(Option<Vec<LogCut>>),
-    /// Batches, including those of open transactions. In a log that has had a transaction, compaction has removed a record
-    /// only if a record before `superseding_end` supersedes it.
+    /// A page of batches, including those of open transactions. If the log has ever had a transaction,
+    /// `superseding_end` bounds compaction: a record has been removed only if a newer record before that offset
+    /// supersedes it.
     BatchesPastOpen {
         page: BatchPage,
         superseding_end: Option<Offset>,
     },
-    /// `links` has the new id of each link, and then that of the successor if the topic is in gossip mode.
+    /// The restore has begun. `links` has the new id of each link. For a topic in gossip mode, the id of its successor
+    /// follows.
     Begun {
         links: Vec<TopicId>,
         replication: ReplicationSettings,
@@ -145,8 +151,8 @@ pub struct TopicState {
     pub at: Timestamp,
     /// The nodes that may hold further messages of a gossip topic.
     pub unreachable: Vec<NodeId>,
-    /// The partitions whose leader did not answer. Each is described by the committed extent of another replica, which is
-    /// then its holder, or has no extent.
+    /// The partitions whose leader did not respond. Each is described by the committed offset range of another replica,
+    /// whose node is then the partition's holder. If there is no such replica, the partition has no range.
     pub unavailable: Vec<PartitionId>,
     /// The last time at which records may have been deleted other than by retention.
     pub deleted_at: Option<Timestamp>,
@@ -175,10 +181,10 @@ pub struct LogCut {
 pub struct ReadLogRequest {
     pub log: PartitionId,
     pub from: Offset,
-    /// The [holders](crate::contents::SavedLog::holders) of a log that is not read from a leader.
+    /// The nodes to read from, if the log is not read from a leader. See [holders](crate::contents::SavedLog::holders).
     pub holders: Vec<NodeId>,
-    /// The end offsets up to which the backup reads the link's origin logs. If two of these logs hold the same batch before
-    /// their ends, only the copy that consumer groups read is returned.
+    /// The end offsets up to which the backup reads the link's origin logs. If two of these logs contain the same batch
+    /// before their ends, only the primary copy is returned, which is the one that consumer groups read.
     pub ends: Vec<Offset>,
 }
 
@@ -198,10 +204,10 @@ pub struct BatchPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendLogRequest {
     pub log: PartitionId,
-    /// The end that the log must have reached. Otherwise nothing is appended.
+    /// The end offset that the log must already have reached. If it has not, nothing is appended.
     pub from: Offset,
     pub batches: Vec<Batch>,
-    /// The end to which the log advances after the batches.
+    /// The end offset to which the log advances after the batches have been appended.
     pub until: Offset,
     /// The offset before which the log is deleted.
     pub start: Offset,

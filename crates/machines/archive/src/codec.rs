@@ -1,9 +1,9 @@
 //! The encoding of calls and of a backup's files: a format version, followed by a value in [`wire::codec`] with varints.
 //!
-//! The version is normally 1. A manifest with MQTT sessions has version 2, and ends with the list of their files. A
-//! manifest with issuers, quotas or confinements has version 3, and ends with that list even if it is empty.
+//! The version is normally 1. A manifest with MQTT sessions has version 2, and ends with the list of the sessions'
+//! files. A manifest with issuers, quotas or confinements has version 3, and ends with that list even if it is empty.
 //!
-//! Backups outlive releases, so existing entries must never change.
+//! Backups outlive releases, so the encoding of existing entries must never change.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! The parts of a cluster that a backup holds.
+//! The types that describe the cluster state that a backup contains.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use model::{
 };
 use queue::SavedQueue;
 
-/// A topic's configuration, and the extent of its records.
+/// A topic's configuration, and the offset ranges of its records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedTopic {
     pub name: TopicName,
@@ -24,12 +24,12 @@ pub struct SavedTopic {
     pub links: Vec<SavedChainLink>,
 }
 
-/// A topic between two changes of its mode or partition count.
+/// One link of a topic's chain: the topic as it was between two changes of its mode or partition count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedChainLink {
     pub id: TopicId,
     pub mode: Mode,
-    /// The time from which the first offsets of a successor derive.
+    /// The link's creation time. If the link is a successor, its first offsets may be derived from this time.
     pub created: Timestamp,
     /// The partition count at creation, if the link has gained partitions in place.
     pub initial_partitions: Option<u32>,
@@ -41,7 +41,8 @@ pub struct SavedChainLink {
 pub struct SavedLog {
     pub start: Offset,
     pub end: Offset,
-    /// The nodes that store an origin log, in the order in which to ask them. Empty in leader mode, unless no leader answers.
+    /// The nodes that store the log, in the order in which to ask them. It is set for an origin log. In leader mode it
+    /// is empty, unless the leader did not respond.
     pub holders: Vec<NodeId>,
 }
 
@@ -61,7 +62,7 @@ pub enum GroupState {
 pub struct SavedCommit {
     pub partition: PartitionId,
     pub offset: Offset,
-    /// A Kafka client's own text, or a durable subscription.
+    /// The commit's metadata: either text that a Kafka client supplied, or a durable subscription.
     pub metadata: String,
 }
 
@@ -103,7 +104,7 @@ pub struct SavedConfinement {
 }
 
 impl SavedTopic {
-    /// Returns the id of the first link, which no change of mode or partition count affects.
+    /// Returns the id of the first link. That id stays the same when the topic changes its mode or partition count.
     pub fn id(&self) -> Option<TopicId> {
         Some(self.links.first()?.id)
     }

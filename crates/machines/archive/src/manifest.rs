@@ -16,7 +16,7 @@ pub struct Manifest {
     /// True if the cluster encrypts its records.
     pub is_cluster_encrypted: bool,
     pub topics: Vec<CopiedTopic>,
-    /// The queues that read none of the topics, and the durable subscriptions of groups.
+    /// The queues that read none of the backup's topics, and the durable subscriptions of groups.
     pub queues: Vec<SavedGroup>,
     pub access: SavedAccess,
     /// Each file holds a list of [MQTT sessions](crate::contents::SavedSession).
@@ -43,8 +43,8 @@ pub struct CopiedLog {
     pub id: PartitionId,
     /// The time at which the first chunk was read.
     pub since: Timestamp,
-    /// The offset at which copying continues. The chunks beyond it lack the records of a transaction that was still open,
-    /// so the next run replaces them.
+    /// The offset at which the next backup run continues copying. The chunks beyond this offset lack the records of a
+    /// transaction that was still open, so the next run replaces them.
     pub next: Offset,
     /// The base offset and the CRC-32C of the last batch before `next`, which show whether the cluster still has the same history.
     pub last: Option<(Offset, u32)>,

@@ -12,17 +12,17 @@ pub const EVERYBODY: &str = "*";
 /// The principal that matches clients that have not logged in.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// Adds [`Command::Batch`](crate::Command::Batch), higher limits on users and rules, `:` in the names of stored users,
-/// and the password hashes, placeholders and operations that Mosquitto's files need.
+/// The version that adds [`Command::Batch`](crate::Command::Batch), higher limits on users and rules, `:` in the names
+/// of stored users, and the password hashes, placeholders and operations that Mosquitto's files need.
 pub const VERSION_OF_IMPORTS: u8 = 21;
 
-/// The limit on users before [`VERSION_OF_MQTT`]. Earlier releases refuse more users, and all nodes must get the same
-/// result from a command.
+/// The limit on users before [`VERSION_OF_MQTT`]. It must still be enforced at those versions, because earlier releases
+/// refuse more users, and all nodes must get the same result from a command.
 pub const EARLIER_USERS_MAX: usize = 10_000;
 /// The limit on users from [`VERSION_OF_MQTT`] on, and before [`VERSION_OF_IMPORTS`].
 pub const USERS_BEFORE_IMPORTS_MAX: usize = 100_000;
 
-/// Returns the version from which a catalog can have this many users and rules.
+/// Returns the lowest catalog version that allows this many users and rules.
 pub const fn version_for_counts(users: usize, rules: usize) -> u8 {
     if users > USERS_BEFORE_IMPORTS_MAX || rules > ACLS_MAX {
         VERSION_OF_IMPORTS
@@ -41,7 +41,7 @@ pub struct User {
 }
 
 impl User {
-    /// Returns the bytes of the name and the credential.
+    /// Returns the total size of the name and the credential, in bytes.
     pub const fn size(&self) -> usize {
         self.name.len() + self.credential.len()
     }
@@ -81,9 +81,11 @@ pub enum Operation {
     IdempotentWrite,
     /// Every operation above. Only used in rules.
     All,
-    /// Subscribe to MQTT names without the right to read them all, and get only the readable messages.
+    /// Subscribe to an MQTT filter without the right to read all names that it matches. The client receives only the
+    /// messages that it may read.
     FilterReads,
-    /// Stay connected after a denied MQTT publish that the protocol cannot refuse. The message is dropped.
+    /// Stay connected after an MQTT publish is denied in a protocol version that cannot report the refusal. The message
+    /// is dropped.
     DropWrites,
 }
 

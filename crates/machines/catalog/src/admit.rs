@@ -16,9 +16,11 @@ pub struct PeerIdentity {
     pub id: Option<NodeId>,
     pub storage: StorageId,
     pub boot: BootId,
-    /// The peer's last confirmed boot and those attempted since, as in [`crate::Registration::known_boots`].
+    /// The peer's last confirmed boot and the boots that it has tried to register since, as in
+    /// [`crate::Registration::known_boots`].
     pub known_boots: Vec<BootId>,
-    /// The peer's last confirmed incarnation, or 0. Distinguishes a stale catalog from a stale data directory.
+    /// The peer's last confirmed incarnation, or 0. It lets this node distinguish whether its own catalog is stale, or
+    /// the peer's data directory.
     pub incarnation: Incarnation,
 }
 
@@ -26,8 +28,8 @@ impl Catalog {
     /// Checks that a peer may connect as a cluster member.
     ///
     /// Rejects only claims that are certainly wrong. An unknown peer is accepted, because a newly registered node has
-    /// an empty catalog. So is a peer with a newer incarnation than the catalog's, because that peer may be the one
-    /// that brings this node up to date.
+    /// an empty catalog. A peer with a newer incarnation than the catalog's is accepted too, because that peer may be
+    /// the one that brings this node up to date.
     pub fn admit(&self, claim: &PeerIdentity) -> Result<(), Refusal> {
         let Some(ours) = self.cluster else {
             return Ok(());

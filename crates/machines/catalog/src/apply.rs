@@ -20,11 +20,12 @@ use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command atomically. The revision grows by one if anything changed, or by one for each change of a compound command.
+    /// Applies one command atomically. The revision grows by one if anything changed. For a compound command, it grows
+    /// by one for each change.
     ///
-    /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
-    /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
-    /// changes the users or rules that authorized it is refused the second time.
+    /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions. A retry
+    /// of [`Command::TakeProducerIds`] allocates new ids, because unused ids cost nothing. A retry of a
+    /// [`Command::Guarded`] is refused if the command has changed the users or rules that authorized it.
     pub fn apply(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
         let before = cfg!(debug_assertions).then(|| self.clone());
         let outcome = self.dispatch(command);

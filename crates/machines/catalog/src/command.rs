@@ -24,7 +24,7 @@ pub enum Command {
         cluster: ClusterId,
     },
     Register(Registration),
-    /// Marks a node as down, or as up again. Refused if the node has registered again since.
+    /// Marks a node as down, or as up again. Refused if the node has registered again since the command was proposed.
     Fence {
         id: NodeId,
         /// The incarnation that the controller observed.
@@ -42,8 +42,8 @@ pub enum Command {
         /// Accepts data loss: partitions stored only on this node restart empty on another node.
         lose_partitions: bool,
     },
-    /// Declares a node's data directory lost, so that the id can register with a new one. Refused if the node has
-    /// registered again since.
+    /// Declares a node's data directory lost, so that the node id can register with a new directory. Refused if the
+    /// node has registered again since the command was proposed.
     ForgetDisk {
         id: NodeId,
         /// The last incarnation that used the lost directory.
@@ -51,7 +51,7 @@ pub enum Command {
         /// Accepts data loss: partitions stored only on this node restart empty on the new disk.
         lose_partitions: bool,
     },
-    /// Confines an edge node, or the one that will join with this id.
+    /// Restricts an edge node to certain topics and users. The node with this id need not have joined yet.
     ConfineNode {
         id: NodeId,
         changes: ConfinementChanges,
@@ -70,7 +70,8 @@ pub enum Command {
         preferred_leader: Option<NodeId>,
     },
     DeleteTopic {
-        /// An id rather than a name, so that a retry cannot delete a newer topic of the same name.
+        /// The topic is identified by id rather than by name, so that a retry cannot delete a newer topic of the same
+        /// name.
         id: TopicId,
     },
     /// Creates, switches or deletes a topic together with the topic for its retained MQTT messages.
@@ -168,15 +169,16 @@ pub enum Command {
         /// Allows removing the last user, which opens the cluster to every client.
         may_be_last: bool,
     },
-    /// Replaces a change of a user in the log of an edge node that may not receive that user's credential. It is never
-    /// proposed. It is not idempotent either: it increments the revision, as the original change did.
+    /// Takes the place of a command that changes a user, in the log of an edge node that must not receive that user's
+    /// credential. This command is never proposed. It is not idempotent: it increments the revision, as the original
+    /// command did.
     WithholdUser {
         name: String,
     },
     PutAcl(AclEntry),
     DeleteAcl(AclEntry),
     Batch(crate::CommandBatch),
-    /// Adds or replaces an issuer if the present one has the fingerprint `before` (compare-and-swap).
+    /// Adds or replaces an issuer if the current issuer has the fingerprint `before` (compare-and-swap).
     SwapIssuer {
         issuer: Arc<Issuer>,
         /// `None` for a new issuer.
@@ -208,8 +210,8 @@ pub enum Command {
         topic: TopicId,
         ends: Vec<FinalOffset>,
     },
-    /// Lets partitions of a successor start before the predecessors have closed them, by jumping to a higher offset. Skips
-    /// the partitions whose start offset is already known.
+    /// Lets partitions of a successor start at a higher offset (a jump), without waiting for the predecessors'
+    /// partitions to close. Skips the partitions whose start offset is already known.
     JumpOffsets {
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
@@ -237,7 +239,7 @@ pub struct TopicUpdate {
     pub settings: TopicChanges,
     pub replication: ReplicationChanges,
     pub is_compacted: Option<bool>,
-    /// The properties to set, or with `None` to remove.
+    /// The properties to change. A value of `None` removes the property.
     pub properties: Vec<(String, Option<String>)>,
 }
 
@@ -262,8 +264,8 @@ pub struct Registration {
     pub site: Site,
     pub storage: StorageId,
     pub boot: BootId,
-    /// The node's last confirmed boot and the boots attempted since. If the registered boot is missing, the data
-    /// directory is a stale copy.
+    /// The node's last confirmed boot and the boots attempted since. If the boot that the catalog has registered is not
+    /// in this list, the data directory is a stale copy.
     pub known_boots: Vec<BootId>,
     pub addresses: Addresses,
     pub rack: Option<String>,

@@ -1,8 +1,8 @@
 //! Changes a topic and its companion in one command. The companion is the compacted topic with its retained MQTT messages.
 //!
 //! A companion's id is derived from its topic's id, and the catalog never reuses an id. Deleting a topic also marks the
-//! next companion id as used. So the catalog refuses a companion that a node proposes before it has learned of the
-//! deletion.
+//! next companion id as used. So if a node that has not yet seen the deletion proposes a companion, the catalog refuses
+//! it.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -24,7 +24,7 @@ pub const VERSION_OF_COMPANIONS: u8 = 22;
 /// The value of a retention setting that stands for no limit.
 const UNLIMITED: u64 = (1 << 53) - 1;
 
-/// The settings of a new companion. Stored commands imply them, so they must never change.
+/// The settings of a new companion. Commands in the Raft log do not carry these settings, so they must never change.
 ///
 /// A retained message never expires, and may be as large as its topic allows. Segments are small, because compaction skips
 /// the newest segment.
@@ -40,7 +40,7 @@ pub const COMPANION_SETTINGS: TopicSettings = TopicSettings {
 pub struct TopicCommand(pub(crate) Box<Command>);
 
 impl Command {
-    /// Returns the command that also applies to the topic's companion.
+    /// Wraps this command so that it also applies to the topic's companion.
     ///
     /// # Panics
     /// Panics if the command does not create, switch or delete a topic.
@@ -84,7 +84,8 @@ impl Catalog {
             _ => next.apply(command)?,
         };
 
-        // A retry changes nothing, even if the companion has changed since.
+        // Align the companion only if the command changed the catalog. A retry must have no effect, even if the
+        // companion has changed since the first attempt.
         if let CommandOutcome::Topic(topic) = &outcome
             && next.revision > self.revision
         {
@@ -110,7 +111,7 @@ impl Catalog {
         self.apply(&Command::DeleteTopic { id })
     }
 
-    /// Creates the companion of a topic, or gives it the topic's mode.
+    /// Creates the companion of a topic, or switches an existing companion to the topic's mode.
     fn align_companion(&mut self, topic: &Topic) -> Result<(), Refusal> {
         let Some(name) = companion_of(&topic.name) else {
             return Ok(());
@@ -150,8 +151,8 @@ impl Catalog {
     }
 
     fn id_after(&self, id: TopicId) -> TopicId {
-        // Salt the id with the time of the last rollback, because an edge node may still have a companion that the cluster
-        // lost in it.
+        // Salt the id with the time of the last rollback, because an edge node may still have a companion that the
+        // cluster lost in that rollback.
         let salt = self.rolled_back_at().unwrap_or_default().as_millis();
         let bits = u128::from_be_bytes(*id.as_bytes());
         let high = mix((bits >> u64::BITS) as u64 ^ salt.unsigned_abs());
@@ -169,8 +170,9 @@ fn first_place(topic: &Topic) -> Vec<Vec<NodeId>> {
     }
 }
 
-/// Returns the creation time for a successor, which is at least `earliest`. The offsets after a jump are derived from the
-/// second of that time, and must exceed those after a jump of the predecessor.
+/// Returns the creation time for a successor: at least `earliest`, and at least two seconds after the predecessor's. A
+/// topic's jump offset is derived from its creation time in seconds, and the successor's jump offset must exceed the
+/// offsets that the predecessor assigned after its own jump.
 pub fn successor_time(predecessor: Timestamp, earliest: Timestamp) -> Timestamp {
     earliest.max(predecessor.after(Duration::from_secs(2)))
 }

@@ -13,8 +13,9 @@ use crate::{Catalog, Properties, Refusal};
 /// groups and queues have finished.
 pub const RETENTION_POLICY: &str = "retention.policy";
 pub const CONSUMED: &str = "consumed";
-/// The offsets before which every node deletes its replicas of a topic's origin logs: `PARTITION:OFFSET`, joined by commas.
-/// An update only raises them, so that concurrent deletions do not undo each other.
+/// The property with the start offsets of a topic's origin logs, as comma-separated `PARTITION:OFFSET` pairs. Every
+/// node deletes the records before these offsets from its replicas. An update can only raise an offset, so that
+/// concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
 /// The time at which a client last deleted records of the topic, in milliseconds. It signals backups to keep their copy of
 /// those records. It also signals nodes with replicas of predecessors to ask the leaders for the new start offsets.
@@ -48,7 +49,7 @@ pub fn emptied_text(offsets: &SortedMap<PartitionIndex, Offset>) -> String {
     Vec::from_iter(offsets.iter().map(|(index, at)| format!("{index}:{at}"))).join(",")
 }
 
-/// Returns the value of [`EMPTIED_PROPERTY`] that has the higher offset of each partition.
+/// Merges two values of [`EMPTIED_PROPERTY`], keeping the higher offset for each partition.
 pub(crate) fn raise_emptied(known: &str, update: &str) -> String {
     let mut highest = SortedMap::new();
     for (index, at) in emptied_offsets(known).chain(emptied_offsets(update)) {

@@ -1,6 +1,6 @@
-//! Edge nodes: members that are often away, and on which no other node depends. All other nodes are *hubs*.
+//! Edge nodes: cluster members that are often offline, and on which no other node depends. All other nodes are *hubs*.
 //!
-//! A node announces that it is an edge node in its boot id, so every handshake shows it too. See
+//! A flag in the boot id marks a node as an edge node, so the role is visible in every handshake. See
 //! `docs/decisions/2026-12-30-edge-nodes.md`.
 
 mod commands;
@@ -18,7 +18,7 @@ pub use self::rights::{EdgeRefusal, EdgeRights};
 use crate::version::{FLAGS_POSITION, version_of};
 use crate::{Catalog, Node, PeerIdentity};
 
-/// The first version that knows edge nodes. The cluster's version must be raised to it before one registers.
+/// The first version that supports edge nodes. The cluster version must be raised to it before an edge node registers.
 pub const VERSION_OF_EDGES: u8 = 16;
 /// The bit of a boot id's flags that marks an edge node.
 pub(crate) const EDGE_FLAG: u8 = 0x80;

@@ -1,7 +1,7 @@
 //! Encryption at rest as a property of the cluster: which nodes encrypt, and which may join.
 //!
-//! Any member may store any topic's records, so a node that does not encrypt is refused when it joins. The check is no
-//! part of [`Catalog::apply`], which must give the same result on every release.
+//! Any member may store any topic's records, so a cluster that encrypts refuses a joining node that does not. The check
+//! is not part of [`Catalog::apply`], which must give the same result on every release.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -23,11 +23,11 @@ pub enum Encryption {
     #[default]
     Off = 0,
     On = 1,
-    /// Off, and the operator allows that although other nodes encrypt.
+    /// Encryption is off, and the operator has allowed the node to join a cluster that encrypts.
     Waived = 2,
 }
 
-/// The reason why a node may not join nodes that encrypt.
+/// The reason why a node may not join a cluster that encrypts its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum EncryptionRequired {
     #[error(
@@ -57,7 +57,8 @@ impl Encryption {
 }
 
 impl Catalog {
-    /// Checks that a new data directory keeps the cluster's records encrypted. Members may always register again.
+    /// If the cluster encrypts, checks that a node with a new data directory also encrypts or has a waiver. A data
+    /// directory that is already registered always passes.
     pub fn check_encryption(&self, registration: &Registration) -> Result<(), EncryptionRequired> {
         if !self.encrypts() || self.node_of_storage(registration.storage).is_some() {
             return Ok(());

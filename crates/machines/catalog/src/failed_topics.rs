@@ -1,6 +1,6 @@
-//! The sources of a failed topic: the topics whose messages a queue has copied to it.
+//! Tracks the sources of a failed topic (a dead-letter topic): the topics from which a queue has copied messages to it.
 //!
-//! Each source is a property of its own, so that two queues can add theirs at the same time.
+//! Each source is stored as a separate property, so that two queues can add sources concurrently.
 
 use alloc::format;
 use alloc::string::String;
@@ -15,7 +15,8 @@ pub const FAILED_SOURCE_PREFIX: &str = "hark.from.";
 
 /// Stands for the sources that did not fit.
 const UNLISTED: &str = "*";
-/// The size limit of these properties, which leaves most of a topic's property space for its settings.
+/// The maximum total size of a topic's source properties. It leaves most of the topic's property space for its
+/// settings.
 const SOURCES_BYTES_MAX: usize = 768;
 
 impl Catalog {

@@ -16,7 +16,7 @@ use crate::{CommandOutcome, Refusal, issuer_of};
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuthorizationBasis {
-    /// The fact that the cluster has no users, which lets every client in.
+    /// The cluster has no users, so every client is allowed.
     Open,
     /// The rules for [`ANONYMOUS`].
     Anonymous,
@@ -68,7 +68,8 @@ impl Catalog {
         self.apply(&guarded.command)
     }
 
-    /// Returns the SHA-256 of the basis in the catalog's encoding. Logs contain it, so it must never change.
+    /// Returns the SHA-256 of the basis in the catalog's encoding. Raft logs contain this digest, so its computation
+    /// must never change.
     fn digest(&self, basis: &AuthorizationBasis) -> [u8; 32] {
         let mut bytes = Writer::default();
         let (user, principals): (_, &[&str]) = match basis {

@@ -1,4 +1,4 @@
-//! The internal topics that any node creates at their first use. Their ids are fixed, so concurrent creations by two nodes
+//! The internal topics, which any node creates on first use. Their ids are fixed, so concurrent creations by two nodes
 //! yield one topic.
 
 use model::{Mode, TopicId};

@@ -1,6 +1,7 @@
 //! The catalog's invariants. Debug builds assert them after every command, in all tests and simulations.
 //!
-//! Release builds do not: all nodes apply the same commands, so a failed assertion would stop the whole cluster, at every restart.
+//! Release builds do not assert them: all nodes apply the same commands, so a failed assertion would stop the whole
+//! cluster, and would do so again at every restart.
 
 use links::prelude::*;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};

@@ -10,13 +10,15 @@ use sha2::{Digest as _, Sha256};
 use crate::codec::Writer;
 use crate::{AclEntry, Catalog, CommandOutcome, ExceededLimit, Refusal};
 
-/// Adds issuers, rules for their users and roles, and `{user}` in the names of topics, groups and transactional ids.
+/// The cluster version that adds issuers, rules for their users and roles, and `{user}` in the names of topics, groups
+/// and transactional ids.
 pub const VERSION_OF_ISSUERS: u8 = 21;
 /// The prefix of a role's principal, which has the form `role:ISSUER:ROLE`.
 pub const ROLE_PREFIX: &str = "role:";
 
 const ISSUERS_MAX: usize = 100;
-/// The size of an issuer's encoding. Its command, with a guard, must fit the Raft log.
+/// The maximum encoded size of an issuer. The command that carries it must fit in a Raft log entry, together with a
+/// guard.
 const ISSUER_BYTES_MAX: usize = 48 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +33,7 @@ pub struct Issuer {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssuerSettings {
-    /// The claim `iss` of its tokens. Unique among the issuers.
+    /// The `iss` claim of the issuer's tokens. Unique among the issuers.
     pub identifier: String,
     /// The claim `aud` must contain one of these.
     pub audiences: Vec<String>,
@@ -54,7 +56,7 @@ pub enum KeySource {
 pub struct IssuerKey {
     /// The `kid` of the key.
     pub id: Option<String>,
-    /// The only algorithm of the key, if it names one.
+    /// The only algorithm for which the key may be used, if the key specifies one.
     pub algorithm: Option<String>,
     pub material: KeyMaterial,
 }
@@ -68,7 +70,8 @@ pub enum KeyMaterial {
     Ed25519(Vec<u8>),
 }
 
-/// Returns the issuer's name, if a principal has the form of a user of an issuer, of all its users, or of one of its roles.
+/// Returns the issuer name in a principal. The principal must have the form of one user of an issuer, of all the
+/// issuer's users, or of one of its roles.
 pub fn issuer_of(principal: &str) -> Option<&str> {
     let qualified = principal.strip_prefix(ROLE_PREFIX).unwrap_or(principal);
     qualified.split_once(':').map(|(issuer, _)| issuer)
@@ -100,7 +103,7 @@ impl Catalog {
             .find(|it| it.settings.identifier == identifier)
     }
 
-    /// Returns true if a name is that of a stored user, or if tokens of an issuer can log in under it.
+    /// Returns true if a name belongs to a stored user, or if a token from an issuer can log in under that name.
     pub fn knows_user(&self, name: &str) -> bool {
         self.user(name).is_some() || self.issuer_owning(name).is_some()
     }

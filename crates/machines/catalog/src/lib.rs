@@ -118,12 +118,13 @@ pub struct Catalog {
     loads: Arc<ClusterLoad>,
     /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
-    /// The number of deleted topic ids per creator, kept only for the creators with the most. Counted from version 21 on.
+    /// The number of deleted topic ids per creator. Only the largest counts are kept. Counting starts at cluster
+    /// version 21.
     deleted_by_creator: Map<String, u32>,
     next_slot: u32,
     next_producer_id: u64,
     users: Map<Arc<str>, Arc<User>>,
-    /// The total [size](User::size) of the users, derived from them.
+    /// The total [size](User::size) of the users. Derived state.
     user_bytes: usize,
     acls: RuleSet,
     issuers: Map<Arc<str>, Arc<Issuer>>,
@@ -133,7 +134,8 @@ pub struct Catalog {
     successions: Map<TopicId, Arc<SuccessorLink>>,
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
-    /// The superseded topics whose successors continue their offsets, each with the partitions that jump instead.
+    /// The superseded topics whose successors continue their offsets. Each maps to the exceptions: the partitions whose
+    /// offsets jump instead.
     jumps: Map<TopicId, Arc<SortedSet<PartitionIndex>>>,
     /// Topics that keep only the newest record of each key.
     compacted: Set<TopicId>,

@@ -1,6 +1,7 @@
-//! Claims: the filters by which topics take MQTT names that would otherwise belong to the topic `mqtt`.
+//! Claims: a topic can claim an MQTT filter, and then stores the messages whose names match it. Unclaimed names belong
+//! to the topic `mqtt`.
 //!
-//! A claim is a topic property, so it passes to a successor and ends with its topic.
+//! A claim is a topic property, so a successor inherits it, and it is deleted with its topic.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -14,7 +15,8 @@ use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX, SHARE_PREFIX};
 
 use crate::{Catalog, Refusal};
 
-/// Adds rules for MQTT names, claims, and more than [`EARLIER_USERS_MAX`](crate::EARLIER_USERS_MAX) users.
+/// The cluster version that adds rules for MQTT names, claims, and support for more than
+/// [`EARLIER_USERS_MAX`](crate::EARLIER_USERS_MAX) users.
 pub const VERSION_OF_MQTT: u8 = 20;
 /// The property with the filter that a topic claims.
 pub const MQTT_CLAIM_PROPERTY: &str = "hark.mqtt.filter";
@@ -52,7 +54,7 @@ impl Catalog {
         claims
     }
 
-    /// Returns the filter that a topic claims. A superseded topic has that of its latest successor.
+    /// Returns the filter that a topic claims. For a superseded topic, returns the claim of its latest successor.
     pub fn mqtt_claim_of(&self, topic: TopicId) -> Option<&Filter> {
         self.properties.mqtt_claims.get(&self.newest(topic))
     }

@@ -59,8 +59,8 @@ impl NodeState {
     }
 }
 
-/// A node's identity in Raft: its node id and its number of earlier disks. A voter that has lost its log must never
-/// vote again under the same id.
+/// A node's identity in Raft: its node id and the number of its earlier data directories. A voter that has lost its log
+/// must never vote again under the same Raft id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RaftId(pub u64);
 

@@ -1,8 +1,8 @@
 //! Derives the [span](LogSpan) of each log from the final offsets that the catalog stores.
 //!
-//! A partition continues at the final offset of the last predecessor that had it, or starts at 0 if none had. Where that
-//! end cannot be proven, its offsets *jump* to a value that depends only on the time of the change. Successors from
-//! before [`VERSION_OF_DENSE_OFFSETS`] jump in every partition.
+//! A partition continues at the final offset of the last predecessor that had this partition, or starts at 0 if no
+//! predecessor had it. If that final offset cannot be proven, the partition's offsets *jump* to a value that depends
+//! only on the time of the change. Successors created before [`VERSION_OF_DENSE_OFFSETS`] jump in every partition.
 
 use links::prelude::*;
 use model::{
@@ -14,7 +14,7 @@ use crate::{Catalog, LogSpan, Topic};
 /// The cluster version from which a successor continues the offsets of its predecessors.
 pub const VERSION_OF_DENSE_OFFSETS: u8 = 17;
 
-/// The end that commands and snapshots store for an origin log without records, wherever it would have started.
+/// The end offset that commands and snapshots store for an empty origin log, regardless of its start offset.
 const UNWRITTEN_END: Offset = Offset::ZERO;
 
 /// The final state of one partition of a superseded topic.
@@ -32,7 +32,8 @@ pub struct FinalOffset {
 pub const FINAL_OFFSETS_MAX: usize = 2_000;
 
 impl Topic {
-    /// Returns the offset at which a partition of this successor starts after a jump. No predecessor reaches it.
+    /// Returns the offset at which a partition of this successor starts after a jump. It is higher than any offset in a
+    /// predecessor.
     pub fn jump_offset(&self) -> Offset {
         jump_offset_at(self.created)
     }
@@ -44,7 +45,8 @@ impl Catalog {
         self.jumps.contains_key(&predecessor)
     }
 
-    /// Returns true if a superseded topic was closed without a node that may have written to it.
+    /// Returns true if the final offset of any partition of a superseded topic is unproven. That happens if the topic
+    /// was closed in the absence of a node that may have written to it.
     pub fn has_unproven_end(&self, predecessor: TopicId) -> bool {
         self.jumps
             .get(&predecessor)
@@ -137,8 +139,8 @@ impl Catalog {
             return LogSpan::Absent;
         }
 
-        // If the clock was years behind, the log may already be past the jump offset. A log with a leader never has late
-        // records, so it then gets no limit.
+        // If the clock was years behind, the log may already be past the jump offset. In that case a leader-mode log
+        // gets no limit, because such a log never has late records.
         let jump = jump_offset_at(succession.since);
         let has_leader = topic.is_some_and(|it| it.mode == Mode::Leader);
         let is_passed = has_leader && jump <= first.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Topic properties: further settings, which the catalog stores as text. It interprets only a few of its own.
+//! Topic properties: additional settings, which the catalog stores as text. The catalog itself interprets only a few of
+//! them.
 
 use alloc::format;
 use alloc::string::String;
@@ -13,7 +14,7 @@ use crate::{Catalog, ExceededLimit, MQTT_CLAIM_PROPERTY, Map, Refusal};
 
 /// The maximum size of one topic's property names and values.
 const TOPIC_BYTES_MAX: usize = 2 << 10;
-/// The maximum size of all properties, which keeps a snapshot below its own limit.
+/// The maximum total size of the properties of all topics. It keeps a snapshot below the snapshot size limit.
 pub const PROPERTY_BYTES_MAX: usize = 16 << 20;
 
 /// A topic's properties, by name.
@@ -83,7 +84,7 @@ pub(crate) fn size(properties: &Properties) -> usize {
 }
 
 impl Catalog {
-    /// Returns a topic's properties. A superseded topic has those of its latest successor.
+    /// Returns a topic's properties. For a superseded topic, returns the properties of its latest successor.
     pub fn properties_of(&self, topic: TopicId) -> &Properties {
         static NONE: Properties = Properties::new();
         let mut last = topic;

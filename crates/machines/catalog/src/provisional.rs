@@ -34,7 +34,7 @@ impl ProvisionalTopic {
 }
 
 impl Catalog {
-    /// Returns true if a topic has this id or had it once.
+    /// Returns true if this id belongs to an existing or a deleted topic.
     pub fn is_id_used(&self, id: TopicId) -> bool {
         self.topic_by_id(id).is_some() || self.is_deleted(id)
     }

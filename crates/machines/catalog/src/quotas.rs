@@ -1,6 +1,6 @@
-//! The quotas that an operator has set, by user name. [`EVERYBODY`] has the defaults.
+//! The quotas that an operator has set, by user name. The entry for [`EVERYBODY`] holds the defaults.
 //!
-//! A name need not be that of a stored user.
+//! A quota may be set for a name that is not a stored user.
 
 use alloc::format;
 use alloc::string::String;
@@ -13,13 +13,13 @@ use crate::apply::{check_count, check_name};
 use crate::{Catalog, CommandOutcome, EVERYBODY, Refusal};
 
 pub const VERSION_OF_QUOTAS: u8 = 21;
-/// The number of users with quotas of their own.
+/// The maximum number of users with their own quotas.
 const ENTRIES_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaUpdate {
     pub user: String,
-    /// The quotas to set, or with `None` to remove.
+    /// The quotas to change. A value of `None` removes the quota.
     pub changes: Vec<(Quota, Option<u64>)>,
 }
 
@@ -39,7 +39,7 @@ impl QuotaUpdate {
 }
 
 impl Catalog {
-    /// Returns the quotas as they were set, by name.
+    /// Returns the explicitly set quotas, by user name.
     pub fn quotas(&self) -> impl Iterator<Item = (&str, &Quotas)> {
         self.quotas.iter().map(|(user, it)| (user.as_str(), it))
     }
@@ -49,7 +49,8 @@ impl Catalog {
         self.quotas.get(user).copied().unwrap_or_default()
     }
 
-    /// Returns the quotas that apply to a user: its own, then those of `ISSUER:*` for the user of a JWT, then the defaults.
+    /// Returns the quotas that apply to a user. In order of precedence: the user's own quotas, those of `ISSUER:*` if
+    /// the user comes from a JWT, and the defaults.
     pub fn quotas_of(&self, user: &str) -> Quotas {
         let issuer = self.issuer_owning(user);
         let of_issuer = issuer.map(|it| self.own_quotas(&format!("{}:{EVERYBODY}", it.name)));

@@ -11,9 +11,9 @@ use model::{ClusterId, ClusterLineage, LeaderEpoch, NodeId};
 use crate::{Catalog, PartitionState, Topic};
 
 impl Catalog {
-    /// Returns the catalog with which `survivor` continues as `cluster`. All other nodes are fenced until they return,
-    /// so that a lost node gets no new partitions. The survivor becomes the only replica of each partition whose ISR
-    /// includes it, so that commits do not wait for lost replicas.
+    /// Returns the catalog with which `survivor` restarts the cluster under the id `cluster`. All other nodes are
+    /// fenced until they return, so that a lost node gets no new partitions. The survivor becomes the only replica of
+    /// each partition whose ISR includes it, so that commits do not wait for lost replicas.
     #[must_use]
     pub fn recovered(mut self, survivor: NodeId, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);
@@ -51,7 +51,7 @@ impl Catalog {
     }
 }
 
-/// Explains why a node of cluster `theirs` cannot join `ours`. The text must make sense on both sides.
+/// Explains why a node of cluster `theirs` cannot join `ours`. The text must make sense to the operators of both nodes.
 pub(crate) fn other_cluster(theirs: ClusterId, ours: ClusterId) -> String {
     let (before, after) = match ours.lineage(theirs) {
         ClusterLineage::Later => (ours, theirs),

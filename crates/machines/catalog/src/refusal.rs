@@ -75,7 +75,8 @@ pub enum Refusal {
     HoldsGroups(NodeId),
     #[error("this is the last user, and without users every client may do everything")]
     LastUser,
-    /// A [`crate::Command::Guarded`] is outdated. The proposer must authorize its client again.
+    /// The users or rules that authorized a [`crate::Command::Guarded`] have changed. The proposer must authorize its
+    /// client again.
     #[error("the users or rules that authorized the change have changed since")]
     AccessChanged,
     #[error("topic '{0}' exists already")]

@@ -1,7 +1,8 @@
-//! The marks that restoring a backup leaves in the catalog.
+//! The catalog state that records a restore from a backup.
 //!
-//! `hark restore` builds each topic under new ids, and marks it with two properties. A restore of copied data directories
-//! keeps all ids, so the catalog records its time, and leaders then skip the offsets that the lost history may have used.
+//! There are two kinds of restore. `hark restore` rebuilds each topic under new ids, and marks it with two properties.
+//! A restore from copied data directories (a rollback) keeps all ids. The catalog records the time of a rollback, and
+//! leaders then skip the offsets that the lost history may have used.
 
 use alloc::sync::Arc;
 
@@ -11,7 +12,8 @@ use crate::{Catalog, CommandOutcome, Topic};
 
 /// The prefix of the properties that clients neither see nor change.
 pub const OWN_PROPERTY_PREFIX: &str = "hark.";
-/// Hides a topic until it is complete. The value identifies the backup, so that only the same one can resume it.
+/// The property that hides a topic until its restore is complete. The value identifies the backup, so that the restore
+/// can be resumed only from the same backup.
 pub const RESTORING_PROPERTY: &str = "hark.restoring";
 /// The time at which a topic was restored, in milliseconds.
 pub const RESTORED_PROPERTY: &str = "hark.restored";
@@ -20,7 +22,7 @@ pub const RESTORED_PROPERTY: &str = "hark.restored";
 /// records of a producer with a reused id would be dropped as duplicates.
 const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
 
-/// A start of the whole cluster from copies of its data directories.
+/// A restart of the whole cluster from copies of its data directories, which may lack later changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rollback {
     pub at: Timestamp,
@@ -58,8 +60,9 @@ impl Catalog {
         self.rolled_back
     }
 
-    /// Returns true if this node's slot may have belonged to another node that the last rollback has forgotten. That is
-    /// possible if the topic, created at `since`, is older than the rollback, and this node joined after the rollback.
+    /// Returns true if this node's slot may have belonged to another node, whose registration was lost in the last
+    /// rollback. That is possible if the topic, created at `since`, is older than the rollback, and this node joined
+    /// after the rollback.
     pub fn may_reuse_slot(&self, node: NodeId, since: Timestamp) -> bool {
         let joined = self.node(node).map(|it| it.joined);
         self.rolled_back_at()

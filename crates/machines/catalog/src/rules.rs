@@ -13,7 +13,7 @@ use crate::{
 
 /// The limit on rules for MQTT names. From [`VERSION_OF_IMPORTS`] on, they do not count towards [`ACLS_MAX`].
 pub const MQTT_ACLS_MAX: usize = 256_000;
-/// The maximum total size of the rules, which keeps a snapshot below its own limit.
+/// The maximum total size of the rules. It keeps a snapshot below the snapshot size limit.
 const RULE_BYTES_MAX: usize = 24 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

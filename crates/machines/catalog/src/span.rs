@@ -1,20 +1,21 @@
-//! The offsets that belong to one log: one partition of one link of a topic.
+//! The offset range of one log. A log is one partition of one link in a topic's chain.
 
 use model::Offset;
 use wire::cursor::placeholder::is_unresolved;
 
-/// The bounds of a log in the catalog. They say where its records may lie, and not which ones a replica still has.
+/// The offset bounds of a log in the catalog. They give the range in which its records may lie, not the records that a
+/// replica still retains.
 ///
 /// The spans of a partition follow each other through the links of its topic, and never overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogSpan {
-    /// The link has no such partition, or has closed it before it got a start or a record.
+    /// The link has no such partition, or the partition was closed before it had a start offset or any record.
     Absent,
-    /// The start is the end of a predecessor that is still open.
+    /// The start offset is not known yet, because it is the end offset of a predecessor that is still open.
     Pending { limit: Offset },
-    /// The log accepts records, or has yet to report its last one.
+    /// The log still accepts records, or has not reported its final offset yet.
     Open { first: Offset, limit: Offset },
-    /// The log has all its records. It is empty if `first` equals `end`.
+    /// The log's final offset is known. The log is empty if `first` equals `end`.
     Closed { first: Offset, end: Offset },
 }
 
@@ -49,12 +50,12 @@ impl LogSpan {
         matches!(self, Self::Pending { .. })
     }
 
-    /// Returns true if the log gets no more records.
+    /// Returns true if no more records will be appended to the log.
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Absent | Self::Closed { .. })
     }
 
-    /// Returns true if the log has no records, and gets none.
+    /// Returns true if the log has no records, and never will.
     pub fn is_empty(self) -> bool {
         self.is_final() && self.first() == self.end()
     }
@@ -70,7 +71,7 @@ impl LogSpan {
         self.is_empty() || has_reached_end && !is_unresolved(position)
     }
 
-    /// Returns the position in the span that is nearest to `position`. So a commit of 0, for "nothing read", becomes the first offset.
+    /// Clamps `position` to the span. For example, a commit of 0, which means "nothing read", becomes the first offset.
     pub fn clamp(self, position: Offset) -> Offset {
         match self {
             Self::Absent => position,
@@ -81,7 +82,7 @@ impl LogSpan {
         }
     }
 
-    /// Returns a position, or the first offset if that is higher.
+    /// Returns the higher of `position` and the span's first offset.
     pub fn raise(self, position: Offset) -> Offset {
         self.first().map_or(position, |first| position.max(first))
     }

@@ -35,7 +35,8 @@ impl CatalogLinks for Catalog {
 }
 
 impl Catalog {
-    /// Returns the ids under which a topic has stored its records so far. The first never changes, and the last is `topic`.
+    /// Returns the ids of all links in a topic's chain up to `topic`, oldest first. The first id never changes, and the
+    /// last is `topic`.
     pub fn ids_of(&self, topic: TopicId) -> Vec<TopicId> {
         let mut ids = self.before(topic);
         ids.push(topic);

@@ -86,7 +86,7 @@ impl ReplicationSettings {
     }
 
     pub fn check(&self) -> Result<(), Refusal> {
-        // The cast is safe: the limit is far below `u16::MAX`.
+        // The cast is safe: `REPLICAS_MAX` is far below `u16::MAX`.
         let most = REPLICAS_MAX as u16;
         if let Some(copies) = self.copies.filter(|copies| !(1..=most).contains(copies)) {
             return Err(Refusal::Replication(copies));

@@ -1,5 +1,5 @@
-//! Measures how much of the cluster's limits topics use: in total, per creator, and for the topics that a command would
-//! add.
+//! Measures the usage that counts against the cluster's topic limits: in total, per creator, and for the topics that a
+//! command would add.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::{Catalog, Command, VERSION_OF_QUOTAS};
 
 /// The user who has created a topic.
 pub const CREATOR_PROPERTY: &str = "hark.creator";
-/// The number of creators whose deleted topics are counted.
+/// The maximum number of creators whose deleted topics are counted.
 const DELETERS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,7 +52,8 @@ impl TopicTotals {
         }
     }
 
-    /// Sets `partitions` to the number of places, and `replicas` to the largest number that any one node would get.
+    /// Sets `partitions` to the number of replica sets in `places`, and `replicas` to the largest number of replicas
+    /// that any one node would get.
     fn placed(self, places: &[Vec<NodeId>]) -> Self {
         let mut by_node = SortedMap::<NodeId, usize>::new();
         for node in places.iter().flatten() {
@@ -72,7 +73,7 @@ impl Catalog {
         creator.map(String::as_str)
     }
 
-    /// Returns the totals of all topics, with the replicas of this node.
+    /// Returns the totals over all topics. `replicas` counts only the replicas on `node`.
     pub fn topic_totals(&self, node: NodeId) -> TopicTotals {
         TopicTotals {
             topics: self.topics.size().saturating_sub(self.successions.size()),
@@ -85,7 +86,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the totals of each creator, with the average replicas of a hub. Visits all topics that have properties.
+    /// Returns the totals for each creator. `replicas` is the average per hub. Iterates over all topics that have
+    /// properties.
     pub fn topic_totals_by_creator(&self) -> SortedMap<&str, TopicTotals> {
         let mut all = SortedMap::<&str, TopicTotals>::new();
         for (id, properties) in &self.properties.by_topic {
@@ -118,7 +120,7 @@ impl Catalog {
         all
     }
 
-    /// Returns the amounts that a command would add. They are zero once it has been applied.
+    /// Returns the usage that a command would add. It is zero if the command has already been applied.
     pub fn growth_of(&self, command: &Command) -> TopicTotals {
         let none = TopicTotals::default();
         let is_free =
@@ -154,7 +156,7 @@ impl Catalog {
             Command::SwitchMode {
                 id, mode, places, ..
             } if self.succession(*id).is_none() => TopicTotals::of_link(*mode).placed(places),
-            // The companion belongs to the node, and not to a user.
+            // The companion is not counted, because it belongs to the node rather than to a user.
             Command::WithCompanion(command) => self.growth_of(&command.0),
             Command::AddPartitions { id, first, places } => match self.topic_by_id(*id) {
                 Some(topic) if topic.partitions.len() <= *first as usize => none.placed(places),

@@ -13,9 +13,10 @@ pub const NEWEST_VERSION: u8 = 22;
 /// The version of release 0.3.0. Nodes refuse to connect to older peers, so every running node supports it.
 pub const OLDEST_PEER_VERSION: u8 = 20;
 
-/// The position in a boot id of the node's [`Encryption`], and of the mark of an edge node.
+/// The index of the flags byte in a boot id. It holds the node's [`Encryption`] and the edge node flag.
 pub(crate) const FLAGS_POSITION: usize = 8;
-/// The position in a boot id of the node's memory for topics, from [`VERSION_OF_MEMORY`] on. Zero announces nothing.
+/// The index of the boot id byte that holds the node's memory for topics, from [`VERSION_OF_MEMORY`] on. Zero means not
+/// announced.
 const MEMORY_POSITION: usize = 7;
 const MEMORY_UNIT_BYTES: usize = 16 << 20;
 const VERSION_OF_MEMORY: u8 = 21;
@@ -54,7 +55,7 @@ impl Node {
         announced.max(OLDEST_PEER_VERSION) >= version
     }
 
-    /// Returns the bytes that the node has for topics and partitions, if it has announced them.
+    /// Returns the node's memory for topics and partitions in bytes, if the node has announced it.
     pub fn topic_memory(&self) -> Option<usize> {
         let units = usize::from(self.boot.as_bytes()[MEMORY_POSITION]);
         let is_announced = units > 0 && version_of(self.boot) >= Some(VERSION_OF_MEMORY);
@@ -63,8 +64,8 @@ impl Node {
 }
 
 impl Catalog {
-    /// Returns the nodes that may not support `version`, including those that are down. Skips nodes whose disk was given
-    /// up: the replacement is checked when it joins.
+    /// Returns the nodes that may not support `version`, including those that are down. Skips a node whose data
+    /// directory was declared lost: its replacement is checked when it joins.
     pub fn nodes_older_than(&self, version: u8) -> impl Iterator<Item = &Node> {
         let nodes = self.nodes().map(AsRef::as_ref);
         nodes.filter(move |node: &&Node| !node.awaits_disk && !node.supports(version))

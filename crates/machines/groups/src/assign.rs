@@ -1,11 +1,12 @@
 //! The sticky assignor: assigns partitions to members, based on the previous assignment.
 //!
 //! *Balance.* The partition counts of members with equal subscriptions differ by at most one, per topic and in total.
-//! Across different subscriptions, no member has two more partitions than a member that could take over a partition
-//! from its class.
+//! Across different subscriptions, a member never has two more partitions than another member that could take over a
+//! partition from the first member's class.
 //!
 //! *Stickiness.* A partition moves only when its owner has left, has unsubscribed, or exceeds its quota for the topic.
-//! Larger quotas go first to members that already fill them. Assigning a second time changes nothing.
+//! Larger quotas go first to members that already own enough partitions to fill them. Running the assignor again on its
+//! own result changes nothing.
 //!
 //! *Determinism.* The result depends only on the arguments, including the order of the members.
 //!

@@ -21,7 +21,8 @@ pub type TopicPartitions = SortedMap<TopicName, SortedSet<PartitionIndex>>;
 /// The one standard assignor whose members keep reading during a rebalance (KIP-429).
 pub(crate) const COOPERATIVE_ASSIGNOR: &str = "cooperative-sticky";
 
-/// The assignors whose assignments consist only of partitions, so that the coordinator can assign in their place.
+/// The assignors whose assignments consist only of partitions, so that the coordinator can compute the assignment
+/// instead of the group leader.
 const STANDARD_ASSIGNORS: [&str; 6] = [
     "range",
     "roundrobin",

@@ -105,7 +105,7 @@ impl Coordinator {
         self.out.pop()
     }
 
-    /// Returns the time of the next timer, which may turn out to have nothing to do.
+    /// Returns the deadline of the next timer. The timer may be spurious, with no work to do when it fires.
     pub fn deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
     }
@@ -133,7 +133,8 @@ impl Coordinator {
         self.memory = memory;
     }
 
-    /// Sets the topics that keep records for their groups. A group that reads one of them does not expire.
+    /// Sets the topics that retain records until their groups have consumed them. A group that reads such a topic does
+    /// not expire.
     pub fn set_waiting_topics(&mut self, topics: SortedMap<TopicId, TopicName>) {
         self.topics.waiting_for_groups = topics;
     }

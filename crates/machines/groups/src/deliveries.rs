@@ -5,7 +5,8 @@
 //! - **Pace.** After a session timeout, batches shrink and sessions grow until a batch fits into a session.
 //! - **Late commits.** A known consumer may commit what it has processed, even after its membership has expired.
 //!
-//! None of this is persisted. After a failover, members that read ahead restore their holds with their next poll.
+//! None of this is persisted. After a failover, a member that reads ahead restores its holds (its ranges of delivered
+//! but uncommitted records) with its next poll.
 
 mod consumer;
 mod pace;
@@ -26,8 +27,8 @@ pub use self::stall::PartitionStall;
 use crate::InstanceId;
 use crate::topics::partitions_of;
 
-/// The number of consumers per group that are remembered for late commits after they have been silent for longer than
-/// [`SESSION_TIMEOUT_MAX`].
+/// The maximum number of consumers per group that are remembered after being silent for longer than
+/// [`SESSION_TIMEOUT_MAX`]. Only a remembered consumer may commit late.
 const LATE_CONSUMERS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -35,7 +36,8 @@ pub struct DeliveryTracker {
     consumers: SortedMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
     readers: SortedMap<PartitionId, InstanceId>,
-    /// For each partition, the first offset that was delivered but not committed, and the time at which it became the first.
+    /// For each partition, the lowest offset that was delivered but not committed, and the time since which it has been
+    /// the lowest.
     first_uncommitted: SortedMap<PartitionId, (Offset, Instant)>,
     /// The latest batch limit of any consumer, which new consumers inherit.
     pace: Option<ConsumerPace>,
@@ -110,8 +112,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Releases a consumer's holds in a topic, except on records before `after`. A poll does this before it joins, so
-    /// that the new owners find their partitions free when the rebalance ends.
+    /// Releases a consumer's holds (its uncommitted records) in a topic, except those on records before `after`. A poll
+    /// calls this before it joins the group, so that the new owners find their partitions free when the rebalance ends.
     pub fn give_up(&mut self, name: &InstanceId, topic: TopicId, after: Option<&Cursor>) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             self.has_released |= consumer.keep_up_to(topic, after);
@@ -221,7 +223,7 @@ impl DeliveryTracker {
         true
     }
 
-    /// Returns the partitions of a topic in which a consumer has unfinished records.
+    /// Returns the partitions of a topic in which a consumer has received records that it has not committed.
     pub fn held_by(&self, name: &InstanceId, topic: TopicId) -> Vec<PartitionIndex> {
         let consumer = self.consumers.get(name).into_iter();
         let holds = consumer.flat_map(|it| it.holds.range(partitions_of(topic)));
@@ -263,7 +265,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Flags the other consumers that read these partitions, so that their commits do not undo `name`'s late commit.
+    /// Marks the other consumers that read these partitions as overtaken, so that their commits do not undo the late
+    /// commit of `name`.
     pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
         let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));
         for reader in readers.filter(|reader| *reader != name) {
@@ -296,7 +299,7 @@ impl DeliveryTracker {
         core::mem::take(&mut self.has_released)
     }
 
-    /// Forgets a consumer that has left, with its holds.
+    /// Forgets a consumer that has left, and releases its holds on uncommitted records.
     pub fn leave(&mut self, name: &InstanceId) {
         self.consumers.remove(name);
     }

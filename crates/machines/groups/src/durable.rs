@@ -20,7 +20,8 @@ pub type ReadRights<'a> = &'a dyn Fn(&str, &TopicName) -> bool;
 pub struct DurableSubscription {
     pub selector: TopicSelector,
     pub excluded: Vec<TopicSelector>,
-    /// The user whose read rights limit the topics that a pattern matches. `None` if no rights limit them.
+    /// The user whose read rights limit the topics that a pattern matches. `None` if the matches are not limited by
+    /// rights.
     pub reader: Option<String>,
 }
 

@@ -20,10 +20,12 @@ pub enum Error {
     /// Another process has joined with this instance id. The client must stop.
     #[error("another process has taken this instance id")]
     FencedInstance,
-    /// A reconciling member's heartbeat has an epoch other than its own. It must give up its partitions and rejoin.
+    /// A reconciling member sent a heartbeat with the wrong member epoch. The member must give up its partitions and
+    /// rejoin.
     #[error("the member's epoch is not the one that the group has for it")]
     FencedMemberEpoch,
-    /// A reconciling member's commit is from before it received the partition. It may retry with its current epoch.
+    /// A reconciling member sent a commit with an epoch from before it received the partition. The member may retry
+    /// with its current epoch.
     #[error("the epoch of the commit is stale")]
     StaleMemberEpoch,
     #[error(

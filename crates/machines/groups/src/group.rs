@@ -38,7 +38,7 @@ use crate::{
     MemberFence, MemberId, Options, ReadRights, StateName, Summary, WriteId,
 };
 
-/// The memory of a group with its first commits, and its entries in the coordinator's maps.
+/// The fixed memory cost of a group, including its first commits and its entries in the coordinator's maps.
 const GROUP_BYTES: usize = 1280;
 
 /// The coordinator's state that a group needs to handle one input.
@@ -75,11 +75,13 @@ pub(crate) struct Group {
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
     stored: Slot<Arc<Membership>>,
-    /// The memory that the members had when they were last stored. It stays in use until the next rebalance ends.
+    /// The memory of the members at the time when the membership was last stored. That memory stays in use until the
+    /// next rebalance ends.
     stored_memory: usize,
     /// The memory that is reserved for assigned partitions. It stays reserved while they move between members.
     partition_memory: usize,
-    /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
+    /// The latest membership write, while it is in flight. The new generation must not be sent to any member until this
+    /// write completes.
     unwritten: Option<WriteId>,
     /// The time to call [`Group::on_timer`]. May be early, but never late.
     wake: Option<Instant>,
@@ -91,7 +93,7 @@ pub(crate) struct Group {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// No members. The group is deleted after the retention time in this state.
+    /// The group has no members. It is deleted once it has been in this state for the retention time.
     Empty { since: Instant },
     /// Waiting for members to join. Ends when all have joined and `earliest` has passed, or at the deadline.
     Preparing {
@@ -190,8 +192,8 @@ impl Group {
         }
     }
 
-    /// Returns the topics among `wanted` in which the group has a commit, or to which it has a member's or a durable
-    /// subscription.
+    /// Returns the topics among `wanted` that the group reads: it has a commit in the topic, a member that subscribes
+    /// to it, or a durable subscription to it.
     pub(crate) fn reads(
         &self,
         topics: &Topics,
@@ -237,7 +239,7 @@ impl Group {
         }
     }
 
-    /// Checks that the sender is a rejoining member of the current generation.
+    /// Checks that the sender is a non-reconciling member of the current generation.
     fn check(&self, fence: &MemberFence) -> Result<(), Error> {
         self.members
             .check_rejoining(&fence.member, fence.instance.as_ref())?;

@@ -62,21 +62,21 @@ pub enum Request {
     },
     /// Returns [`GroupReply::Rematched`](crate::GroupReply::Rematched).
     Rematch(PatternUpdate),
-    /// Stores settings, and deletes those given as `None`. Creates the group. Returns
+    /// Stores settings, and deletes those given as `None`. Creates the group if it does not exist. Returns
     /// [`GroupReply::Configured`](crate::GroupReply::Configured).
     SetTimings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
     /// Removes members. Returns [`GroupReply::Left`](crate::GroupReply::Left).
     Leave(LeaveRequest),
     /// Commits offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     Commit(CommitRequest),
-    /// Sets initial offsets in partitions without a commit, including other members' partitions. Needs no fence. Returns
-    /// [`GroupReply::Committed`](crate::GroupReply::Committed).
+    /// Sets initial offsets in partitions without a commit, including other members' partitions. Needs no
+    /// `MemberFence`. Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     Begin(CommitRequest),
     /// Commits offsets without checking membership, generation or partition ownership. The host guarantees that they
     /// only move forward. Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     LateCommit(CommitRequest),
     /// Replaces commits, or deletes those given as `None`, without any check of membership. Returns
-    /// [`GroupReply::Committed`](crate::GroupReply::Committed) without rows.
+    /// [`GroupReply::Committed`](crate::GroupReply::Committed) with no per-partition results.
     Amend {
         group: GroupName,
         changes: Vec<(PartitionId, Option<Commit>)>,
@@ -84,7 +84,8 @@ pub enum Request {
     /// Stages offsets in a transaction. Unlike a commit, it needs no member, and is accepted during a rebalance. Returns
     /// [`GroupReply::Committed`](crate::GroupReply::Committed).
     Stage(Transaction, CommitRequest),
-    /// Commits or drops staged offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed) without rows.
+    /// Commits or drops staged offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed) with no
+    /// per-partition results.
     EndTransaction(EndTransaction),
     FetchCommits(FetchCommits),
     Describe(GroupName),
@@ -133,7 +134,7 @@ pub enum MemberSubscription {
         protocol_type: Arc<str>,
         /// Protocol names in order of preference, each with opaque metadata for the leader. Not empty.
         protocols: Vec<(Arc<str>, Bytes)>,
-        /// The topics in the metadata that the member may read. Used if the coordinator assigns.
+        /// The topics in the metadata that the member may read. Used if the coordinator computes the assignment.
         topics: SortedSet<TopicName>,
     },
     /// The coordinator assigns partitions.
@@ -199,8 +200,9 @@ impl MemberSubscription {
         self.protocol_type().len() + topics + protocols
     }
 
-    /// Returns the memory that topics and protocols take beyond [`Self::size`]. The topics are kept three times: by the
-    /// member, in its stored form, and by the host. One protocol is already included in the fixed cost of a member.
+    /// Returns the memory that topics and protocols take in addition to [`Self::size`]. The topic list is held three
+    /// times: in the member, in the member's stored form, and in the host. One protocol is already included in the
+    /// fixed cost of a member.
     pub(crate) fn entry_memory(&self) -> usize {
         const TOPIC_BYTES: usize = 160;
         const PROTOCOL_BYTES: usize = 256;
@@ -211,7 +213,8 @@ impl MemberSubscription {
 
     pub(crate) fn is_within_limits(&self) -> bool {
         match self {
-            // A client may subscribe by pattern, so only the size of its topic names is limited.
+            // A client may subscribe by pattern, so the number of its topics is not limited, only the size of their
+            // names.
             Self::ByClient { protocols, .. } => protocols.len() <= GROUP_PROTOCOLS_PER_MEMBER_MAX,
             Self::ByServer { topics } => topics.len() <= GROUP_TOPICS_PER_MEMBER_MAX,
         }
@@ -269,7 +272,8 @@ pub struct EndTransaction {
     pub group: GroupName,
     pub transaction: Transaction,
     pub outcome: Outcome,
-    /// Changes of other commits that take effect with the staged ones.
+    /// Additional changes to the group's commits, which take effect together with the staged offsets if the transaction
+    /// commits.
     pub implied: Vec<(PartitionId, Option<Commit>)>,
 }
 

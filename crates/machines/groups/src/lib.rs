@@ -25,10 +25,11 @@
 //! ```
 //!
 //! **Three kinds of member.** [`MemberSubscription::ByClient`] members use Kafka's classic protocol: the group leader
-//! computes an assignment that is opaque to the coordinator. If a group has any [`MemberSubscription::ByServer`] member,
-//! the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]). `ByClient` members of such
-//! a *mixed* group must use a standard assignor of the [`consumer_protocol`]. Both kinds *rejoin* in every rebalance.
-//! A [`ReconcilingMember`] does not: a rebalance only changes its *target*, which it approaches in its heartbeats.
+//! computes an assignment that is opaque to the coordinator. If a group has any [`MemberSubscription::ByServer`]
+//! member, the coordinator assigns partitions to all members, with the sticky assignor ([`assign`]). `ByClient` members
+//! of such a *mixed* group must use a standard assignor of the [`consumer_protocol`]. Both kinds *rejoin* in every
+//! rebalance. The third kind, a [`ReconcilingMember`], does not rejoin: a rebalance only changes its *target*
+//! assignment, to which it converges over its following heartbeats.
 //!
 //! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
 //! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator

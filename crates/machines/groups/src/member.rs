@@ -31,7 +31,8 @@ pub(crate) struct Member {
     pub(crate) rebalance_timeout: Duration,
     pub(crate) subscription: MemberSubscription,
     pub(crate) assignment: Assignment,
-    /// The partitions that a cooperative member of a mixed group reads until it has seen its assignment. Sorted.
+    /// In a mixed group, the partitions that were revoked from a cooperative member. The member keeps reading them
+    /// until it has seen its new assignment. Sorted.
     pub(crate) revoked: Arc<[PartitionId]>,
     pub(crate) waiting: AwaitedEvent,
     /// The session deadline. It does not apply while the member waits for a reply.
@@ -141,7 +142,8 @@ impl Member {
         self.subscription.is_by_server() && self.reconciliation.is_none()
     }
 
-    /// Returns the member's entry in the membership. A reconciling member has a record of its own instead.
+    /// Returns the member's entry in the stored membership. Returns `None` for a reconciling member, which is stored in
+    /// its own record.
     pub(crate) fn store(&self) -> Option<StoredMember> {
         self.reconciliation.is_none().then(|| StoredMember {
             member: self.id.clone(),
@@ -189,7 +191,8 @@ impl Member {
         self.waiting == AwaitedEvent::No && self.deadline() <= now
     }
 
-    /// Returns the time at which the member is removed, unless it is heard from or gives up its revoked partitions.
+    /// Returns the time at which the member is removed: when its session expires, or when its deadline for giving up
+    /// revoked partitions passes.
     pub(crate) fn deadline(&self) -> Instant {
         let revoke_by = self.reconciliation.as_ref().and_then(|it| it.revoke_by);
         revoke_by.map_or(self.expires, |it| it.min(self.expires))

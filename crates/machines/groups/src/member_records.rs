@@ -1,7 +1,7 @@
 //! The records of a group's reconciling members, and the partitions that they hold.
 //!
-//! A partition is free only if no stored or in-flight record holds it. So whichever writes survive a crash, the restored
-//! members hold different partitions.
+//! A partition is free only if no stored or in-flight record holds it. So no two restored members hold the same
+//! partition, whichever writes survive a crash.
 
 use alloc::sync::Arc;
 
@@ -82,7 +82,7 @@ impl MemberRecords {
         });
     }
 
-    /// Records the end of the write `ticket`, which had this value.
+    /// Records the completion of the write `ticket`, which wrote the given value.
     pub(crate) fn end_write(
         &mut self,
         id: &MemberId,

@@ -82,7 +82,7 @@ impl Members {
         self.len() - self.reconciling
     }
 
-    /// Returns true if a cooperative member has yet to give up partitions, which the next rebalance assigns.
+    /// Returns true if a cooperative member still has revoked partitions to give up. The next rebalance reassigns them.
     pub(crate) fn has_revoked(&self) -> bool {
         self.by_client > 0 && self.iter().any(|it| !it.revoked.is_empty())
     }
@@ -93,7 +93,7 @@ impl Members {
         self.is_mixed() || self.reconciling > 0
     }
 
-    /// Returns true if any member is `ByServer`, so that the coordinator must assign.
+    /// Returns true if any member is `ByServer`, so that the coordinator must compute the assignment.
     pub(crate) fn needs_server_assignment(&self) -> bool {
         self.by_client < self.len()
     }
@@ -162,7 +162,8 @@ impl Members {
         }
     }
 
-    /// Like [`Self::check`], for the requests that a reconciling member does not send.
+    /// Like [`Self::check`], but also refuses a reconciling member. Used for the requests that only non-reconciling
+    /// members send.
     pub(crate) fn check_rejoining(
         &self,
         member: &MemberId,
@@ -264,7 +265,8 @@ impl Members {
         }
     }
 
-    /// Sets what a member waits for. Returns the token of the parked request that this replaces.
+    /// Sets the event that a member waits for. Returns the token of the member's previous parked request, which this
+    /// replaces.
     pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: AwaitedEvent) -> Option<CallId> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());

@@ -58,8 +58,8 @@ pub struct JoinReply {
     pub protocol_type: Arc<str>,
     /// The selected assignment protocol. `None` if the group has no `ByClient` member.
     pub protocol: Option<Arc<str>>,
-    /// The group leader. When the coordinator assigns, this is never a [`ByClient`](crate::MemberSubscription::ByClient) member,
-    /// so all of those act as followers.
+    /// The group leader. When the coordinator computes the assignment, the leader is never a
+    /// [`ByClient`](crate::MemberSubscription::ByClient) member, so all `ByClient` members act as followers.
     pub leader: MemberId,
     /// All members, in the response to the leader. Empty for followers.
     pub members: Vec<CandidateMember>,
@@ -140,7 +140,8 @@ pub struct Summary {
     /// Empty if the group never had members.
     pub protocol_type: Arc<str>,
     pub members: usize,
-    /// `None` unless the group has reconciling members, or is empty and last had such members.
+    /// Set for a group that has reconciling members, and for an empty group whose last members were reconciling
+    /// members. Otherwise `None`.
     pub reconciliation: Option<ReconciliationState>,
 }
 

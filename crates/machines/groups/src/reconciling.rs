@@ -44,7 +44,7 @@ pub enum MemberEpoch {
     /// The epoch of the last reply that the member received.
     Current(u32),
     Leaving,
-    /// A static member stops. Its partitions are reserved for its instance until its session expires.
+    /// A static member is shutting down. Its partitions stay reserved for its instance id until its session expires.
     Restarting,
 }
 
@@ -61,16 +61,16 @@ pub enum Assignor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimingSetting {
     SessionTimeout,
-    /// The interval that members are told is capped at a third of the session timeout.
+    /// The heartbeat interval. The value sent to members is capped at a third of the session timeout.
     HeartbeatInterval,
 }
 
-/// A regular expression, and the topics that the host has found for it.
+/// A regular expression, and the topics that the host has matched against it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PatternMatches {
     pub pattern: Arc<str>,
     pub topics: SortedSet<TopicName>,
-    /// The revision of the topics and rights that the host has used.
+    /// The revision of the topics and rights against which the host matched the pattern.
     pub revision: u64,
 }
 
@@ -88,9 +88,9 @@ pub struct ReconcileReply {
     pub epoch: u32,
     /// The partitions that the member may read, sorted. It must give up all others.
     pub partitions: Arc<[PartitionId]>,
-    /// True if `partitions` has some that the previous reply lacked.
+    /// True if `partitions` includes a partition that was not in the previous reply.
     pub has_gained: bool,
-    /// True if the member has exactly its target, and need not expect another soon.
+    /// True if the member holds exactly its target, and no new target is expected soon.
     pub is_settled: bool,
     /// The time until the member's next heartbeat.
     pub interval: Duration,
@@ -109,7 +109,7 @@ pub struct ReconcilingMember {
     pub session_timeout: Duration,
     pub rebalance_timeout: Duration,
     pub selection: Arc<TopicSelection>,
-    /// The latest generation in which the member had nothing to give up.
+    /// The member epoch: the latest generation in which the member had no partitions to give up.
     pub epoch: u32,
     /// The epoch that the client still has if it missed the reply that carried `epoch`.
     pub previous_epoch: u32,
@@ -135,7 +135,7 @@ pub struct HeldPartition {
     pub partition: PartitionId,
     /// The epoch in which the member received the partition. Commits of earlier epochs are refused (KIP-1251).
     pub since: u32,
-    /// True once the member was asked to revoke it.
+    /// True once the member has been asked to give up the partition.
     pub is_revoked: bool,
 }
 
@@ -143,7 +143,7 @@ pub struct HeldPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReconciliationState {
     Empty,
-    /// The new targets wait for other members to rejoin.
+    /// The new targets cannot be computed until the non-reconciling members have rejoined.
     Assigning,
     Reconciling,
     Stable,

@@ -58,7 +58,7 @@ pub enum StateRecord {
         partition: PartitionId,
         value: Option<Commit>,
     },
-    /// A commit that takes effect if its transaction does.
+    /// A staged commit, which takes effect only if its transaction commits.
     Staged {
         group: GroupName,
         transaction: Transaction,
@@ -138,7 +138,7 @@ pub enum AssignmentSource {
     None,
     Leader,
     Coordinator,
-    /// The coordinator, for a group with reconciling members. Remains while the group is empty.
+    /// The coordinator, in a group with reconciling members. This value is kept while the group is empty.
     Reconciler,
 }
 

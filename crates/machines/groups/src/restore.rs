@@ -107,9 +107,9 @@ impl CoordinatorLoader {
         self.topics.supersede(topic, next);
     }
 
-    /// Starts the coordinator. Each member gets a full session timeout from `now` to reconnect. Groups rebalance if
-    /// their `topics` (id, name, partition count) have changed. Commits in any other topic are deleted, because that
-    /// topic is gone.
+    /// Starts the coordinator. Each member gets a full session timeout from `now` to reconnect. `topics` lists the
+    /// existing topics as (id, name, partition count), and a group rebalances if its topics have changed. Commits in a
+    /// topic that is not listed are deleted, because that topic no longer exists.
     ///
     /// `seed` must be random, so that new member ids differ from those of earlier processes.
     pub fn start(

@@ -2,7 +2,8 @@
 
 use crate::Error;
 
-/// The amounts by which a coordinator may grow. The host renews them before each request.
+/// The number of groups and bytes that a coordinator may still add. The host refreshes the allowance before each
+/// request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GrowthAllowance {
     pub groups: usize,

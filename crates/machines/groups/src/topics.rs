@@ -13,7 +13,8 @@ pub(crate) struct Topics {
     counts: SortedMap<TopicId, u32>,
     successors: SortedMap<TopicId, TopicId>,
     predecessors: SortedMap<TopicId, TopicId>,
-    /// The topics that keep records for their groups. A group that reads one of them does not expire.
+    /// The topics that retain records until their groups have consumed them. A group that reads such a topic does not
+    /// expire.
     pub(crate) waiting_for_groups: SortedMap<TopicId, TopicName>,
 }
 
@@ -42,7 +43,7 @@ impl Topics {
         has_name
     }
 
-    /// Records that `next` has replaced `topic`. Returns true if that is new.
+    /// Records that `next` has replaced `topic`. Returns true if this was not already known.
     pub(crate) fn supersede(&mut self, topic: TopicId, next: TopicId) -> bool {
         self.predecessors.insert(next, topic);
         self.successors.insert(topic, next).is_none()

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{JwtError, Object};
 
 const ROLES_PER_LOGIN_MAX: usize = 256;
-/// The time by which an issuer's clock may be ahead. The expiry has no such allowance.
+/// The maximum time by which an issuer's clock may be ahead. This tolerance does not apply to a token's expiry time.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Claims(pub(crate) Object);
@@ -47,7 +47,8 @@ impl Claims {
         Subject::text_of_token(&issuer.name, &user, &roles).map_err(|_| JwtError::InvalidUser)
     }
 
-    /// Only scopes are separated by spaces (RFC 8693): a single group such as `Domain Admins` is one role.
+    /// Returns the roles in a claim. Only a scope string is split at spaces (RFC 8693), so a single group such as
+    /// `Domain Admins` is one role.
     fn roles(&self, claim: &str) -> Vec<String> {
         match find(&self.0, claim) {
             Some(Value::Array(roles)) => roles.iter().filter_map(name).collect(),

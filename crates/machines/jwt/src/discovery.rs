@@ -20,7 +20,8 @@ pub fn keys_url(identifier: &str, document: &[u8]) -> Result<String, String> {
             "the issuer calls itself '{issuer}', which must match exactly"
         ));
     }
-    // Plain HTTP is used only for this machine. A remote issuer must not be able to direct a node to such a URL.
+    // Require HTTPS unless the issuer itself uses plain HTTP, which is allowed only on this machine. A remote issuer
+    // must not be able to direct a node to a plain HTTP URL.
     if !url.starts_with("https://") && !identifier.starts_with("http://") {
         return Err("its 'jwks_uri' does not begin with https://".to_owned());
     }

@@ -17,12 +17,12 @@ pub enum JwtError {
     InvalidUser,
     UnverifiedEmail,
     TooManyRoles,
-    /// The token is valid, and may be accepted later.
+    /// The token is valid, but there is not enough memory to accept it now. A later attempt may succeed.
     NoMemory,
 }
 
 impl JwtError {
-    /// Returns the text for the client and the log. It quotes nothing of the token, which anybody may have written.
+    /// Returns the text for the client and the log. It never quotes the token, whose contents are untrusted.
     pub const fn message(self) -> &'static str {
         match self {
             Self::Malformed => {

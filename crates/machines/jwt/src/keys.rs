@@ -16,7 +16,7 @@ use x509_cert::spki::SubjectPublicKeyInfoRef;
 
 use crate::{Object, provider, text_of};
 
-/// The size of a file or response with keys. Key sets are large if they include certificates.
+/// The maximum size of a file or response with keys. Key sets are large if they include certificates.
 pub const KEYS_BYTES_MAX: usize = 256 << 10;
 const KEYS_PER_ISSUER_MAX: usize = 32;
 const KEY_ID_BYTES_MAX: usize = 256;
@@ -42,7 +42,7 @@ pub fn parse_keys(bytes: &[u8]) -> Result<Vec<Arc<IssuerKey>>, &'static str> {
         Err(_) => of_pem(bytes)?,
     };
     keys.retain(is_usable);
-    // Some issuers shuffle their keys, which must not look like a change.
+    // Sort the keys, because some issuers return them in a varying order, which must not count as a change.
     keys.order_by(|a, b| a.id.cmp(&b.id));
     match keys.len() {
         0 => Err(UNUSABLE),

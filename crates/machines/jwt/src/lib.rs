@@ -45,7 +45,7 @@ pub struct Jwt<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedJwt {
-    /// The user and its roles, as [`login::Subject::parse`] reads them.
+    /// The user and its roles, in the format that [`login::Subject::parse`] accepts.
     pub subject: String,
     pub expires: Timestamp,
     /// The key that verified the signature.
@@ -115,7 +115,7 @@ impl<'a> Jwt<'a> {
             return Err(JwtError::WrongAlgorithm);
         }
         let mut validation = Validation::new(self.algorithm);
-        // The library would read the system's clock, and not the cluster's.
+        // `jsonwebtoken` would check the expiry against the system clock, not against the cluster's clock.
         validation.validate_exp = false;
         validation.set_required_spec_claims(&["iss", "aud"]);
         validation.set_issuer(&[&issuer.settings.identifier]);

@@ -14,7 +14,7 @@ static RING: CryptoProvider = CryptoProvider {
         let key = key.kind().clone();
         Ok(Box::new(RingVerifier { algorithm, key }))
     },
-    // Only the library's functions that export keys use these.
+    // `jsonwebtoken` uses these utilities only to export keys, so they are left unimplemented.
     key_utils: KeyUtils::new_unimplemented(),
 };
 

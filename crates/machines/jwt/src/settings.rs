@@ -8,7 +8,7 @@ const AUDIENCES_MAX: usize = 16;
 
 pub fn check_settings(name: &str, settings: &IssuerSettings) -> Result<(), ValidationError> {
     check_issuer_name(name)?;
-    // Without an audience, a token for any other service of the issuer would log in.
+    // Require an audience. Otherwise a token that the issuer created for any other service could be used to log in.
     if !(1..=AUDIENCES_MAX).contains(&settings.audiences.len()) {
         let why = format!("an issuer has 1 to {AUDIENCES_MAX} audiences");
         return Err(ValidationError(why));

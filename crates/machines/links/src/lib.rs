@@ -1,8 +1,9 @@
 //! Access to a topic's past.
 //!
-//! After a restore or a change of mode or partitions, a topic is a chain of links: each is superseded by the next. The methods
-//! that lead from one link to another are in these traits, so a crate cannot call them unless it depends on this one.
-//! Groups, queues, MQTT and the other services do not, and ask `broker-read` or a `Chain` instead.
+//! After a restore or a change of mode or partition count, a topic is a chain of links, each superseded by the next.
+//! The methods that navigate from one link to another are defined in this crate's traits, so only crates that depend on
+//! this crate can call them. Groups, queues, MQTT and the other services do not depend on it, and use `broker-read` or
+//! a `Chain` instead.
 
 #![no_std]
 
@@ -49,7 +50,7 @@ impl SuccessorLink {
     }
 }
 
-/// The links by id, as the catalog has them.
+/// Navigates between links by topic id, using the catalog.
 pub trait CatalogLinks {
     fn succession(&self, topic: TopicId) -> Option<&Arc<SuccessorLink>>;
 

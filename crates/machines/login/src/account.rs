@@ -8,7 +8,7 @@
 //! token      name: text · SHA-256 of its bytes · created: timestamp · expires: option timestamp
 //! ```
 //!
-//! In a credential, 0 iterations stand for one digest of the password and the salt.
+//! In a credential, an iteration count of 0 means a single digest of the password and the salt.
 //!
 //! The account's creation time is stored as an expired token without a name, because release 0.3.0 accepts no additional
 //! field.
@@ -23,20 +23,21 @@ use crate::scram::{SALT_BYTES, SINGLE_DIGEST};
 use crate::{Hash, PasswordKeys, ScramCredential, ScramMechanism};
 
 const VERSION: u8 = 1;
-/// Only used for the keys that version 1 cannot hold.
+/// The encoding version that is used only for keys that version 1 cannot represent.
 const VERSION_OF_IMPORTED_KEYS: u8 = 2;
 
 /// A user's password keys, tokens and administrator flag.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Account {
-    /// An administrator may do everything, whatever the rules say.
+    /// True for an administrator, who may perform every operation regardless of the rules.
     pub is_admin: bool,
     /// None for a user that logs in with tokens or certificates only.
     pub password: Option<PasswordKeys>,
     /// Oldest first.
     pub tokens: Vec<TokenEntry>,
-    /// Distinguishes the account from earlier ones of the same name. Unknown if release 0.3.0 created the account, or if its
-    /// list of tokens has been full.
+    /// The creation time, which distinguishes the account from earlier accounts of the same name. `None` if release
+    /// 0.3.0 created the account, or if its token list was ever full, because the time is stored as an entry of that
+    /// list.
     pub created: Option<Timestamp>,
 }
 
@@ -63,7 +64,7 @@ coded! { CredentialFormat:
     struct TokenEntry { name, hash, created, expires }
 }
 
-/// Returns the version that all nodes need for a user's name and keys, or 0 if release 0.3.0 can read them.
+/// Returns the version that all nodes must support to read a user's name and keys, or 0 if release 0.3.0 can read them.
 pub fn version_for_user(name: &str, account: &Account) -> u8 {
     let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
     if name.contains(':') || credentials.any(|it| it.iterations == SINGLE_DIGEST) {
@@ -115,7 +116,8 @@ impl Account {
         })
     }
 
-    /// Returns whether the encoding has version 2, which releases without the Kafka door read as an empty account.
+    /// Returns whether the account has imported keys, and is therefore encoded as version 2. Releases without the Kafka
+    /// door read that version as an empty account.
     pub fn has_imported_keys(&self) -> bool {
         self.password.as_ref().is_some_and(|keys| keys.is_imported)
     }

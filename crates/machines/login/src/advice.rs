@@ -1,4 +1,4 @@
-//! Warns about valid rules that will not have their obvious effect.
+//! Warns about rules that are valid, but will not have the effect that they appear to have.
 
 use catalog::Catalog;
 use wire::mqtt::Filter;

@@ -19,13 +19,13 @@ use crate::{Effect, Operation, Resource, Rules, Subject};
 
 /// The first level of the MQTT names that tools assume to come from the broker itself.
 const SYSTEM_LEVEL: &str = "$SYS";
-/// The claim of the topic in which the nodes publish the events of MQTT clients.
+/// The MQTT filter claimed by the topic in which the nodes publish MQTT client events.
 pub const MQTT_EVENTS_FILTER: &str = "$SYS/events/#";
 
 /// The rules of one user who is not an administrator.
 #[derive(Debug)]
 pub struct UserRights {
-    /// The text of the subject, with only the roles that have rules.
+    /// The subject in text form. It includes only the roles that have rules.
     subject: Box<str>,
     rules: Arc<Rules>,
     read: Filters,
@@ -35,11 +35,12 @@ pub struct UserRights {
 /// The object of an operation.
 #[derive(Debug, Clone, Copy)]
 pub enum Target<'a> {
-    /// A resource as such. Reading a topic includes all its records; the records of a write are checked separately.
+    /// A resource as a whole. A read of a topic covers all its records. For a write, the individual records are checked
+    /// separately.
     Resource(&'a Catalog, Resource<'a>),
-    /// The records of a topic that have these keys, through any door but MQTT.
+    /// The records of a topic that have these keys, accessed through any door other than MQTT.
     Records(&'a Catalog, &'a TopicName, Names<'a>),
-    /// The messages of a topic that have these names, through MQTT.
+    /// The messages of a topic that have these names, accessed through MQTT.
     Messages(&'a TopicName, Names<'a>),
 }
 
@@ -47,7 +48,7 @@ pub enum Target<'a> {
 #[derive(Debug, Clone, Copy)]
 pub enum Names<'a> {
     One(&'a str),
-    /// The names that match a filter, without those that are denied.
+    /// The names that match a filter, excluding any denied names.
     Some(&'a Filter),
     /// All names that match a filter.
     Each(&'a Filter),
@@ -83,7 +84,7 @@ pub enum Denial {
 struct Filters {
     allowed: Vec<Filter>,
     denied: Vec<Filter>,
-    /// The names for which a missing right is no error.
+    /// The MQTT names that are silently skipped, instead of causing an error, if the client lacks the right.
     tolerated: Vec<Filter>,
 }
 
@@ -114,7 +115,8 @@ impl UserRights {
         &self.rules
     }
 
-    /// Succeeds if a rule allows the operation, and none denies it on the target or on its sources.
+    /// Succeeds if a rule allows the operation, and no rule denies it on the target or on a resource from which the
+    /// target is derived.
     pub fn decide(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
         let allows = |resource| self.rules.allow(self.subject(), operation, resource);
         let is_allowed = match target {
@@ -129,8 +131,9 @@ impl UserRights {
         self.check_denials(operation, target)
     }
 
-    /// Returns true if a rule says to silently skip the messages with these MQTT names that the client may not read or
-    /// write, instead of refusing the request. In such a rule, `#` includes the names that begin with `$`.
+    /// Returns true if a rule tolerates a missing right on these MQTT names. Messages that the client may not read or
+    /// write are then skipped silently, and the request is not refused. In such a rule, `#` also matches names that
+    /// begin with `$`.
     pub fn tolerates(&self, operation: Operation, names: Names<'_>) -> bool {
         let mut filters = self.filters(operation).tolerated.iter();
         filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
@@ -177,7 +180,7 @@ impl UserRights {
         }
     }
 
-    /// Checks the denials of a topic, and those of the MQTT topic and names that its records stand for.
+    /// Checks the `deny` rules for a topic, and those for the MQTT topic and MQTT names that its records represent.
     fn check_topic(
         &self,
         catalog: &Catalog,
@@ -203,7 +206,8 @@ impl UserRights {
 
         let names = match (names, source.claim) {
             (None, _) => return Ok(()),
-            // No subscriber gets a record outside its topic's claim.
+            // A record whose name is outside its topic's claim is never delivered to a subscriber, so it needs no
+            // check.
             (Some(Names::One(name)), Some(claim)) if !claim.matches(name) => return Ok(()),
             (Some(Names::All), Some(claim)) => Names::Each(claim),
             (Some(names), _) => names,
@@ -217,8 +221,9 @@ impl UserRights {
         }
     }
 
-    /// Checks a write to the default topic against the denials of the topics that claim these names. Subscribers also
-    /// receive a claimed name from the default topic, because a message there may be older than the claim.
+    /// Checks a write to the default topic against the `deny` rules of the topics that claim these names. This is
+    /// needed because subscribers also receive messages with a claimed name from the default topic, where they may
+    /// predate the claim.
     fn check_default_write(&self, catalog: &Catalog, names: Names<'_>) -> Result<(), Denial> {
         for (owner, claim) in catalog.mqtt_claims_touching(|it| names.are_touched_by(it)) {
             let claimed = match names {
@@ -249,7 +254,7 @@ impl UserRights {
         require(is_allowed, Denial::System)
     }
 
-    /// Checks the read denials of the topics from which a failed topic holds messages.
+    /// Checks the read denials on the source topics of a failed (dead-letter) topic.
     ///
     /// A rule that allows reading the topic by its exact name overrides these denials. Any writer can turn a topic into a
     /// failed topic, so an operator needs a way to keep it readable.
@@ -288,7 +293,7 @@ impl Names<'_> {
         }
     }
 
-    /// Returns true if a denial of `filter` refuses these names.
+    /// Returns true if a `deny` rule for `filter` refuses access to these names.
     fn are_touched_by(self, filter: &Filter) -> bool {
         match self {
             Self::One(_) | Self::Some(_) => self.are_within(filter),
@@ -298,7 +303,7 @@ impl Names<'_> {
     }
 }
 
-/// Returns the client id in the name under which a bridge of Mosquitto reports its state to the remote broker.
+/// Extracts the client id from the MQTT name under which a Mosquitto bridge reports its state to the remote broker.
 pub fn bridge_of(name: &str) -> Option<&str> {
     let state = name.strip_prefix("$SYS/broker/connection/")?;
     state.strip_suffix("/state").filter(|it| !it.contains('/'))

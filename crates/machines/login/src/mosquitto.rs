@@ -10,18 +10,19 @@ use sorted::SortedMap;
 pub use self::hash::parse_hash;
 use crate::{AclEntry, ValidationError, check_no_credential, check_user_name};
 
-/// The users and rules that Mosquitto's files stand for. It borrows their text.
+/// The users and rules translated from Mosquitto's files. Borrows the text of those files.
 #[derive(Debug, Default)]
 pub struct ImportedAccess<'a> {
     pub users: SortedMap<&'a str, UserEntry<'a>>,
-    /// Without repeats, and denials first: an interrupted import then allows no more than a complete one.
+    /// The rules, deduplicated and with denials first, so that an interrupted import never allows more than a complete
+    /// one.
     pub rules: Vec<AclEntry>,
     pub remarks: Vec<ImportDiagnostic>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct UserEntry<'a> {
-    /// `None` for a user that only the ACL file names.
+    /// The password hash, or `None` for a user that appears only in the ACL file.
     pub hash: Option<&'a str>,
     pub line: Line,
 }
@@ -48,7 +49,7 @@ pub enum File {
     Acl,
 }
 
-/// A remark on one line. It never quotes a password or a hash.
+/// A diagnostic about one line of an imported file. It never quotes a password or a hash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportDiagnostic {
     pub line: Line,
@@ -60,9 +61,9 @@ pub struct ImportDiagnostic {
 pub enum Severity {
     /// Clients will notice no difference.
     Note,
-    /// A client may lack a login or a right that the line gives it.
+    /// After the import, a client may lack a login or a right that the line gives it in Mosquitto.
     Lost,
-    /// Without the line, a client could gain a right. Nothing must be imported.
+    /// Skipping the line could give a client an additional right, so the whole import must be refused.
     Fatal,
 }
 
@@ -81,7 +82,8 @@ impl<'a> ImportedAccess<'a> {
     }
 
     fn add_password(&mut self, line: Line, text: &'a str) -> Result<(), ValidationError> {
-        // Mosquitto ends the name at the first colon. Files from other tools have names that contain some.
+        // Mosquitto ends the name at the first colon, but files from other tools have names that contain colons. So
+        // look for the `:$` that starts the hash first.
         let name_bytes = text.find(":$").or_else(|| text.find(':'));
         let why = || ValidationError("a line has the form NAME:HASH".to_owned());
         let (name, rest) = text.split_at(name_bytes.ok_or_else(why)?);

@@ -26,7 +26,8 @@ pub(crate) fn check_pattern(pattern: &str) -> Result<(), ValidationError> {
     }
 }
 
-/// Returns true if a pattern has a placeholder other than a whole level `{user}`, which is all that release 0.3.0 replaces.
+/// Returns true if a pattern has a placeholder that release 0.3.0 does not support. That release replaces only a
+/// `{user}` that fills a whole level.
 pub(crate) fn has_later_placeholders(pattern: &str) -> bool {
     let mut levels = pattern.split('/');
     levels.any(|it| it != USER && has_placeholder(it))
@@ -36,15 +37,16 @@ pub(crate) fn has_placeholder(text: &str) -> bool {
     text.contains(USER) || text.contains(CLIENT)
 }
 
-/// Returns the filter that a pattern means for a client. If a placeholder has no value that fits one literal level, an
-/// allowance matches nothing, and a denial matches any level there.
+/// Returns a pattern's filter for one client, with the placeholders replaced. If a placeholder has no value that is
+/// valid as one literal level, an `allow` rule matches nothing, and a `deny` rule matches any level in that position.
 pub(crate) fn filter_for(pattern: &Filter, subject: Subject<'_>, effect: Effect) -> Option<Filter> {
     if !has_placeholder(pattern.as_str()) {
         return Some(pattern.clone());
     }
     let is_literal = |name: &&str| !name.contains(['/', '+', '#']);
     let user = subject.user().filter(is_literal);
-    // With `{client}/#`, the id `$SYS` must not open the broker's own names.
+    // Ignore reserved client ids: with the pattern `{client}/#`, the id `$SYS` must not grant access to the broker's
+    // own names.
     let is_harmless = |id: &&str| id.len() <= CLIENT_BYTES_MAX && !is_reserved(id);
     let client = subject.client().filter(is_literal).filter(is_harmless);
     let any = (effect == Effect::Deny).then_some(ONE_LEVEL);

@@ -104,7 +104,8 @@ pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     }
 }
 
-/// Returns the operations on a kind of resource, without `admin` and `all`, which only stand for others.
+/// Returns the operations that apply to a kind of resource. Omits `admin` and `all`, which are only shorthands for
+/// other operations.
 pub fn operations_on(resource: Resource<'_>) -> impl Iterator<Item = Operation> + use<> {
     let kind = match resource {
         Resource::Cluster => Pattern::Cluster,
@@ -207,7 +208,7 @@ pub fn check_no_credential(name: &str) -> Result<(), ValidationError> {
 
 fn check_topics(pattern: &str) -> Result<(), ValidationError> {
     check_length("the topic of a rule", pattern, TOPIC_NAME_BYTES_MAX + 1)?;
-    // Validate the pattern through a topic name that it matches.
+    // Validate the pattern by validating an example topic name that it matches.
     let example = match pattern.strip_suffix('*') {
         Some(prefix @ ("" | "." | "..")) => format!("{prefix}a"),
         prefix => prefix.unwrap_or(pattern).to_owned(),
@@ -216,7 +217,7 @@ fn check_topics(pattern: &str) -> Result<(), ValidationError> {
     example.parse::<TopicName>().map(drop).map_err(invalid)
 }
 
-/// Checks that a text is one line of 1 to `max` bytes. The error calls it `what`.
+/// Checks that a text is one line of 1 to `max` bytes. `what` names the text in the error message.
 pub fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(());

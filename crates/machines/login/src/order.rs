@@ -1,13 +1,13 @@
-//! The order in which to change several rules, each of which is a command of its own.
+//! The order in which to apply several rule changes, each of which is a separate command.
 
 use crate::Operation::{All, Write};
 use crate::{AclEntry, Effect};
 
 /// Returns a key by which to sort rules that are added, or removed, together.
 ///
-/// Changes that take rights away come first, so that no intermediate state allows more than the states before and after.
-/// Among these, `write` comes first: a subscriber that loses `read` is disconnected, and its MQTT will message would be
-/// published if it could still write.
+/// Changes that remove rights come first, so that no intermediate state allows more than the initial and final states.
+/// Among those, `write` is removed first: a subscriber that loses `read` is disconnected, and its MQTT will message
+/// would be published if it could still write.
 pub fn change_order(rule: &AclEntry, is_added: bool) -> (bool, bool) {
     let grants = (rule.effect == Effect::Allow) == is_added;
     (grants, !grants && !matches!(rule.operation, Write | All))

@@ -25,7 +25,7 @@ pub enum LoginProof {
         user: String,
         password: Secret,
     },
-    /// `NAME:PASSWORD` with several colons, so that only the list of users shows where the name ends.
+    /// `NAME:PASSWORD` with several colons. The end of the name can be determined only from the list of users.
     Joined(Secret),
     Scram(Box<ScramProof>),
     Token(Token),
@@ -86,7 +86,8 @@ impl LoginProof {
         }
     }
 
-    /// Splits a [`Self::Joined`] after the longest name of a user, or else at its first colon.
+    /// Splits a [`Self::Joined`] into name and password. The name is the longest prefix that is an existing user, or
+    /// otherwise the text before the first colon.
     pub fn resolved(&self, catalog: &Catalog) -> Cow<'_, Self> {
         let Self::Joined(text) = self else {
             return Cow::Borrowed(self);
@@ -118,7 +119,7 @@ impl LoginProof {
     }
 }
 
-/// Returns true for three parts, of which the first is a header that names an algorithm.
+/// Returns true if the text looks like a JWT: it has three parts, and the first is a header that names an algorithm.
 pub fn is_jwt(text: &str) -> bool {
     let mut parts = text.split('.');
     let [Some(header), Some(_), Some(_), None] = [(); 4].map(|()| parts.next()) else {

@@ -22,7 +22,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub struct RejectedLogins {
     key: hmac::Key,
     recent: HashMap<Hash, Instant>,
-    /// The previous contents of `recent`, dropped when it fills up again.
+    /// The previous contents of `recent`. They are dropped when `recent` fills up again.
     older: HashMap<Hash, Instant>,
 }
 
@@ -39,7 +39,7 @@ pub struct LoginAttempt<'a> {
 pub enum RejectionKind {
     /// A new guess, which counts against the throttle.
     First,
-    /// A repeat that is due for another log line.
+    /// A repeated failure that is due to be logged again.
     Reminder,
     /// A repeat that was logged recently.
     Repeat,
@@ -84,7 +84,7 @@ impl RejectedLogins {
             LoginProof::Token(token) => (2, &token.hash),
             LoginProof::Certificate { .. } => (3, &[]),
             LoginProof::Malformed(why) => (4, why.as_bytes()),
-            // A proof depends on the nonces, so a repeated password cannot be recognised.
+            // A SCRAM proof depends on the nonces, so a repeated password cannot be recognised.
             LoginProof::Scram(proof) => (5, &proof.bytes),
             LoginProof::Jwt(token) => (6, token.exposed().as_bytes()),
             LoginProof::Joined(text) => (7, text.exposed().as_bytes()),

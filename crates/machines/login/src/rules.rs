@@ -36,7 +36,7 @@ pub struct Rules(HashMap<String, Rights>);
 struct Rights {
     has_allowance: bool,
     has_denial: bool,
-    /// Absent for a principal with only rules for MQTT names, of which a fleet has very many.
+    /// `None` for a principal that has only rules for MQTT names. A device fleet has very many such principals.
     resources: Option<Box<ResourceRights>>,
     mqtt: Vec<(Filter, Operation, Effect)>,
 }
@@ -99,7 +99,7 @@ impl Rules {
         Self(index)
     }
 
-    /// Returns whether a rule allows this and none denies it.
+    /// Returns whether a rule allows the operation and no rule denies it.
     #[must_use]
     pub fn allow(
         &self,
@@ -188,7 +188,8 @@ impl<'a> NameScope<'a> {
         }
     }
 
-    /// Returns the pattern that [`of`](Self::of) reads as this scope. A prefix that ends with a backslash has none.
+    /// Returns the pattern that [`of`](Self::of) parses into this scope. Returns `None` for a prefix that ends with a
+    /// backslash, which no pattern can express.
     pub fn pattern(&self) -> Option<String> {
         match self {
             Self::Exact(name) => Some(match name.strip_suffix('*') {
@@ -246,12 +247,12 @@ impl Verdict {
         Self { allowed, denied }
     }
 
-    /// Returns whether this denies every operation that `rule` names.
+    /// Returns whether this verdict denies every operation that `rule` names.
     pub(crate) const fn overrides(self, rule: &AclEntry) -> bool {
         covered_by(rule.operation) & !self.denied == 0
     }
 
-    /// Returns whether this denies an operation that `rule` allows.
+    /// Returns whether this verdict denies an operation that `rule` allows.
     pub(crate) fn restricts(self, rule: &AclEntry) -> bool {
         Self::of(rule).allowed & self.denied != 0
     }

@@ -7,7 +7,7 @@
 //! server-final   v=signature
 //! ```
 //!
-//! An error is a fixed text, because any part of a message may be a misplaced password.
+//! Errors are fixed strings that never quote the input, because any part of a message may be a misplaced password.
 
 use std::fmt;
 
@@ -68,8 +68,8 @@ impl LoginProof {
         Ok(Self::of_password(user, password))
     }
 
-    /// Parses the first message of SASL OAUTHBEARER. Only the token names the user, so an authorization id is ignored, as
-    /// extensions are.
+    /// Parses the first message of SASL OAUTHBEARER. The user is taken from the token alone, so the authorization id
+    /// and any extensions are ignored.
     pub fn of_oauthbearer(message: &[u8]) -> Result<Self, &'static str> {
         const SYNTAX: &str = "an OAUTHBEARER message must have the form n,,^Aauth=Bearer TOKEN^A^A";
         let mut parts = text(message)?
@@ -155,12 +155,13 @@ impl ScramExchange {
         let binding = attribute(attributes.next(), "c=").ok_or(SYNTAX)?;
         let nonce = attribute(attributes.next(), "r=").ok_or(SYNTAX)?;
         attributes.try_for_each(check_extension)?;
-        // Some clients always send "n,,", even after an authorization id. That id equals the user, so nothing is lost.
+        // Some clients always send `n,,` here, even if their first message had an authorization id. That id must equal
+        // the user, so accepting this is safe.
         let omits_identity = binding == "biws" && self.start.header.starts_with('n');
         if !omits_identity && binding != STANDARD.encode(&self.start.header) {
             return Err("the final SCRAM message does not repeat the header of the first");
         }
-        // Before 2.6.1, librdkafka puts its own nonce in front once more.
+        // Before 2.6.1, librdkafka prepends its client nonce a second time.
         if nonce != self.nonce && nonce.strip_prefix(&self.start.nonce) != Some(&self.nonce) {
             return Err("the final SCRAM message does not repeat the server's nonce");
         }

@@ -11,13 +11,14 @@ use zeroize::Zeroizing;
 
 use crate::{Hash, ValidationError, sha256};
 
-/// PBKDF2 iterations for a new password. Kafka clients compute them for each connection.
+/// The PBKDF2 iteration count for a new password. Kafka clients run these iterations for each connection.
 const ITERATIONS: u32 = 8192;
 /// The iteration counts that Kafka's clients and brokers accept.
 const ITERATIONS_ALLOWED: RangeInclusive<u32> = 4096..=16384;
 /// The iteration count of a credential whose salted password is one digest of the password and the salt, as in Mosquitto 1.
 pub(crate) const SINGLE_DIGEST: u32 = 0;
-/// The most iterations that count as cheap: they take about as long as starting a thread. Mosquitto 2.0 uses 101.
+/// The maximum iteration count that is considered cheap: it takes about as long as starting a thread. Mosquitto 2.0
+/// uses 101.
 const CHEAP_ITERATIONS_MAX: u32 = 128;
 pub(crate) const SALT_BYTES: usize = 16;
 pub(crate) const SALT_BYTES_MAX: usize = 256;
@@ -46,8 +47,8 @@ pub struct ScramCredential {
 pub struct PasswordKeys {
     /// At least one, sorted by mechanism.
     pub(crate) credentials: Vec<ScramCredential>,
-    /// True if clients derived the credentials, so that each may have its own password. Otherwise there is one for
-    /// every mechanism, with a common password, salt and iteration count.
+    /// True if clients derived the credentials, in which case each credential may have a different password. If false,
+    /// there is one credential per mechanism, and they share a password, salt and iteration count.
     pub(crate) is_imported: bool,
 }
 
@@ -144,7 +145,8 @@ impl ScramCredential {
         self.iterations
     }
 
-    /// Returns true if the credential has fewer iterations than SCRAM clients accept. Only an imported hash can.
+    /// Returns true if the credential has fewer iterations than SCRAM clients accept. Only an imported hash can be this
+    /// weak.
     pub const fn is_weak(&self) -> bool {
         self.iterations < *ITERATIONS_ALLOWED.start()
     }
@@ -192,8 +194,8 @@ impl PasswordKeys {
         }
     }
 
-    /// Adds a credential that a client derived. Weak credentials, and those of a password from [`new`](Self::new), are
-    /// removed for all mechanisms. Otherwise the old password would still work.
+    /// Adds a credential that a client derived. Also removes, for all mechanisms, the weak credentials and those that
+    /// [`new`](Self::new) derived from a password. Otherwise the old password would still work.
     pub fn with_imported(keys: Option<Self>, credential: ScramCredential) -> Self {
         let imported = keys.filter(|keys| keys.is_imported);
         let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
@@ -235,8 +237,8 @@ impl PasswordKeys {
         credentials.find(|it| it.iterations <= CHEAP_ITERATIONS_MAX && it.accepts(password))
     }
 
-    /// Returns the credential that `password` matches. Without keys, or with weak ones, a failure takes the usual time,
-    /// so that timing does not reveal which users exist.
+    /// Returns the credential that `password` matches. If there are no keys, or only weak ones, a failure still takes
+    /// as long as a normal check, so that timing does not reveal which users exist.
     #[must_use]
     pub fn accept<'a>(keys: Option<&'a Self>, password: &str) -> Option<&'a ScramCredential> {
         let credentials = keys.map_or(&[][..], Self::credentials);

@@ -1,8 +1,8 @@
-//! The names under which rules find a client: its user, and for a JWT also its issuer and its roles.
+//! The principals by which rules match a client: its user, and for a JWT also its issuer and its roles.
 //!
 //! The user of a JWT is `ISSUER:USER`. The catalog refuses a stored user whose name begins with an issuer's name and a
-//! colon. It also refuses an issuer whose name would collide with a stored user like that. So a token never logs in as a
-//! stored user.
+//! colon. Conversely, it refuses an issuer if a stored user's name already begins that way. So a token never logs in as
+//! a stored user.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ const ISSUER_NAME_BYTES_MAX: usize = 32;
 /// A client as rules see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subject<'a> {
-    /// `None` is a client that has not logged in.
+    /// The user, or `None` for a client that has not logged in.
     user: Option<&'a str>,
     /// Further principals, one on each line.
     memberships: &'a str,
@@ -39,7 +39,8 @@ impl<'a> From<Option<&'a str>> for Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Reads a user or [`ANONYMOUS`], followed by a line for each further principal.
+    /// Parses a subject: the first line is the user or [`ANONYMOUS`], and each following line is an additional
+    /// principal.
     pub fn parse(text: &'a str) -> Self {
         let (user, memberships) = text.split_once('\n').unwrap_or((text, ""));
         let user = Some(user).filter(|it| *it != ANONYMOUS);
@@ -94,7 +95,8 @@ impl<'a> Subject<'a> {
         own.into_iter().flatten().chain(self.memberships())
     }
 
-    /// Returns the text that [`parse`](Self::parse) reads, with the further principals that `keep` accepts.
+    /// Formats the subject for [`parse`](Self::parse). Includes only the additional principals for which `keep` returns
+    /// true.
     pub fn text(self, mut keep: impl FnMut(&str) -> bool) -> String {
         let mut text = self.user.unwrap_or(ANONYMOUS).to_owned();
         for principal in self.memberships().filter(|it| keep(it)) {

@@ -68,7 +68,8 @@ impl Throttle {
     }
 }
 
-/// Returns the addresses that count as one client: an IPv4 address, or the /64 in which one machine can use any address.
+/// Returns the network that counts as one client: a single IPv4 address, or an IPv6 /64, because one machine can use
+/// any address in its /64.
 pub(crate) fn network_of(client: IpAddr) -> Ipv6Addr {
     match client.to_canonical() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::{Hash, Secret, sha256};
 
-/// Lets secret scanners find leaked tokens, and lets a node distinguish tokens from passwords.
+/// The token prefix. It lets secret scanners find leaked tokens, and lets a node distinguish tokens from passwords.
 const PREFIX: &str = "hark_";
 const RANDOM_BYTES: usize = 32;
 

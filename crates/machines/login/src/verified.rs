@@ -16,7 +16,7 @@ use crate::{Hash, ScramCredential, array};
 pub struct VerifiedLogins {
     key: hmac::Key,
     recent: HashSet<Hash>,
-    /// The previous contents of `recent`, dropped when it fills up again.
+    /// The previous contents of `recent`. They are dropped when `recent` fills up again.
     older: HashSet<Hash>,
 }
 

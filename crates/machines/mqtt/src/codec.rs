@@ -1,8 +1,8 @@
 //! The encoding of stored sessions, and of the requests to their coordinator.
 //!
-//! Each begins with the version byte 1, and continues with the fields in the order of the tables below, as
-//! [`wire::codec`] writes them with varints. A cursor is its topic id and a list of partition and offset. The subscriptions of
-//! a session are a list, sorted by filter.
+//! Each encoded value begins with the version byte 1. Its fields follow in the order of the tables below, as
+//! [`wire::codec`] writes them with varints. A cursor is encoded as its topic id and a list of (partition, offset)
+//! pairs. The subscriptions of a session are a list, sorted by filter.
 
 use alloc::string::ToString as _;
 use alloc::sync::Arc;

@@ -42,7 +42,7 @@ pub struct Coordinator {
     time: Timestamp,
     /// The node's memory for sessions.
     memory: Budget,
-    /// The sessions whose wills were handed to the host.
+    /// The sessions whose will messages the host is currently publishing.
     publishing: SortedSet<ClientId>,
     closed: ClosedConnections,
     unwritten: Vec<StateRecord>,
@@ -53,7 +53,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Starts with a replayed table, on the node `own`. The connections of its earlier boots are lost.
+    /// Starts the coordinator on the node `own`, with a table replayed from the log. Connections from earlier boots of
+    /// this node count as lost.
     pub fn new(table: SessionTable, own: NodeRun, time: Timestamp) -> Self {
         let mut this = Self {
             table,
@@ -67,8 +68,8 @@ impl Coordinator {
             persisted: WriteId(0),
             held: VecDeque::new(),
         };
-        // Ignore the shared subscriptions that were vacated during the replay. Their queues were deleted when that first
-        // happened.
+        // Ignore the shared subscriptions that lost their last member during the replay. Their queues were already
+        // deleted when the records were first written.
         this.table.take_vacated();
         let is_earlier_boot = |it: &NodeRun| it.node == own.node && *it != own;
         let earlier = Vec::from_iter(this.table.owners().filter(is_earlier_boot));
@@ -185,7 +186,8 @@ impl Coordinator {
             if self.publishing.insert(client.clone()) {
                 let user = header.user;
                 let connection = header.connection;
-                // An earlier coordinator may have seen the connection end.
+                // Mark the connection as closed here too, because its end may have been seen only by an earlier
+                // coordinator.
                 self.closed.insert(connection);
                 self.hold(Output::PublishWill(DueWill {
                     client,
@@ -200,7 +202,8 @@ impl Coordinator {
 
     fn on_will_published(&mut self, client: &ClientId, connection: ConnectionId) {
         self.publishing.remove(client);
-        // Also restarts the timer of a session that was replaced while its will was being published.
+        // Changing the header also restarts the timer of a session that was replaced while its will was being
+        // published.
         self.change_header(client, |header| {
             header
                 .will
@@ -232,7 +235,8 @@ impl Coordinator {
     }
 }
 
-/// Returns the time of a connection that follows one at `earlier`. It is later even if the clocks of two nodes differ.
+/// Returns the timestamp for a connection that follows one made at `earlier`. The result is always later than
+/// `earlier`, even if the clocks of two nodes differ.
 fn after(earlier: Timestamp, time: Timestamp) -> Timestamp {
     time.max(earlier.after(Duration::from_millis(1)))
 }

@@ -9,10 +9,10 @@ use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::message::ParsedRecord;
 use crate::{MemoryMeter, Message, Qos, RetainedCopy, Subscription, SubscriptionOptions};
 
-/// The allocations of an entry's name, payload and publisher.
+/// The allocator overhead of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
 
-/// The place of a record. `link` is a topic, or one of its predecessors.
+/// The position of a record. `link` is a topic, or one of its predecessors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub link: TopicId,
@@ -35,7 +35,8 @@ pub struct SharedMessage {
     size: usize,
 }
 
-/// The form in which one client gets a message, from all its matching subscriptions (section 3.3.4).
+/// The options with which a message is delivered to one client, combined from all the client's matching subscriptions
+/// (section 3.3.4).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeliveryOptions {
     pub qos: Qos,
@@ -110,7 +111,8 @@ impl SharedMessage {
         self.expires.is_some_and(|at| at <= time)
     }
 
-    /// Returns the seconds left to live, rounded up. A message that is resent after its expiry gets one.
+    /// Returns the remaining lifetime in seconds, rounded up. Returns 1 for a message that is resent after it has
+    /// expired.
     pub fn seconds_left(&self, time: Timestamp) -> Option<u32> {
         let millis = (self.expires?.as_millis() - time.as_millis()).max(1);
         Some(u32::try_from(millis.unsigned_abs().div_ceil(1000)).unwrap_or(u32::MAX))
@@ -130,7 +132,8 @@ impl DeliveryOptions {
         grant
     }
 
-    /// Combines the subscriptions of `client` that match a message. Returns `None` if none of them gets it.
+    /// Combines the subscriptions of `client` that match a message. Returns `None` if the message is not to be
+    /// delivered for any of them.
     pub fn combined<'a>(
         entry: &SharedMessage,
         client: &str,

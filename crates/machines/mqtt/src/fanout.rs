@@ -1,10 +1,10 @@
 //! Distributes the records of one topic to the subscribers on one node.
 //!
-//! One *live* read follows the end of the topic. Each record is matched once, and its subscribers get references to one
+//! One *live* read tails the topic. Each record is matched once, and its subscribers get references to one
 //! [`SharedMessage`](crate::SharedMessage). A subscriber whose inbox is full *lags*: it keeps only a cursor, which
-//! avoids both head-of-line blocking and message loss. A *catch-up* read serves all lagging subscribers that it passes,
-//! and they rejoin the live read when they have reached it. Subscribers that join far behind are *arrivals*: they wait
-//! until the host admits them together.
+//! avoids both head-of-line blocking and message loss. A *catch-up* read serves all lagging subscribers whose positions
+//! it passes, and they rejoin the live read once they have caught up with it. Subscribers that join far behind the live
+//! read are *arrivals*: they wait until the host admits them as a group.
 
 mod audit;
 mod dispatch;
@@ -42,7 +42,8 @@ pub struct Fanout {
     live: Option<Cursor>,
     lagging: SortedSet<SubscriberId>,
     arrivals: SortedSet<SubscriberId>,
-    /// A counter that orders takes and reads, to find the subscribers that have waited longest.
+    /// A logical clock that advances with each `take` and each catch-up read. It is used to find the subscribers that
+    /// have waited longest.
     sequence: u64,
     is_audited: bool,
     late_before: Option<Timestamp>,
@@ -57,9 +58,11 @@ pub struct ReadChunk<'a> {
     pub end: Cursor,
     /// The successors of the topic that the records are from.
     pub later: Vec<TopicId>,
-    /// True if several nodes write the topic without a leader. Then all messages are audited.
+    /// True if several nodes write the topic without a leader. All messages are then checked by the audit of retained
+    /// values.
     pub has_several_origins: bool,
-    /// Set in a topic that has left gossip mode. A message from before this time may be a republished one, and is audited too.
+    /// Set in a topic that has left gossip mode. A message older than this time may have been republished, so it is
+    /// also checked by the audit of retained values.
     pub late_before: Option<Timestamp>,
 }
 
@@ -67,20 +70,22 @@ pub struct ReadChunk<'a> {
 #[derive(Debug, Default)]
 pub struct DispatchOutcome {
     pub wakers: Vec<Waker>,
-    /// The records that have no valid name as their key.
+    /// The number of records whose key is not a valid MQTT name.
     pub unnamed: u64,
-    /// True if a subscriber that waits has begun to lag.
+    /// True if a waiting subscriber has started to lag, and needs a catch-up read.
     pub needs_catch_up: bool,
-    /// True if a member of a catch-up read has room for the records that follow.
+    /// True if a subscriber served by a catch-up read has room for more records.
     pub wants_more: bool,
 }
 
 /// The way in which a catch-up read chooses its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUpStrategy {
-    /// The earliest position. One pass over the log serves a whole fleet.
+    /// Start at the earliest position of any lagging subscriber, so that one pass over the log serves a whole device
+    /// fleet.
     Sweep,
-    /// The position of the subscriber that has waited longest, so that none waits for a long sweep.
+    /// Start at the position of the subscriber that has waited longest, so that no subscriber has to wait for a long
+    /// sweep.
     Turn,
 }
 
@@ -104,7 +109,7 @@ impl Fanout {
 
     /// Adds a subscriber that continues at `cursor`. It gets no QoS 0 messages from before `online_since`.
     ///
-    /// No read moves it before its first take, so that it can first add all its subscriptions.
+    /// No read advances the subscriber before its first `take`, so the caller can add all its subscriptions first.
     pub fn join(
         &mut self,
         client: ClientId,
@@ -122,7 +127,7 @@ impl Fanout {
         id
     }
 
-    /// Names a subscriber's user, whose [overdraft](MemoryMeter::overdraw) it may use.
+    /// Sets a subscriber's user. The subscriber may then use that user's memory [overdraft](MemoryMeter::overdraw).
     pub fn assign(&mut self, id: SubscriberId, tenant: Tenant) {
         if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) {
             subscriber.tenant = tenant;
@@ -161,9 +166,10 @@ impl Fanout {
         self.lagging.append(&mut self.arrivals);
     }
 
-    /// Adds a subscription, or replaces the one with its filter. Returns true if it is new.
+    /// Adds a subscription, or replaces the subscription with the same filter. Returns true if the filter is new.
     ///
-    /// Records between its start and the subscriber's position are not read again. They were published before the SUBACK.
+    /// Records between the subscription's start and the subscriber's current position are not read again. They were
+    /// published before the SUBACK.
     pub fn subscribe(&mut self, id: SubscriberId, subscription: Arc<Subscription>) -> bool {
         let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
             return false;
@@ -192,8 +198,9 @@ impl Fanout {
         matches!(self.subscribers.get(id.0), Some(Some(it)) if it.has_deliveries())
     }
 
-    /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one. The flag is true if the next delivery
-    /// needs a catch-up read or an admission.
+    /// Returns up to `max` deliveries. If the inbox is then empty, `waker` is woken when the next delivery arrives. The
+    /// returned flag is true if the host must start a catch-up read, or admit the subscriber, before there can be more
+    /// deliveries.
     pub fn take(&mut self, id: SubscriberId, max: usize, waker: &Waker) -> (Vec<Delivery>, bool) {
         let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
             return (Vec::new(), false);
@@ -241,7 +248,8 @@ impl Fanout {
         dispatched
     }
 
-    /// Returns the start of the next catch-up read, if a subscriber waits for one. Skips `reading`, the start of another read.
+    /// Returns the start position for the next catch-up read, if a subscriber is waiting for one. Skips `reading`, the
+    /// start position of a read that is already running.
     pub fn next_catch_up(
         &mut self,
         kind: CatchUpStrategy,
@@ -264,7 +272,8 @@ impl Fanout {
         })
     }
 
-    /// Distributes the result of a catch-up read to the lagging subscribers, except those for which it would skip records.
+    /// Distributes the result of a catch-up read to the lagging subscribers. Excludes those that are behind the start
+    /// of the read, because they would miss records.
     pub fn on_catch_up(&mut self, chunk: &ReadChunk<'_>) -> DispatchOutcome {
         self.sequence += 1;
 
@@ -297,7 +306,7 @@ impl Fanout {
         dispatched
     }
 
-    /// Empties the least recently used inboxes until memory is ample. Their records will be read again.
+    /// Empties the least recently used inboxes until enough memory is free. Their records will be read again.
     pub fn shed(&mut self) {
         let all = self.subscribers.iter().enumerate();
         let all = all.filter_map(|(index, it)| {
@@ -318,7 +327,7 @@ impl Fanout {
         }
     }
 
-    /// Attaches a lagging subscriber to the live read, and returns true, if it has reached it.
+    /// Attaches a lagging subscriber to the live read if it has caught up. Returns true if it did so.
     fn rejoin(&mut self, id: SubscriberId) -> bool {
         let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
             return false;
@@ -336,7 +345,7 @@ impl Fanout {
 pub(crate) fn earliest<'a>(first: &Cursor, all: impl Iterator<Item = &'a Cursor>) -> Cursor {
     let mut lowest = first.positions().to_vec();
     for cursor in all.filter(|it| it.topic() == first.topic()) {
-        // A cursor without a partition starts at its first record.
+        // A cursor with no position for a partition starts at that partition's first record.
         lowest.retain_mut(|(index, offset): &mut (_, Offset)| {
             cursor
                 .position(*index)

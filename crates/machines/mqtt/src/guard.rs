@@ -11,7 +11,8 @@ use crate::{ConnectionId, SessionHeader, publisher_of};
 const WILL_OF: &[u8] = b"mqtt-will-of";
 const CONNECTED_AT: &[u8] = b"mqtt-connected-at";
 
-/// A connection with a retained will. It marks the values that it publishes for the will's name.
+/// A connection that has a retained will. It marks the retained values that the connection publishes under the will's
+/// name.
 #[derive(Debug, Clone, Copy)]
 pub struct WillGuard {
     connection: ConnectionId,
@@ -45,8 +46,8 @@ impl WillGuard {
         value_of(record, WILL_OF) == Some(self.text().as_bytes())
     }
 
-    /// Returns true if another connection has marked a value, unless that is an earlier one of the same `client`. A stalled node
-    /// can store the value of such a connection at any time.
+    /// Returns true if another connection has marked this value. An earlier connection of the same `client` does not
+    /// count, because a stalled node can store that connection's value at any later time.
     pub fn is_succeeded_by(self, record: &Record, client: &str) -> bool {
         if value_of(record, WILL_OF).is_none() || self.has_marked(record) {
             return false;

@@ -1,16 +1,17 @@
 //! The limits that MQTT clients see. `docs/mqtt.md` lists them.
 
-/// The QoS 1 and QoS 2 publishes that a client may have open: the node's Receive Maximum.
+/// The maximum number of QoS 1 and QoS 2 publishes that a client may have in flight: the node's Receive Maximum.
 pub const RECEIVE_MAX: u16 = 1024;
-/// The open publishes towards a client, however many it allows.
+/// The maximum number of in-flight publishes to a client, even if the client allows more.
 pub const WINDOW_MAX: u16 = 256;
-/// The same for a persistent session in a node's local log, if it has a subscription with QoS 2.
+/// The maximum number of in-flight publishes to a client whose persistent session is in a node's local log and has a
+/// QoS 2 subscription.
 pub const LOCAL_WINDOW_MAX: u16 = 15;
 pub const ALIASES_MAX: u16 = 16;
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
-/// The stored size of a session's subscriptions. Keeps a whole session within one batch.
+/// The maximum stored size of a session's subscriptions. It keeps a whole session within one batch.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 8 << 20;
-/// The entries in one page of an operator's list.
+/// The maximum number of entries in one page of a listing for operators.
 pub const LIST_MAX: usize = 1_000;
-/// The size of the client ids, names or filters at which such a page ends.
+/// The total size of the client ids, names or filters at which a page of a listing ends.
 pub const LIST_BYTES_MAX: usize = 256 << 10;

@@ -1,4 +1,4 @@
-//! The rule by which the copies of a session become one.
+//! Merges the copies of a session into one session.
 //!
 //! [`SessionCopies`] is a state-based CRDT (Shapiro et al., 2011): merging is commutative, associative and idempotent. It keeps
 //! the latest tombstone, and the latest copy of each branch that the tombstone does not cover. The session is a function of
@@ -23,7 +23,7 @@ pub struct SessionCopies {
     copies: Vec<StoredSession>,
 }
 
-/// The order of a topic's links. Each change of its mode or its partitions adds one.
+/// The order of the links in a topic's chain. Each change of the topic's mode or partition count adds a link.
 pub trait LinkOrder: Debug + Send + Sync {
     /// Returns a number that is higher for a later link of the same topic.
     fn generation_of(&self, link: TopicId) -> usize;
@@ -58,7 +58,7 @@ impl SessionCopies {
         }
     }
 
-    /// Merges two states. Copies with the same version have the same contents, and that of `other` is kept.
+    /// Merges two states. Copies with the same version have the same contents, and the one from `other` is kept.
     #[must_use]
     pub fn merged(mut self, other: Self) -> Self {
         let tombstones = self.tombstone.into_iter().chain(other.tombstone);
@@ -84,7 +84,8 @@ impl SessionCopies {
         self.tombstone.as_ref()
     }
 
-    /// Returns the session that a client resumes at `time`: the latest copy, with the earlier ones that it failed to resume.
+    /// Returns the session that a client resumes at `time`: the latest copy, merged with the earlier copies that its
+    /// connection should have resumed but did not find.
     pub fn session(&self, time: Timestamp, links: &dyn LinkOrder) -> Option<StoredSession> {
         let mut parts = self.parts(time);
         let latest = parts.next()?;
@@ -92,7 +93,8 @@ impl SessionCopies {
             inherit(later, earlier, links)
         });
 
-        // A node recognizes by the lineage that the session of its connection was merged, so that must differ.
+        // A merged session must get a different lineage, because that is how a node detects that its connection's
+        // session was merged.
         let is_merged = session.header.lacks_predecessor != latest.header.lacks_predecessor;
         if is_merged && session.header.lineage == latest.header.lineage {
             session.header.lineage = !latest.header.lineage;
@@ -113,13 +115,15 @@ impl SessionCopies {
     }
 }
 
-/// Identifies the copies that replace each other. A merged session has the lineage of its earliest part, but that part may be
-/// resumed without the others. It then still lacks its predecessor, unlike the merged session.
+/// Returns a copy's branch. Copies on the same branch replace each other. The lineage alone is not enough: a merged
+/// session has the lineage of its earliest part, but that part may also be resumed on its own. The part then still has
+/// `lacks_predecessor` set, whereas the merged session does not.
 const fn branch_of(copy: &StoredSession) -> (u64, bool) {
     (copy.header.lineage, copy.header.lacks_predecessor)
 }
 
-/// Orders the copies of a session. A connection's own copy follows the result of merging it, which has no missing predecessor.
+/// Returns the sort key for the copies of a session. At the same revision, a connection's own copy sorts after the
+/// merged session made from it, because the merged session has `lacks_predecessor` unset.
 fn version(copy: &StoredSession) -> impl Ord + use<> {
     let header = &copy.header;
     (
@@ -131,14 +135,15 @@ fn version(copy: &StoredSession) -> impl Ord + use<> {
     )
 }
 
-/// Returns true if the client of `later` would have resumed `earlier`, had its node found that.
+/// Returns true if the client of `later` would have resumed `earlier` if its node had found that session.
 fn would_resume(later: &SessionHeader, earlier: &SessionHeader, time: Timestamp) -> bool {
     let are_persistent = later.expiry.is_persistent() && earlier.expiry.is_persistent();
     let may_resume = later.user == earlier.user && !earlier.has_ended(time);
     later.lacks_predecessor && are_persistent && may_resume
 }
 
-/// Joins the subscriptions, and continues at the earlier positions.
+/// Merges an earlier session into a later one: takes the union of their subscriptions, and the earlier of their
+/// positions.
 fn inherit(
     mut later: StoredSession,
     earlier: &StoredSession,
@@ -153,7 +158,8 @@ fn inherit(
         if let Some(current) = later.subscriptions.get(filter) {
             let joined = Arc::make_mut(&mut subscription);
             joined.options = current.options;
-            // The session with the later connection may have subscribed first, if its client has returned to it.
+            // Use the earlier start. The session with the later connection may have subscribed first, if its client
+            // left that session and later resumed it.
             for (topic, start) in &mut joined.starts {
                 let own = current.start_in(topic).map(Arc::as_ref);
                 *start = Arc::new(earlier_of(start, own, links));
@@ -162,7 +168,7 @@ fn inherit(
         later.subscriptions.insert(filter.clone(), subscription);
     }
 
-    // The client has dropped the open packets of an earlier connection, so their messages are read again.
+    // The client has dropped the in-flight packets of an earlier connection, so their messages must be read again.
     let keeps_packets = later.header.connection == earlier.header.connection;
     for (topic, cursor) in &earlier.progress.cursors {
         let cursor = if keeps_packets {

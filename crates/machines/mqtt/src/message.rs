@@ -57,7 +57,7 @@ pub struct Message {
     pub payload: Bytes,
     pub qos: Qos,
     pub retain: bool,
-    /// The Message Expiry Interval, counted from the time at which the message is stored.
+    /// The Message Expiry Interval, counted from the time when the message is stored.
     pub expiry_seconds: Option<u32>,
     pub properties: Option<Box<Properties>>,
 }
@@ -76,7 +76,7 @@ pub struct Properties {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId(pub u64, pub u64);
 
-/// The place and time of a record in a companion, which order the values of one name.
+/// The position and timestamp of a record in a companion topic. They order the retained values of one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetainedCopy {
     pub partition: PartitionIndex,
@@ -111,7 +111,7 @@ impl Message {
         size_of::<Self>() + self.name.len() + self.payload.len() + properties
     }
 
-    /// Returns a copy that does not keep the packet alive that the message came in.
+    /// Returns a copy that does not keep the buffer of the original packet alive.
     #[must_use]
     pub fn detached(&self) -> Self {
         let text = |it: &ByteString| ByteString::from(&**it);
@@ -202,12 +202,14 @@ impl Properties {
 }
 
 impl MessageId {
-    /// Returns the id of a connection's QoS 2 message. Its `number`, from 1, is joined with a checksum of its name and payload.
+    /// Returns the id of a connection's QoS 2 message. The id combines `number`, which counts from 1, with a checksum
+    /// of the message's name and payload.
     pub(crate) fn of(seed: u64, number: u32, message: &Message) -> Self {
         Self(seed, (checksum(message) << 32) | u64::from(number))
     }
 
-    /// Returns false if this id is that of a different message. The ids of release 0.3.0 have no checksum.
+    /// Returns false if the checksum shows that this id belongs to a different message. Ids from release 0.3.0 have no
+    /// checksum.
     pub(crate) fn may_be_of(self, message: &Message) -> bool {
         self.1 >> 32 == 0 || self.1 >> 32 == checksum(message)
     }
@@ -224,7 +226,7 @@ impl MessageId {
 }
 
 impl RetainedCopy {
-    /// Returns the copy that the record of a retained message names.
+    /// Returns the companion copy to which the record of a retained message refers.
     pub fn of(record: &Record) -> Option<Self> {
         let header = record.headers.iter().find(|it| it.name == COPY);
         Self::parse(header?.value.as_deref()?)
@@ -254,8 +256,8 @@ impl RetainedCopy {
 }
 
 impl ParsedRecord {
-    /// Copies a record out of its batch. Returns `None` unless its key is a valid name. Leaves out the headers that MQTT cannot
-    /// carry, because a client would close its connection.
+    /// Copies a record out of its batch. Returns `None` unless its key is a valid name. Omits the headers that MQTT
+    /// cannot carry, because a client would close its connection on receiving them.
     pub(crate) fn of(record: &Record) -> Option<Self> {
         let mut message = Message {
             name: name_of(record.key.as_deref()?)?.into(),
@@ -281,7 +283,8 @@ impl ParsedRecord {
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
-                // A client may verify the claim, and disconnect (section 3.3.2.3.2).
+                // Set the UTF-8 indicator only if the payload is valid UTF-8, because a client may verify that and
+                // disconnect (section 3.3.2.3.2).
                 (PAYLOAD_FORMAT, UTF8) => {
                     properties.is_utf8 = str::from_utf8(&message.payload).is_ok();
                 }
@@ -332,7 +335,8 @@ fn user_header(name: &ByteString, value: &ByteString) -> Header {
     }
 }
 
-/// Returns `None` for a header that subscribers do not get. No header can pose as the stamp.
+/// Returns the user property name for a header, or `None` if subscribers do not receive the header. No other header can
+/// be mapped to the name `PUBLISHER_HEADER`, so the publisher cannot be forged.
 fn user_property_name(header: &[u8]) -> Option<&[u8]> {
     if header == PUBLISHER_HEADER {
         return Some(header);
@@ -346,7 +350,8 @@ fn is_reserved(header: &[u8]) -> bool {
     header.starts_with(b"mqtt-") || header.starts_with(b"hark-")
 }
 
-/// Returns a header as a string that no client refuses. One with U+0000 is taken for binary data.
+/// Converts a header to a string that every client accepts. Returns `None` for a header that contains U+0000, which is
+/// treated as binary data.
 fn text(bytes: &[u8]) -> Option<ByteString> {
     let text = str::from_utf8(bytes).ok().filter(|it| !it.contains('\0'))?;
     let text: ByteString = if has_disallowed(text) {

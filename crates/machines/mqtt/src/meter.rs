@@ -1,4 +1,4 @@
-//! The memory of the messages that are on their way to subscribers.
+//! Tracks the memory of the messages that are on their way to subscribers.
 
 use alloc::sync::Arc;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -21,7 +21,8 @@ pub struct MemoryMeter {
 struct Totals {
     used: AtomicUsize,
     capacity: usize,
-    /// The addresses of the users' names. A free slot has zero.
+    /// The users that currently have an overdraft, identified by the memory address of their names. Zero marks a free
+    /// slot.
     overdrawn_by: [AtomicUsize; OVERDRAFTS_MAX],
 }
 
@@ -46,10 +47,11 @@ impl MemoryMeter {
         }
     }
 
-    /// Returns a meter that lets a user hold the messages of one read although the memory is used up.
+    /// Grants an overdraft: returns a meter with which a user may hold the messages of one read even though memory is
+    /// exhausted.
     ///
-    /// The user gets no further overdraft until those messages are dropped. So its slow subscribers cannot stop those of
-    /// other users.
+    /// The user gets no further overdraft until those messages are dropped. So one user's slow subscribers cannot block
+    /// the subscribers of other users.
     pub fn overdraw(&self, tenant: &Tenant) -> Option<Self> {
         let id = tenant.name()?.as_ptr().addr();
         let slots = &self.totals.overdrawn_by;
@@ -84,7 +86,7 @@ impl MemoryMeter {
         self.used() / 2 >= self.totals.capacity
     }
 
-    /// Returns true if slow subscribers must give their memory back.
+    /// Returns true if memory is so low that slow subscribers must release theirs.
     pub fn is_short(&self) -> bool {
         self.used() >= self.totals.capacity / 4 * 3
     }

@@ -13,7 +13,8 @@ pub struct MergedPage<T> {
     entries: SortedMap<String, T>,
     max: usize,
     bytes: usize,
-    /// The key after which some source has entries that are not here. The page must not extend beyond it.
+    /// The key after which a source has more entries that it has not supplied. The page must not extend beyond this
+    /// key.
     horizon: Option<String>,
 }
 

@@ -1,7 +1,7 @@
-//! The latest connection of each session, as operators see it: its origin, and the reason for its end.
+//! The latest connection of each session, as operators see it: where it came from, and why it ended.
 //!
-//! [`Presence`] follows the records of one coordinator, so it sees all connections of a client id in one order, whichever nodes
-//! they reach. Its facts are stored beside those records, as an [`Annotation`].
+//! [`Presence`] follows the records of one coordinator, so it sees all connections of a client id in a single order,
+//! whichever nodes they connect to. Its data is stored alongside those records, as an [`Annotation`].
 
 mod event;
 mod queue;
@@ -19,7 +19,7 @@ pub use self::reason::Reason;
 use crate::coordinator::{Request, StateRecord};
 use crate::{ClientId, ConnectionId, SessionHeader};
 
-/// The memory of one session's entry. It shares its texts with the session.
+/// The memory of one session's entry. Its strings are shared with the session.
 const ENTRY_BYTES: usize = 224;
 
 #[derive(Debug, Default)]
@@ -51,11 +51,11 @@ pub struct Disconnect {
     pub reason: Reason,
 }
 
-/// The details of a session that its header lacks. Nodes of release 0.3.0 report none.
+/// The details of a session that are not in its header. Nodes of release 0.3.0 do not report them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConnectionInfo {
     pub endpoint: Option<Endpoint>,
-    /// The end of this connection, or else of an earlier one.
+    /// The disconnect of this connection, or the most recent earlier disconnect if there is none yet.
     pub last_disconnect: Option<Disconnect>,
 }
 
@@ -63,9 +63,10 @@ pub struct ConnectionInfo {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Annotation {
     pub info: ConnectionInfo,
-    /// The number of events, up to those of this record, that were not published when it was written.
+    /// The number of events that were still unpublished when this record was written, including the record's own
+    /// events.
     pub unpublished: usize,
-    /// True in a local log once the cluster has accepted the will of this connection.
+    /// In a local log: true once the cluster has accepted this connection's will.
     pub is_will_copied: bool,
     /// Only release 0.4.0 sets it.
     pub tombstone: Option<LegacyTombstone>,
@@ -82,10 +83,10 @@ pub struct LegacyTombstone {
 /// The input that made a coordinator write a record.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Cause {
-    /// The connection that `info` describes. `None` stands for any.
+    /// The connection that `info` describes. `None` matches any connection.
     connection: Option<ConnectionId>,
     info: ConnectionInfo,
-    /// The reason for an end that `info` does not explain.
+    /// The disconnect reason to use if `info` does not provide one.
     reason: Option<Reason>,
 }
 
@@ -150,7 +151,8 @@ impl Presence {
             change.began = Some(entry.event(client, None));
         }
 
-        // The session table also keeps its old key for a header record, so that both keys share one allocation.
+        // For a header record, keep the existing key, as the session table does, so that the two keys share one
+        // allocation.
         let key = key.filter(|_| matches!(record, StateRecord::Header(..)));
         self.entries
             .insert(key.unwrap_or_else(|| client.clone()), entry);
@@ -177,7 +179,7 @@ impl Presence {
         }
     }
 
-    /// Returns the event with which a client's open connection began.
+    /// Returns the connect event of a client's open connection.
     pub fn connect_event(&self, client: &ClientId) -> Option<Event> {
         let entry = self.entries.get(client).filter(|it| it.is_online)?;
         Some(entry.event(client, None))
@@ -204,7 +206,7 @@ impl Protocol {
 }
 
 impl ConnectionInfo {
-    /// Prefers the endpoint of `other`, and the later disconnect.
+    /// Merges two values. Keeps the endpoint of `other` if it has one, and the later of the two disconnects.
     #[must_use]
     pub fn merged(self, other: Self) -> Self {
         let disconnects = self.last_disconnect.into_iter();
@@ -216,8 +218,8 @@ impl ConnectionInfo {
 }
 
 impl Cause {
-    /// Returns the cause of a change without a request. Such a change ends only the connections of a node that is silent or has
-    /// restarted.
+    /// Returns the cause for a change that no request triggered. Such a change only ends the connections of a node that
+    /// is silent or has restarted.
     pub fn timer() -> Self {
         Self {
             reason: Some(Reason::NodeLost),
@@ -242,7 +244,8 @@ impl Cause {
         }
     }
 
-    /// Takes the facts that the sender knows of the request's own connection.
+    /// Returns the cause for a request. `info` holds the details that the sender knows about the request's own
+    /// connection.
     pub fn request(request: &Request, info: ConnectionInfo) -> Self {
         let (connection, reason) = match request {
             Request::Connect(connect) => (Some(connect.connection), Reason::TakenOver),

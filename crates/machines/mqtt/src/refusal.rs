@@ -21,13 +21,14 @@ pub enum RefusalReason {
     Quota,
     /// Valid MQTT that a topic does not accept.
     Rejected,
-    /// A temporary failure, or an unknown outcome. It ends the connection, so that the client repeats its open packets.
+    /// A temporary failure, or an unknown outcome. It closes the connection, so that the client resends its
+    /// unacknowledged packets.
     Unavailable,
     TakenOver,
     /// An operator has deleted the session.
     Deleted,
     ReceiveMaximum,
-    /// A packet that the state of its exchange does not allow.
+    /// A packet that is not allowed in the current state of its QoS exchange.
     ProtocolError,
 }
 

@@ -1,4 +1,4 @@
-//! Moves a session from a backup to the ids that its topics have got in a restore.
+//! Rewrites a session from a backup to use the new ids that a restore has given to its topics.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::{PublishStage, StoredSession};
 pub struct RestoredTopicIds {
     /// The new id of each topic's first link.
     pub topics: SortedMap<TopicName, TopicId>,
-    /// The new id of each link and the ends of its logs, by its old id.
+    /// Maps the old id of each link to its new id and the end offsets of its logs.
     pub links: SortedMap<TopicId, (TopicId, Vec<Offset>)>,
 }
 
@@ -44,7 +44,8 @@ impl RestoredTopicIds {
             self.relocate_cursor(topic, cursor);
         }
         for open in &mut progress.outgoing {
-            // A position beyond the backup keeps its old link, because a new message will get its offset.
+            // A position beyond the end of the backup keeps its old link id, because in the restored link that offset
+            // will belong to a different message.
             if let PublishStage::Published(at, _) = &mut open.stage
                 && let Some((id, ends)) = self.links.get(&at.link)
                 && ends.get(at.partition.0 as usize) > Some(&at.offset)
@@ -52,7 +53,8 @@ impl RestoredTopicIds {
                 at.link = *id;
             }
         }
-        // The client may have used these packet ids for new messages since, which would be dropped as repeats.
+        // Forget these packet ids. The client may have reused them since the backup, and its new messages would be
+        // dropped as duplicates.
         progress.received = Vec::new();
         progress.intents = Vec::new();
     }
@@ -68,7 +70,7 @@ impl RestoredTopicIds {
                     .filter_map(|(index, at)| Some((*index, *at.min(ends.get(index.0 as usize)?))));
                 Cursor::new(*id, within)
             }
-            // The link was deleted before the backup, so all records are later.
+            // The cursor's link was deleted before the backup, so all restored records come after the cursor.
             None => Cursor::new(*first, []),
         };
     }

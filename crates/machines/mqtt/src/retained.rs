@@ -18,18 +18,19 @@ pub use self::view::{RetainedPage, RetainedSummary, RetainedView};
 use crate::Position;
 use crate::fanout::is_before;
 
-/// The size of an entry besides its name, with the unused part of the map's nodes.
+/// The memory of an entry excluding its name, and including unused space in the map's nodes.
 const ENTRY_BYTES: usize = 128;
-/// Deletions are worth a pass over the index once they have this fraction of its memory.
+/// A pass over the index to drop deletions is worthwhile once they use more than `1 / DELETED_DIVISOR` of its memory.
 const DELETED_DIVISOR: usize = 64;
-/// The time for which a deletion in an ordered log is remembered, so that a late will cannot undo it. Rounding extends it to less
-/// than twice as long.
+/// The minimum time for which a deletion in an ordered log is remembered, so that a late will cannot undo it. Because
+/// of rounding, the actual time can be almost twice as long.
 const DELETION_MILLIS: i64 = 120_000;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
     names: SortedMap<Box<str>, RetainedEntry>,
-    /// The last record of a name in each further log; see [`RecordVersion`]. Only names with several logs have an entry.
+    /// For each name, its last record in each log other than the winner's; see [`RecordVersion`]. Only names that occur
+    /// in several logs have an entry.
     runners_up: SortedMap<Box<str>, Vec<RetainedEntry>>,
     totals: Totals,
 }
@@ -49,7 +50,7 @@ pub struct RetainedSource<'a> {
 struct Totals {
     messages: usize,
     bytes: usize,
-    /// The part of `bytes` that remembers deletions and runners-up.
+    /// The part of `bytes` that is used by remembered deletions and runners-up.
     deleted_bytes: usize,
     /// No entry expires earlier.
     next_expiry: Option<Timestamp>,
@@ -90,7 +91,8 @@ impl RetainedIndex {
         self.names.get(name).is_some_and(|it| it.size > 0)
     }
 
-    /// Applies the next record of one of the companion topic's logs. Returns false if it has a new name that exceeds `room`.
+    /// Applies the next record of one of the companion topic's logs. Returns false if the record adds a new name that
+    /// does not fit in `room`.
     pub fn apply(
         &mut self,
         source: RetainedSource<'_>,
@@ -176,8 +178,8 @@ impl RetainedIndex {
         }
     }
 
-    /// Frees the memory of deletions and runners-up. An earlier value that arrives afterwards from another origin log is then
-    /// retained again.
+    /// Frees the memory of deletions and runners-up. After that, an older value that arrives from another origin log
+    /// becomes the retained message again.
     pub fn forget_deletions(&mut self) {
         if self.totals.deleted_bytes > self.totals.bytes / DELETED_DIVISOR {
             self.remove_runners_up(|_| true);
@@ -263,7 +265,8 @@ impl RetainedEntry {
     }
 }
 
-/// Rounds the time, so that one pass over the index forgets many deletions.
+/// Returns the time at which a deletion is forgotten. It is rounded, so that one pass over the index forgets many
+/// deletions.
 fn forgotten_at(deleted_at: Timestamp) -> Timestamp {
     let millis = 2 * DELETION_MILLIS - deleted_at.as_millis().rem_euclid(DELETION_MILLIS);
     deleted_at.after(core::time::Duration::from_millis(millis.unsigned_abs()))

@@ -1,4 +1,5 @@
-//! Maps MQTT names to topics. A topic may claim the names of one filter, and all others belong to the default topic.
+//! Maps MQTT names to topics. A topic may claim the names that match one filter. All unclaimed names belong to the
+//! default topic.
 
 use alloc::vec::Vec;
 
@@ -19,7 +20,7 @@ impl Routes {
         claim.map_or(&self.default, |(topic, _)| topic)
     }
 
-    /// Returns the topics that get names which `filter` matches.
+    /// Returns the topics that store any of the names that `filter` matches.
     pub fn topics_of(&self, filter: &Filter) -> impl Iterator<Item = &TopicName> {
         let is_claimed = self.claims.iter().any(|(_, claim)| claim.covers(filter));
         let claims = self

@@ -34,7 +34,7 @@ use crate::{Filter, RetainedReplay, SessionProgress, SessionUpdate, StoredSessio
 
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// The number of QoS 1 and QoS 2 publishes that may be open towards the client.
+    /// The maximum number of in-flight QoS 1 and QoS 2 publishes to the client.
     pub window: u16,
     /// The number of QoS 2 publishes that the client may have open, if it was given a limit.
     pub receive_max: Option<u16>,
@@ -51,7 +51,8 @@ pub struct Session {
     sent_values: SentValues,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
-    /// True while the backlog from the session's offline time is delivered. Retained messages wait, because they are newer.
+    /// True while the session delivers the backlog that built up while it was offline. Retained messages wait until
+    /// then, because they are newer.
     is_behind: bool,
     is_closing: bool,
     receiver: Receiver,
@@ -151,7 +152,8 @@ impl Session {
         }
     }
 
-    /// Returns the next job for the host. Call it after a batch of inputs, so that they share one round and one save.
+    /// Returns the next job for the host. Call it after a batch of inputs, so that their publishes are stored together
+    /// and share one save.
     pub fn poll(&mut self) -> Option<Output> {
         let output = self.next_request().or_else(|| self.next_read());
         self.outputs.extend(output);
@@ -176,7 +178,7 @@ impl Session {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Returns the number of deliveries that the session takes now. Resends and retained messages come first.
+    /// Returns the number of deliveries that the session can accept now. Resends and retained messages have priority.
     pub fn wanted(&self) -> usize {
         if self.is_reading || self.window.has_unsent() || self.next_replay().is_some() {
             0

@@ -20,7 +20,7 @@ pub struct NodeRun {
     pub boot: u64,
 }
 
-/// Identifies a connection in the cluster. Only a session's latest connection may change it.
+/// Identifies a connection in the cluster. Only a session's latest connection may change the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId {
     pub owner: NodeRun,
@@ -53,9 +53,10 @@ pub struct SessionHeader {
     pub connected_at: Timestamp,
     /// True if that connection has resumed the session.
     pub is_resumed: bool,
-    /// Stays the same while the session is resumed, also in its copies.
+    /// Identifies the session across connections. It stays the same when the session is resumed or copied.
     pub lineage: u64,
-    /// True if the session began because none was found to resume. An isolated node may learn of one later.
+    /// True if the session was created because no existing session was found to resume. An isolated node may find such
+    /// a session later.
     pub lacks_predecessor: bool,
     /// The number of the connection's latest update.
     pub revision: u64,
@@ -74,23 +75,25 @@ pub struct SessionProgress {
     /// In the order of sending.
     pub outgoing: Vec<InFlightPublish>,
     pub packet_ids: PacketIdState,
-    /// The client's QoS 2 messages that are stored, and wait for PUBREL.
+    /// The packet ids of the client's QoS 2 messages that are stored and are waiting for PUBREL.
     pub received: Vec<PacketId>,
     pub intents: Vec<PublishIntent>,
     pub replays: Vec<RetainedReplay>,
 }
 
-/// The relation of a session's open publishes to the QoS 2 packet ids that its client holds.
+/// How far a session's in-flight publishes can be trusted to match the QoS 2 packet ids that its client holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PacketIdState {
-    /// No connection has saved the session. It may have replaced one that its client still has.
+    /// No connection has saved the session yet. It may have replaced a session whose packet ids the client still holds.
     #[default]
     Unsaved,
-    /// The client holds no other id of this coordinator. The next id for QoS 1 follows this one, which is below 65,534.
+    /// The client holds no ids from this coordinator's range other than those of the in-flight publishes. The value is
+    /// the id after which the QoS 1 ids continue, and is below 65,534.
     Known(PacketId),
-    /// The ids that nodes have issued are right, as after a hand-over. An earlier failure may have left others with the client.
+    /// The in-flight ids that nodes have issued are valid, as after a handover. The client may still hold other ids
+    /// from an earlier failure.
     Inherited,
-    /// The client may hold any id, and may hold those of the open publishes for other messages.
+    /// The client may hold any id. It may even hold the ids of the in-flight publishes for different messages.
     Unknown,
 }
 
@@ -109,7 +112,8 @@ pub enum PublishStage {
     Released,
 }
 
-/// A client's open QoS 2 publish. If the message was stored, it has this id and lies after `from`.
+/// A client's in-flight QoS 2 publish. If the message was stored, it has this message id and is after the cursor
+/// `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishIntent {
     pub packet: PacketId,
@@ -117,7 +121,7 @@ pub struct PublishIntent {
     pub from: Arc<Cursor>,
 }
 
-/// The retained messages of one topic that a new subscription has yet to get: those after the name `after`.
+/// The retained messages of one topic that a new subscription has yet to receive: those whose names sort after `after`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetainedReplay {
     pub filter: Filter,
@@ -142,8 +146,9 @@ pub enum SubscriptionChange {
 impl ConnectionId {
     /// Returns the id under which this connection's will is published. It differs from those of its QoS 2 messages.
     ///
-    /// A retained will in a gossip topic has a `date`, just after the value that it replaces. It is a new message if the device has
-    /// published another value since, because subscribers would otherwise end with that one.
+    /// A retained will in a gossip topic has a `date`, just after the timestamp of the value that it replaces. The date
+    /// is part of the id, so the will counts as a new message if the device has published another value since.
+    /// Otherwise that value would be the last one that subscribers receive.
     pub fn will_id(self, date: Option<Timestamp>) -> MessageId {
         let millis = date.map_or(0, |it| it.as_millis().unsigned_abs());
         MessageId(self.seed(), millis << 32)
@@ -170,7 +175,7 @@ impl SessionHeader {
         self.offline_since.is_none()
     }
 
-    /// Returns true if `connection` has the session, and is open.
+    /// Returns true if `connection` holds the session and is still open.
     pub fn is_held_by(&self, connection: ConnectionId) -> bool {
         self.connection == connection && self.is_online()
     }
@@ -224,7 +229,8 @@ impl StoredSession {
         self.progress.size() + subscriptions.sum::<usize>()
     }
 
-    /// Returns the session as a copy that another coordinator can resume, and that publishes no will there.
+    /// Returns a copy of the session that another coordinator can resume. The copy does not cause that coordinator to
+    /// publish the will.
     #[must_use]
     pub fn detached(mut self, time: Timestamp) -> Self {
         self.header.offline_since.get_or_insert(time);
@@ -234,7 +240,7 @@ impl StoredSession {
 }
 
 impl SessionProgress {
-    /// Returns the node that has issued the id of each unreceived QoS 2 message.
+    /// Returns the slot of the node that issued the packet id, for each QoS 2 message that is still waiting for PUBREC.
     pub fn issuers(&self) -> impl Iterator<Item = Slot> {
         self.outgoing.iter().filter_map(|it| match &it.stage {
             PublishStage::Published(_, grant) if grant.qos == Qos::ExactlyOnce => issuer_of(it.id),
@@ -270,7 +276,8 @@ impl SessionProgress {
         cursor.clone().before(open)
     }
 
-    /// Takes over the open publishes of `earlier` that [`Self::before_open`] cannot reach, such as those in a topic's predecessor.
+    /// Takes over the in-flight publishes of `earlier` that rewinding with [`Self::before_open`] cannot cover, such as
+    /// those in a topic's predecessor.
     pub(crate) fn adopt_stranded(&mut self, earlier: &Self) {
         let is_stranded = |stage: &&PublishStage| match stage {
             PublishStage::Published(at, _) => {
@@ -295,8 +302,8 @@ impl SessionProgress {
         !self.received.is_empty() || !self.intents.is_empty()
     }
 
-    /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,
-    /// which happens in a gossip topic.
+    /// Abandons the in-flight publishes that lie beyond `end`, and rewinds the cursor so that they are read again. This
+    /// is needed in a gossip topic, where this node may not have those records yet.
     pub fn rewind_to(&mut self, end: &Cursor) {
         let mut cursors = self.cursors.iter_mut();
         let Some((_, cursor)) = cursors.find(|it| it.1.topic() == end.topic()) else {

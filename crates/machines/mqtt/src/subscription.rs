@@ -10,22 +10,23 @@ use wire::mqtt::{DEFAULT_TOPIC, SHARE_PREFIX};
 
 use crate::{Filter, Qos};
 
-/// The allocations of a subscription, and its entry in a map.
+/// The memory overhead of a subscription: its allocations and its map entry.
 const OVERHEAD_BYTES: usize = 192;
 const START_OVERHEAD_BYTES: usize = 128;
 
-/// The end of each topic that a filter reads, at the time of the subscription.
+/// The end cursor of each topic that a filter reads, as of the time of the subscription.
 ///
-/// The default topic comes first. If other topics claim all the filter's names, it comes last instead, as the *fallback*: it is
-/// read only once a claim has ended.
+/// The default topic comes first. If other topics claim all the filter's names, the default topic comes last instead,
+/// as the *fallback*: it is read only after a claim has been removed.
 pub type StartCursors = Vec<(TopicName, Arc<Cursor>)>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
-    /// As the client wrote it, with the prefix of a shared subscription.
+    /// The filter as the client sent it, including the prefix of a shared subscription.
     pub filter: Filter,
     pub options: SubscriptionOptions,
-    /// Earlier messages are not delivered, also if the session has not passed them yet.
+    /// The positions at which the subscription starts. Earlier messages are not delivered, even if the session has not
+    /// read past them yet.
     pub starts: StartCursors,
 }
 

@@ -1,4 +1,5 @@
-//! The ends of sessions, which a coordinator remembers because a node that is out of reach may still have a copy.
+//! Tombstones record that a session has ended. A coordinator keeps them because an unreachable node may still have a
+//! copy of the session.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -17,15 +18,16 @@ const FINAL_REVISION: u64 = u64::MAX;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tombstone {
     pub before: Timestamp,
-    /// The connection that ended its own session. If the session ended otherwise, this id has the number 0, and names only
-    /// the node.
+    /// The connection that ended its own session. If the session ended in another way, this id has the number 0 and
+    /// identifies only the node.
     pub connection: ConnectionId,
     pub user: Option<Arc<str>>,
-    /// True if a persistent session is known to have ended. Most clean starts end none.
+    /// True if a persistent session is known to have ended. Most clean starts do not end one.
     pub is_confirmed: bool,
 }
 
-/// The tombstones of one log. Beyond a size it forgets the oldest, beginning with those that are not confirmed.
+/// The tombstones of one log. When they exceed a size limit, the oldest are dropped, starting with the unconfirmed
+/// ones.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     by_client: SortedMap<ClientId, Tombstone>,
@@ -45,7 +47,7 @@ impl Tombstone {
         }
     }
 
-    /// Returns the tombstone of a session that `node` deletes, without its will.
+    /// Returns the tombstone of a session that `node` deletes without publishing its will.
     pub fn of_deletion(deleted: &SessionHeader, node: NodeRun) -> Self {
         Self {
             connection: placeholder(node),
@@ -53,7 +55,8 @@ impl Tombstone {
         }
     }
 
-    /// Returns the tombstone for the copies before a connection, if that is a clean start, or its session ends with it.
+    /// Returns the tombstone that a connection implies for all earlier copies of its session. There is one if the
+    /// connection is a clean start, or if its session is not persistent.
     pub fn implied_by(header: &SessionHeader) -> Option<Self> {
         let is_clean_start = !header.is_resumed && !header.lacks_predecessor;
         (is_clean_start || !header.expiry.is_persistent()).then(|| Self {
@@ -74,8 +77,8 @@ impl Tombstone {
         })
     }
 
-    /// Returns the tombstone as the header of a session that has ended with its connection. Tombstones are stored and sent
-    /// in this form, because it makes release 0.4.0 end its copy too.
+    /// Converts the tombstone to the header of a session that has ended with its connection. Tombstones are stored and
+    /// sent in this form, because it also makes a node of release 0.4.0 end its copy.
     pub fn to_header(&self) -> SessionHeader {
         SessionHeader {
             user: self.user.clone(),
@@ -95,7 +98,7 @@ impl Tombstone {
         StoredSession::empty(self.to_header())
     }
 
-    /// Returns true if this tombstone ends a copy. A session without a user may be ended by any.
+    /// Returns true if this tombstone ends a copy. A session without a user may be ended by any user's tombstone.
     pub fn covers(&self, copy: &SessionHeader) -> bool {
         copy.connected_at < self.before && (copy.user.is_none() || copy.user == self.user)
     }
@@ -164,7 +167,7 @@ impl Tombstones {
     }
 }
 
-/// Returns an id that no connection has, because a node numbers them from 1.
+/// Returns a connection id that is never used by a real connection, because a node numbers its connections from 1.
 const fn placeholder(owner: NodeRun) -> ConnectionId {
     ConnectionId { owner, number: 0 }
 }

@@ -1,8 +1,8 @@
 //! Sends origin logs between an edge node and one hub, as a state machine without I/O.
 //!
-//! A *feed* keeps one peer supplied with one topic. An edge node feeds its own log to a hub, which passes it into the
-//! broadcast tree, and that hub feeds the other logs to the edge node. A feed starts from the end offsets that the peer
-//! has reported, so each record crosses the link once, and an idle feed sends nothing.
+//! A *feed* sends the new records of one topic to one peer. An edge node feeds its own log to a hub, which passes it
+//! into the broadcast tree, and that hub feeds the other logs to the edge node. A feed starts from the end offsets that
+//! the peer has reported, so each record crosses the link once, and an idle feed sends nothing.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ pub enum Input {
         /// The only log to send, or `None` for all.
         only: Option<PartitionIndex>,
         ours: OriginEnds,
-        /// A log that is not listed is empty on the peer.
+        /// The peer's end offsets. A log that is not listed is empty on the peer.
         theirs: OriginEnds,
     },
     Stop {
@@ -39,13 +39,13 @@ pub enum Input {
         log: PartitionId,
         end: Offset,
     },
-    /// The peer has sent this log up to `end` itself.
+    /// The peer itself has sent this log up to `end`, so it already has those records.
     Received {
         from: Peer,
         log: PartitionId,
         end: Offset,
     },
-    /// An [`Output::Push`] has ended, with one reply for each part, or with none if it failed.
+    /// An [`Output::Push`] has completed. There is one reply per part, or no replies if the push failed.
     Pushed {
         to: Peer,
         replies: Option<Vec<PushReply>>,
@@ -90,7 +90,7 @@ struct Link {
     deferred: SortedSet<PartitionId>,
     retry_at: Option<Instant>,
     retry_delay: Duration,
-    /// The parts of the push in flight, each with the start of its feed.
+    /// The parts of the in-flight push, each with the `start` value that identifies its feed.
     in_flight: Vec<(PushedRange, u64)>,
 }
 
@@ -226,8 +226,8 @@ impl EdgeFeeds {
                     self.outputs.push_back(Output::Refused { by, topic });
                 }
                 Some(PushReply::Has(end)) if *end != from => {
-                    // If the peer's known end has advanced during the push, keep it, unless the reply shows that the peer has
-                    // lost records.
+                    // If the peer's known end offset has advanced during the push, keep the higher value. The exception
+                    // is a reply below `from`, which shows that the peer has lost records.
                     ends.theirs = if *end < from {
                         *end
                     } else {

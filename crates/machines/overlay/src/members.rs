@@ -1,9 +1,10 @@
 //! The members of a gossip topic, and the broadcast tree over them.
 //!
-//! A node's *subcube at level n* holds the ids whose highest bit that differs from its own id is bit n (the lowest is
-//! bit 1). A node responsible for levels up to n forwards a record to one member of each of those subcubes, and
-//! that member does the same for its lower levels. So each member receives the record once, in at most one hop per id
-//! bit. Ids that are unused, down or not subscribed do no harm, because any member of a subcube can serve it.
+//! A node's *subcube at level n* holds the ids that first differ from its own id at bit n, comparing from the highest
+//! bit down (the lowest is bit 1). A node responsible for levels up to n forwards a record to one member of each of
+//! those subcubes, and that member does the same for its lower levels. So each member receives the record once, in at
+//! most one hop per id bit. Ids that are unused, down or not subscribed do no harm, because any member of a subcube can
+//! forward to the rest of it.
 
 use alloc::vec::Vec;
 
@@ -78,7 +79,8 @@ impl Members {
         levels.max().unwrap_or(0)
     }
 
-    /// Returns the members of `from`'s subcube at `level`, ordered by XOR distance to `from` with that bit flipped.
+    /// Returns the members of `from`'s subcube at `level`, ordered by XOR distance to the id that results from flipping
+    /// bit `level` of `from`.
     pub fn subcube(&self, from: Peer, level: u32) -> SubcubeMembers<'_> {
         let digit = level.saturating_sub(1).min(u32::BITS - 1);
         let opposite = from.0 ^ (1 << digit);

@@ -56,7 +56,8 @@ pub struct Candidate<'a> {
 /// Places new partitions. Returns the replicas of each partition, preferred leader first, or `None` if `copies` is 0 or
 /// too few candidates have room.
 ///
-/// Takes about `partitions` × `copies` × candidates steps, and a few times more if replicas must be passed on.
+/// The cost is about `partitions` × `copies` × candidates steps, and a few times more if replicas must be moved through
+/// intermediate nodes.
 pub fn place(
     partitions: &[PartitionId],
     copies: usize,

@@ -40,7 +40,7 @@ pub type OriginEnds = Vec<(PartitionIndex, Offset)>;
 pub struct Timings {
     /// The time without an acknowledgement after which a peer is suspected of being down.
     pub ack_timeout: Duration,
-    /// The time for which pushes avoid a suspected peer.
+    /// How long pushes avoid a suspected peer.
     pub suspicion: Duration,
     /// The interval between announcements while a log grows.
     pub announce_interval: Duration,
@@ -75,14 +75,15 @@ pub enum Input {
     },
     /// A peer has timed out, or its connection broke.
     Silent(Peer),
-    /// The push to a peer is still crossing a slow link, so its timeout starts again.
+    /// The push to a peer is still being transferred over a slow link, so its timeout restarts.
     Progress(Peer),
-    /// The link to a peer is slow, or fast again.
+    /// The link to a peer has become slow, or has become fast again.
     LinkSpeed {
         peer: Peer,
         is_slow: bool,
     },
-    /// The peers whose disks are known to hang or be full. They relay only if no other member of their subcube can.
+    /// The peers whose disks are known to be hung or full. They are used to forward records only if no other member of
+    /// their subcube is available.
     Sick(SortedSet<Peer>),
     /// A peer has shown that it is alive.
     Heard(Peer),
@@ -128,7 +129,8 @@ pub enum Output {
     Announce {
         to: Peer,
         topic: TopicId,
-        /// The logs that have grown since the last announcement to this peer, or all logs.
+        /// The end offsets to announce: either of all logs, or only of the logs that have grown since the last
+        /// announcement to this peer.
         heads: OriginEnds,
         /// True if `heads` lists all logs.
         is_all: bool,
@@ -147,9 +149,11 @@ pub enum Output {
 pub struct PushedRange {
     pub log: PartitionId,
     pub from: Offset,
-    /// The encoded subcube levels to which the receiver must forward, below 256. See [`RecordSource::Pushed`].
+    /// The encoded subcube levels to which the receiver must forward. The value is less than 256. See
+    /// [`RecordSource::Pushed`].
     pub scope: u32,
-    /// False if an earlier push timed out, so the receiver may have records after `from`. The host then sends few.
+    /// False if an earlier push timed out, so that the receiver may already have records after `from`. The host then
+    /// sends only a few records.
     pub is_from_exact: bool,
 }
 

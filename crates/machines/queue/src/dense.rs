@@ -1,7 +1,7 @@
 //! An ordered map and an ordered set for keys that mostly come in runs, such as offsets and message numbers.
 //!
-//! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit for each. The map of blocks is up to 64
-//! times smaller than a map of keys, and most insertions and removals leave it unchanged.
+//! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit per key. The map of blocks is up to 64
+//! times smaller than a map of keys, and most insertions and removals do not add or remove a block.
 
 use alloc::collections::VecDeque;
 use core::fmt::Debug;
@@ -39,7 +39,7 @@ type BlockId<K> = (<K as DenseKey>::Prefix, u64);
 struct Block<V> {
     /// Never 0.
     bits: u64,
-    /// One value for each bit, lowest first. At least half of the capacity is used.
+    /// One value for each set bit, lowest bit first. At least half of the capacity is in use.
     values: VecDeque<V>,
 }
 
@@ -194,7 +194,7 @@ impl<K: DenseKey> Default for DenseSet<K> {
 }
 
 impl<V> Block<V> {
-    /// Returns the number of keys before the one with this bit.
+    /// Returns the number of keys in the block that precede the key with this bit.
     const fn rank(&self, bit: u64) -> usize {
         (self.bits & (bit - 1)).count_ones() as usize
     }

@@ -17,11 +17,11 @@ use crate::{
     ShareGroupConfig,
 };
 
-/// The maximum number of copies in a failed topic that have been redriven or discarded individually while older copies
-/// remain.
+/// The maximum number of copies in a failed (dead-letter) topic that can be redriven or discarded individually, ahead
+/// of older copies that remain.
 pub const CHOSEN_COPIES_MAX: usize = 10_000;
 
-/// Matches a reply to its request. Waiting takes are served in the order of their tokens.
+/// A request id, which matches a reply to its request. Waiting takes are served in the order of their ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u64);
 
@@ -32,7 +32,7 @@ pub enum Input {
         token: CallId,
         request: Request,
     },
-    /// Makes a take that is still waiting return no messages.
+    /// Ends the wait of a pending take, which then returns no messages.
     EndWait(CallId),
     /// Delivers the records that a read has found between two cursors. Ignored unless `from` is still the queue's cursor.
     Found {
@@ -40,7 +40,8 @@ pub enum Input {
         to: Cursor,
         messages: Vec<Message>,
     },
-    /// The messages of a [parked range](crate::Queue::due_ranges) in `offsets`. Ignored unless the range still starts there.
+    /// The messages that a read of `offsets` found for a [parked range](crate::Queue::due_ranges). Ignored unless the
+    /// range still starts where `offsets` starts.
     Unparked {
         range: MessageNumber,
         offsets: Range<Offset>,
@@ -50,10 +51,11 @@ pub enum Input {
     Skipped(u64),
     /// The records of a partition cannot be read from this offset on, so takes skip them. `None` makes them readable again.
     Unreadable(PartitionId, Option<Offset>),
-    /// Leases that never reached their worker. Their messages are ready again, and use no attempt.
+    /// Leases that never reached their worker. Their messages become ready again, and the delivery does not count as an
+    /// attempt.
     Undelivered(Vec<Lease>),
-    /// Like `Undelivered`, for messages that turned out to belong to a partition which their take had not selected. Each
-    /// lease comes with that partition.
+    /// Like `Undelivered`, for messages that turned out to be in a partition that the take had not selected. Each lease
+    /// is paired with the message's actual partition.
     Misrouted(Vec<(Lease, PartitionId)>),
     /// Share sessions whose member or node is gone. Their leases end as if they had expired.
     Abandoned(SortedSet<SessionId>),
@@ -80,7 +82,7 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Sets the topic and the start position, unless the queue has them.
+    /// Sets the queue's topic and start position, unless they are already set.
     Bind {
         topic: TopicName,
         start: Cursor,
@@ -91,7 +93,7 @@ pub enum Request {
         leases: Vec<Lease>,
         verdict: Verdict,
     },
-    /// Stages the acks of all these leases, or of none.
+    /// Stages acks for these leases atomically: either all are staged, or none.
     Stage(Transaction, Vec<Lease>),
     EndTransaction(Transaction, Outcome),
     Configure(SettingsChange),
@@ -99,7 +101,8 @@ pub enum Request {
     Redrive {
         max: usize,
     },
-    /// Opens copies from the failed topic, and moves the cursor in that topic past them.
+    /// Redrives copies from the failed topic: adds them as open messages, and moves the cursor in the failed topic past
+    /// them.
     RedriveCopies {
         messages: Vec<Message>,
         cursor: Cursor,
@@ -109,7 +112,8 @@ pub enum Request {
     DiscardFailed {
         cursor: Cursor,
     },
-    /// Redrives or discards single messages: open ones that are not leased, and copies in the failed topic.
+    /// Redrives or discards individual messages. Applies to open messages that are not leased, and to copies in the
+    /// failed topic.
     Dispose {
         disposal: Disposal,
         open: Vec<MessageNumber>,
@@ -121,7 +125,8 @@ pub enum Request {
     /// Closes all messages, and forgets the topic.
     Unbind,
     Share(ShareGroupConfig),
-    /// Closes the messages before this cursor that are neither leased nor failed, and skips those that are not open yet.
+    /// Discards the messages before this cursor: closes the open ones that are neither leased nor failed, and skips
+    /// those that the queue has not read yet.
     Purge(Cursor),
     /// Replaces the whole state. Fails if the queue reads another topic.
     Restore(Box<SavedQueue>),
@@ -159,15 +164,15 @@ pub struct TakeRequest {
 /// The partitions from which a take accepts messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSelection {
-    /// The queue's topic and its predecessors. A message of another topic is a redriven copy, which every take accepts
-    /// until it is [misrouted](Input::Misrouted).
+    /// The queue's topic and its predecessors. A message from any other topic is a redriven copy. Every take accepts
+    /// such a copy, until it is reported as [misrouted](Input::Misrouted).
     pub links: Vec<TopicId>,
     pub partitions: SortedSet<PartitionIndex>,
-    /// A take exceeds this size only with its first message.
+    /// The maximum total size of the messages. Only the first message of a take may exceed it.
     pub max_bytes: usize,
-    /// The number of messages that a take may get in total, beyond its `max`, if that completes a whole
-    /// [batch](crate::Queue::mark_batch). The take splits a batch only if it would otherwise be empty. With 0, it ignores
-    /// batches.
+    /// A higher limit than `max` on the total number of messages, which applies if it lets the take complete a whole
+    /// [batch](crate::Queue::mark_batch). The take splits a batch only if it would otherwise be empty. If this is 0,
+    /// the take ignores batches.
     pub max_with_batch: usize,
 }
 
@@ -183,7 +188,7 @@ pub struct SeekRequest {
     /// The partitions whose open messages are discarded.
     pub moved: SortedSet<PartitionId>,
     pub cursor: Cursor,
-    /// The offsets at which the queue will start in the partitions of the topics that succeed the cursor's topic.
+    /// The start offsets for the partitions of the successors of the cursor's topic.
     pub floors: Vec<(PartitionId, Offset)>,
 }
 
@@ -192,7 +197,7 @@ pub struct SeekRequest {
 pub enum Verdict {
     Ack,
     Nack {
-        /// The delay before the retry. `None` means the backoff, or no delay if the attempt does not count.
+        /// The delay before the retry. `None` selects the queue's backoff, or no delay if the attempt does not count.
         delay: Option<Duration>,
         /// False if the attempt must not count, as when a worker shuts down.
         counts: bool,

@@ -10,7 +10,7 @@ use crate::MessageNumber;
 
 const TEXT_BYTES_MAX: usize = 16 + 1 + 16 + 1 + 8 + 1 + 6;
 
-/// One delivery of one message. Its text is the three fields and a checksum, in hexadecimal, joined by hyphens.
+/// One delivery of one message. Its text form is the three fields and a checksum, in hexadecimal, joined by hyphens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lease {
     /// The random id of the queue, which distinguishes it from earlier queues of the same name.
@@ -52,7 +52,8 @@ impl Lease {
     }
 }
 
-// Every message's lease is formatted and parsed, so both conversions avoid the slower general number routines.
+// A lease is formatted and parsed for every message, so both conversions avoid the slower general-purpose number
+// routines.
 impl fmt::Display for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = [b'-'; TEXT_BYTES_MAX];
@@ -97,7 +98,8 @@ fn parse_hex(digits: &[u8]) -> Option<u64> {
     let mut is_valid = (1..=16).contains(&digits.len());
     for digit in digits {
         is_valid &= digit.is_ascii_hexdigit();
-        // Bit 6 is set in letters, whose low bits count from 1.
+        // Decode a hex digit without branching: bit 6 is set only in letters, and a letter's low four bits are 1 for
+        // `a`, 2 for `b`, and so on.
         number = number << 4 | u64::from((digit & 0xf) + 9 * (digit >> 6));
     }
     is_valid.then_some(number)

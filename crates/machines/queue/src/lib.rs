@@ -1,8 +1,8 @@
 //! A work queue, as a state machine without I/O.
 //!
-//! A [`Queue`] leases the messages of one topic to any number of workers. It holds a cursor in the topic, and the *open*
-//! messages before that cursor. All other messages before it are done, so the backlog costs no memory. The machine sees
-//! the positions, sizes and key hashes of messages, never their contents.
+//! A [`Queue`] leases the messages of one topic to any number of workers. It holds a cursor in the topic, and the
+//! *open* (unfinished) messages before that cursor. All other messages before the cursor are done, and the backlog
+//! after it costs no memory. The machine sees the positions, sizes and key hashes of messages, never their contents.
 //!
 //! ```text
 //!                    the key is busy
@@ -16,22 +16,25 @@
 //!                Failed ──► copied to the failed topic, redriven, or discarded
 //! ```
 //!
-//! A lease that expires makes its message ready at once.
+//! When a lease expires, its message becomes ready again immediately.
 //!
-//! **Order by key.** Only the oldest unfinished message of a key can be ready, and only while the key has no lease. No
-//! key belongs to a worker, so nothing is ever rebalanced. A busy key does not fill the queue: its further messages are
-//! [parked](ParkingPolicy), and read again when their turn is near.
+//! **Order by key.** Only the oldest unfinished message of a key can be ready, and only while the key has no lease.
+//! Keys are not assigned to workers, so there is no rebalancing. A busy key does not fill the queue: its later messages
+//! are [parked](ParkingPolicy), and read again shortly before they can be delivered.
 //!
-//! **Runs.** Consecutive messages that no key holds back share one status, so takes and acks cost little for each message.
+//! **Runs.** Consecutive messages that are not subject to key order share one status, so the per-message cost of takes
+//! and acks is low.
 //!
 //! **Share groups.** A take can [select](PartitionSelection) partitions, because Kafka's clients ask each node only for
-//! those that it leads. [`Members`] and [`ShareGroupConfig`] hold the rest of a share group.
+//! the partitions that it leads. [`Members`] and [`ShareGroupConfig`] hold the remaining state of a share group.
 //!
-//! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
-//! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
+//! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its
+//! message is delivered. One write is in flight at a time, and the next write carries all changes made in the meantime.
+//! [`Loader`] replays the writes.
 //!
-//! **Time.** All deadlines are monotonic. A restored queue starts each lease again in full, because its worker could not
-//! extend it during the failover. A retry delay continues: the host [subtracts](Record::aged) the age of its record.
+//! **Time.** All deadlines are monotonic. A restored queue restarts each lease with its full duration, because the
+//! worker could not extend it during the failover. A retry delay does not restart: the host [subtracts](Record::aged)
+//! the age of the stored record from it.
 
 #![no_std]
 

@@ -15,8 +15,8 @@ use crate::{Message, MessageNumber, ParkedRange, Queue, Record, ShareGroupConfig
 
 /// Replays the records of one queue in log order.
 ///
-/// If a write is missing because the log is damaged, the later deltas are ignored. The queue then returns to an earlier
-/// state, which repeats messages and loses none.
+/// If a write is missing because the log is damaged, the later deltas are ignored. The queue then reverts to an earlier
+/// state, which may deliver messages again but loses none.
 #[derive(Debug, Default)]
 pub struct Loader {
     stored: Option<StoredQueue>,

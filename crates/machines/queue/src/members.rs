@@ -20,7 +20,7 @@ const EPOCH_MAX: u32 = i32::MAX as u32;
 
 #[derive(Debug, Default)]
 pub struct Members {
-    /// Rises when a member joins or leaves, or gets another assignment.
+    /// The group epoch. It increases when a member joins, leaves, or gets a different assignment.
     epoch: u32,
     all: SortedMap<Arc<str>, MemberSession>,
     bytes: usize,
@@ -72,7 +72,7 @@ pub struct Heartbeat {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberError {
     Unknown,
-    /// The member names an epoch that it never had.
+    /// The member sent an epoch that it was never given.
     Fenced,
     /// The group has too many members or subscriptions, or the node too little memory.
     GroupFull,
@@ -108,7 +108,7 @@ impl Members {
         ))
     }
 
-    /// Sets a member's assignment, and its topics that do not exist. Returns the member's epoch.
+    /// Sets a member's assignment, and the list of its subscribed topics that do not exist. Returns the member's epoch.
     pub fn assign(
         &mut self,
         id: &str,

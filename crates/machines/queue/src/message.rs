@@ -11,12 +11,12 @@ use crate::ShareGateway;
 /// The reference counts of an `Arc`, and the allocator's overhead.
 const ARC_BYTES: usize = 32;
 
-/// Numbers the messages in the order in which a queue opened them.
+/// A message's sequence number, assigned in the order in which the queue opened the messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageNumber(pub u64);
 
-/// The hash of a message's key. It is stored, so the hash function must never change. Two keys with the same hash merely
-/// wait for each other.
+/// The hash of a message's key. It is stored, so the hash function must never change. A collision is harmless: the
+/// messages of the two keys merely wait for each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyHash(pub(crate) NonZeroU64);
 
@@ -52,7 +52,7 @@ pub(crate) struct Status {
     pub(crate) period_ms: u32,
     /// The take that got the latest lease.
     pub(crate) holder: Option<Arc<Holder>>,
-    /// True if the latest lease ended without an answer.
+    /// True if the latest lease ended without an answer from the worker.
     pub(crate) has_expired: bool,
     /// The reason for the latest failed attempt.
     pub(crate) reason: Option<Arc<str>>,
@@ -61,10 +61,11 @@ pub(crate) struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub(crate) consumer: Arc<str>,
-    /// The id of the take, plus its number of retries.
+    /// The sum of the take's id and its retry count.
     pub(crate) take: u64,
     pub(crate) gateway: Option<ShareGateway>,
-    /// Not encoded: the host stores it [beside the record](crate::Record::lease_users).
+    /// The user that holds the lease. It is not encoded: the host stores it [beside the
+    /// record](crate::Record::lease_users).
     pub(crate) user: Option<Arc<str>>,
 }
 

@@ -1,10 +1,11 @@
 //! The open messages of a queue, indexed by state, key, position, holder and deadline.
 //!
-//! This module alone enforces the order of keys. The unfinished messages of a key form a *line*: leased ones first, then
-//! the others by age. Only the head of a line can be ready. `Ready` and `Blocked` thus follow from the other states, and
-//! a switch between them needs no write.
+//! This module alone enforces key order. The unfinished messages of a key form a *line* (a per-key queue): leased
+//! messages first, then the others by age. Only the head of a line can be ready. `Ready` and `Blocked` are thus derived
+//! from the other states, and a switch between them needs no write.
 //!
-//! Messages are kept in [runs](Run), so that a take or an ack of a thousand costs about as much as one of a single message.
+//! Messages are kept in [runs](Run), so that taking or acknowledging a thousand messages costs about as much as a
+//! single message.
 
 mod index;
 mod lanes;
@@ -122,7 +123,7 @@ impl OpenMessages {
         runs.flat_map(|(_, first)| (0..self.rest_of_run(first)).map(move |it| first.after(it)))
     }
 
-    /// Returns one message of each take that holds any.
+    /// Returns one leased message for each take that holds leases.
     pub(crate) fn first_of_each_take(&self) -> impl Iterator<Item = MessageNumber> {
         let mut last = None;
         let leased = self.index.leased.iter();
@@ -181,7 +182,8 @@ impl OpenMessages {
         self.index.deadlines.first()
     }
 
-    /// Returns the head of the longest line, and the number of messages behind it.
+    /// Returns the first message of the key with the most waiting messages, and the number of messages that wait behind
+    /// it.
     pub(crate) fn worst_blocker(&self) -> Option<(Entry<'_>, u64)> {
         let (key, behind) = self.index.blocked.iter().max_by_key(|(_, count)| **count)?;
         let (_, _, head) = self
@@ -257,8 +259,8 @@ impl OpenMessages {
         self.advance_line(key);
     }
 
-    /// Starts the full period of the lease or retry delay of the run that begins at `first`. Deadlines are not stored, so this
-    /// needs no write.
+    /// Starts the timer, with its full duration, for the lease or retry delay of the run that begins at `first`.
+    /// Deadlines are not stored, so this needs no write.
     pub(crate) fn start_timer(&mut self, first: MessageNumber, now: Instant) {
         if let Some(run) = self.runs.get_mut(first) {
             let deadline = now.after(run.status.period());
@@ -289,7 +291,8 @@ impl OpenMessages {
         Some(run)
     }
 
-    /// Turns key order on or off for all open messages. Existing leases stay, so a key may have several until they end.
+    /// Turns key order on or off for all open messages. Existing leases stay valid, so a key may have several leases
+    /// until they end.
     pub(crate) fn set_key_order(&mut self, key_order: bool) {
         if key_order == self.index.key_order {
             return;
@@ -362,7 +365,7 @@ impl OpenMessages {
         }
     }
 
-    /// Makes an open message the first of its run.
+    /// Splits a run, if necessary, so that this open message is the first of its run.
     fn split_at(&mut self, number: MessageNumber) {
         if let Some((first, _)) = self.run_of(number)
             && first < number
@@ -381,7 +384,8 @@ impl OpenMessages {
         self.advance_line(key);
     }
 
-    /// Unblocks the head of a line after one of its messages has changed, and blocks a head that was displaced.
+    /// Updates a key's line after one of its messages has changed: unblocks the new head, and blocks the previous head
+    /// if it was displaced.
     fn advance_line(&mut self, key: Option<KeyHash>) {
         let Some(key) = key else { return };
         let line = (key, Rank::Leased, FIRST)..=(key, Rank::Queued, LAST);

@@ -17,7 +17,7 @@ pub enum Output {
     /// Records to append in order. The host responds with [`Persisted`](crate::Input::Persisted) or
     /// [`PersistFailed`](crate::Input::PersistFailed).
     Persist(Vec<Record>),
-    /// Erases the queue from the log. The host responds as to `Persist`.
+    /// Erases the queue from the log. The host responds in the same way as to `Persist`.
     Erase,
 }
 
@@ -43,7 +43,7 @@ pub enum Error {
     TooManyChosen,
     /// The queue is being deleted, or the user of a waiting take was deleted.
     Deleted,
-    /// The request may still take effect, with the next write that succeeds.
+    /// The write failed. The request may still take effect with the next successful write.
     NotPersisted,
 }
 
@@ -94,7 +94,7 @@ pub struct Totals {
     pub in_failed_topic: u64,
 }
 
-/// The message that blocks the most others of its key.
+/// The message that blocks the largest number of other messages with the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyBlocker {
     pub message: Message,

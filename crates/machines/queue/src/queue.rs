@@ -66,7 +66,7 @@ pub struct Queue {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cursors {
     topic: Cursor,
-    /// The position after the copies that were redriven or discarded.
+    /// The cursor in the failed topic: the position after the copies that were redriven or discarded.
     failed_topic: Cursor,
 }
 
@@ -78,7 +78,7 @@ pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 pub(crate) type Floors = SortedMap<PartitionId, Offset>;
 
 impl Queue {
-    /// Creates a queue, which stores itself with the first write. `id` must be random.
+    /// Creates a queue. It is persisted by its first write. `id` must be random.
     pub fn new(now: Instant, id: u64, settings: Settings) -> Self {
         let topic = None;
         let stored = StoredQueue {
@@ -195,7 +195,7 @@ impl Queue {
         self.parking = parking;
     }
 
-    /// Limits each take to its worker's share of the ready messages.
+    /// Limits each take to one worker's share of the ready messages, so that a burst is spread over all workers.
     pub fn spread_bursts(&mut self) {
         self.returning.get_or_insert_default();
     }
@@ -273,8 +273,8 @@ impl Queue {
     }
 
     fn move_cursor(&mut self, to: Cursor) {
-        // Store the offset when a start at the unknown end of a partition is resolved. Resolving it again after a restart
-        // would skip messages.
+        // A start position that stood for the end of a partition has been resolved to an offset, so persist it.
+        // Resolving it again after a restart would skip messages.
         let is_resolved = |&(index, at): &_| {
             is_unresolved(at) && at != UNRESOLVED_START && to.position(index) != Some(at)
         };
@@ -288,7 +288,7 @@ impl Queue {
         while let Some(([first, rest @ ..], later)) =
             messages.split_at_checked(self.open.run_length(messages))
         {
-            // A message that can be parked is alone in its run.
+            // A message that can be parked is always the only message in its run.
             if !self.open.park(first, self.parking, &mut self.next) {
                 let run = Run::new(*first, rest, Status::default());
                 self.open.insert_run(self.next, run);
@@ -303,7 +303,8 @@ impl Queue {
         self.next.0 += 1;
     }
 
-    /// Closes a message. Afterwards only its latest lease counts as acknowledged, and only if `is_acked`.
+    /// Closes a message. If `is_acked` is set, its latest lease counts as acknowledged from then on. No other lease
+    /// does.
     fn close(&mut self, number: MessageNumber, is_acked: bool) {
         self.close_run(number, 1, is_acked);
     }
@@ -315,8 +316,8 @@ impl Queue {
         }
     }
 
-    /// Closes the messages for which one of `leases` is still the latest lease, and whose state matches `is_in`. Returns
-    /// their number.
+    /// Closes each message whose latest lease is in `leases` and whose state matches `is_in`. Returns the number of
+    /// closed messages.
     fn close_latest(&mut self, leases: &[Lease], is_in: impl Fn(MessageState) -> bool) -> u64 {
         let before = self.open.len();
         for lease in leases {
@@ -328,8 +329,8 @@ impl Queue {
         (before - self.open.len()) as u64
     }
 
-    /// Closes a partition's messages below `end`, and returns their number. Leased messages stay open, because they must
-    /// keep blocking their keys.
+    /// Closes a partition's messages below `end`, and returns how many it closed. Leased messages stay open, because
+    /// they must keep blocking their keys.
     fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
         self.open.cut_parked(partition, end, true)
             + self.close_before_if(partition, end, |status| {
@@ -350,7 +351,7 @@ impl Queue {
         numbers.len() as u64
     }
 
-    /// Closes the unleased messages of the matching partitions, and returns their number.
+    /// Closes the unleased messages of the matching partitions, and returns how many it closed.
     fn close_partitions(&mut self, matches: impl Fn(&PartitionId) -> bool) -> u64 {
         let closed = self.open.partitions().into_iter().filter(matches);
         closed.map(|it| self.close_before(it, Offset::MAX)).sum()

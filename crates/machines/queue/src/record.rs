@@ -1,8 +1,8 @@
 //! The stored form of a queue: a log of *writes*, each a list of changes.
 //!
-//! A write is a snapshot, which replaces the state, or a delta on the write before it. A long write is split into
-//! several records, and takes effect with its last one. The encoding is that of [`wire::codec`] with varints, after a
-//! version byte. The table at the end of this file gives the order of the fields.
+//! A write is either a snapshot, which replaces the state, or a delta on the previous write. A long write is split into
+//! several records, and takes effect with its last record. The encoding is that of [`wire::codec`] with varints, after
+//! a version byte. The table at the end of this file gives the order of the fields.
 
 mod runs;
 

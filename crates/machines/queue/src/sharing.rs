@@ -9,21 +9,23 @@ use model::{Incarnation, NodeId, TopicName};
 
 use crate::{Settings, SettingsChange};
 
-/// The number of failed messages that a queue keeps if it [caps](ShareGroupConfig::caps_failed) them.
+/// The maximum number of failed messages that a queue keeps if it [caps](ShareGroupConfig::caps_failed) them.
 pub const FAILED_KEPT_MAX: u32 = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupConfig {
-    /// The share group for which this queue reads a further topic. `None` in the queue that has the group's name.
+    /// The share group that owns this queue, if the queue reads one of the group's additional topics. `None` for the
+    /// group's main queue, which has the group's name.
     pub owner: Option<Arc<str>>,
-    /// True to discard the oldest failed messages while there is no failed topic, so that they cannot fill the queue.
+    /// True to discard the oldest failed messages if there is no failed topic, so that they cannot fill the queue.
     pub caps_failed: bool,
-    /// The position at which the group begins a topic.
+    /// The position at which the group starts reading a topic.
     pub start: ShareStart,
     pub session_timeout: Duration,
     pub heartbeat_interval: Duration,
     pub allows_renewal: bool,
-    /// The number of leases in a partition at which share consumers get no more of its messages.
+    /// The maximum number of leases per partition. At this limit, share consumers receive no more messages from the
+    /// partition.
     pub max_locks: Option<u32>,
     /// The failed topic of the queues that the group creates.
     pub failed_topic: Option<TopicName>,
@@ -78,7 +80,7 @@ impl Default for ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// Returns the part of the settings of the share group `owner` that applies to each of its further queues.
+    /// Returns the subset of the share group `owner`'s settings that applies to the queues for its additional topics.
     #[must_use]
     pub fn for_further_queue(&self, owner: &str) -> Self {
         Self {

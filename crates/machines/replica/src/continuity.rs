@@ -1,19 +1,22 @@
 //! Decides whether a node may continue its origin log at the end offset that it finds on its disk.
 //!
-//! A record leaves its origin node only after the local sync. So even after a crash, the directory that the last boot wrote
-//! holds every offset that anyone has seen. Offsets must jump only if the directory may be an older copy.
+//! A record leaves its origin node only after the local sync. So even after a crash, the data directory of the last
+//! boot holds every offset that any other node or client has seen. Offsets must jump only if the directory may be an
+//! older copy.
 //!
-//! A boot that suspects an outdated directory starts a new *epoch*, which the node writes into all later batches. If a log's
-//! last batch has that epoch, the log has been checked since that boot, no matter how many restarts ago that was.
+//! When a node boots and suspects that its directory is outdated, it starts a new *epoch*, which it writes into all
+//! later batches. If a log's last batch has that epoch, the log has already been checked since that boot, however many
+//! restarts have followed.
 
 use core::fmt;
 
 use model::{LeaderEpoch, Offset, OriginEpoch, Timestamp};
 
-/// The lowest epoch in the batches of an origin log. No partition in leader mode has that many leaders.
+/// The lowest epoch in the batches of an origin log. It is higher than any leader epoch that a partition in leader mode
+/// reaches.
 pub const FIRST_ORIGIN_EPOCH: LeaderEpoch = LeaderEpoch(1 << 24);
 
-/// The relation of a data directory to the node's previous boot.
+/// Whether a data directory is known to be the one that the node's previous boot left behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DirectoryState {
     /// The node stopped cleanly, or only its process died, or it never ran.
@@ -24,7 +27,8 @@ pub enum DirectoryState {
     Outdated,
 }
 
-/// The latest boots at which a node suspected that its directory was outdated. It is stored in that directory.
+/// The latest boots at which a node suspected that its data directory was outdated. This state is stored in the data
+/// directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Continuity {
     pub outdated: Option<SuspectBoot>,
@@ -47,7 +51,7 @@ pub struct OwnLogState {
     pub replicas: ReplicaComparison,
 }
 
-/// The result of asking the other replicas for their end of the log.
+/// The result of asking the other replicas for their end offsets of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaComparison {
     NoneAhead,
@@ -60,9 +64,9 @@ pub enum JumpCause {
     ReplicaAhead,
     OutdatedDirectory,
     UnconfirmedDirectory,
-    /// The start of the log depends on a predecessor of the topic.
+    /// The log's start offset depends on a predecessor of the topic that is still open.
     OpenPredecessor,
-    /// A node that the cluster has forgotten in a rollback may have written the same log.
+    /// Another node, whose registration was lost in a rollback, may have used the same slot and written the same log.
     ReusedSlot,
 }
 

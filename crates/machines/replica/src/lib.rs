@@ -33,10 +33,10 @@ pub use history::{EpochHistory, LogEnd, LogMatch, compare, truncation_offset};
 
 use progress::Followers;
 
-/// The time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
+/// The maximum time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
 pub const LAG_TIME_MAX: Duration = Duration::from_secs(3);
-/// The further time that a member of the ISR may lag while records reach it over a slow link. The sum stays below the
-/// timeout of a publish, so that the other members can still commit a batch in time.
+/// The additional time that an ISR member may lag while it is receiving records over a slow link. The total lag time
+/// stays below the publish timeout, so that the other members can still commit a batch in time.
 const TRANSFER_GRACE: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,8 +63,8 @@ pub struct Replica {
 #[derive(Debug, Clone)]
 struct LeaderState {
     began: Instant,
-    /// The log end offset at election. The leader serves no client until the high watermark reaches it, because
-    /// consumers may have seen some of those records.
+    /// The log end offset at the time of the election. The leader serves no client until the high watermark reaches
+    /// this offset, because consumers may already have seen some of the records before it.
     inherited: Offset,
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
@@ -72,8 +72,8 @@ struct LeaderState {
     pending_isr: Vec<NodeId>,
     /// True if an ISR request got no response, so that it may still take effect.
     has_unanswered_request: bool,
-    /// Followers outside the ISR that keep up but are below the high watermark. Commits wait for them; otherwise they
-    /// would never reach it under load.
+    /// Followers outside the ISR that keep up with the leader, but are still below the high watermark. Commits wait for
+    /// them, because under load they would otherwise never reach the high watermark.
     joining: Vec<NodeId>,
     followers: Followers,
     /// The time of the last ISR change.
@@ -198,7 +198,7 @@ impl Replica {
         others.map(lag).collect()
     }
 
-    /// Returns the time that this node has led with an unchanged ISR.
+    /// Returns how long this node has been the leader without a change of the ISR.
     pub fn steady_for(&self, now: Instant) -> Duration {
         let term = self.term.as_ref();
         term.map_or(Duration::ZERO, |term| now.since(term.steady_since))
@@ -249,9 +249,10 @@ impl Replica {
         self.term.iter().flat_map(|term| term.followers.last_ends())
     }
 
-    /// Returns true if a follower's fetch can skip [`compare`]: its log already matched in this epoch, and either is
-    /// unchanged or ends with a record of this epoch. Any other fetch may be delayed and describe records that the
-    /// follower has since truncated. `start` is the leader's log start offset.
+    /// Returns true if a follower's fetch can skip [`compare`]. That requires two things: the follower's log has
+    /// already matched in this epoch, and it either is unchanged or ends with a record of this epoch. Any other fetch
+    /// may have been delayed, and describe records that the follower has since truncated. `start` is the leader's log
+    /// start offset.
     pub fn can_skip_compare(&self, follower: NodeId, tip: LogEnd, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
@@ -262,8 +263,8 @@ impl Replica {
 
     /// Returns the followers that commits wait for, and that have not fetched for at least `since`.
     ///
-    /// Members of the ISR are left out if the other members could not commit without them. They may only be overloaded, and
-    /// fencing them would turn delayed appends into rejected ones.
+    /// ISR members are omitted if the remaining members could not commit without them. They may merely be overloaded,
+    /// and fencing them would turn delayed appends into rejected ones.
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
             return Vec::new();
@@ -288,9 +289,10 @@ impl Replica {
     /// followers join. Commits wait for the new members at once, because one of them may be elected before this leader
     /// learns that the request was committed.
     ///
-    /// A fenced node is left out (as in Kafka's KIP-841). A node that shuts down fences itself while it still fetches,
-    /// and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond [`LAG_TIME_MAX`],
-    /// or for a few seconds if it still fetches and `is_receiving` a slow transfer.
+    /// A fenced node is excluded (as in Kafka's KIP-841). A node that is shutting down fences itself while it is still
+    /// fetching, and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond
+    /// [`LAG_TIME_MAX`]. It may also lag for a few extra seconds if it is still fetching and `is_receiving` reports a
+    /// slow transfer to it.
     pub fn next_isr(
         &mut self,
         now: Instant,
@@ -374,8 +376,8 @@ impl Replica {
         let Some(term) = &self.term else {
             return;
         };
-        // Inherited records may already be acknowledged, so they are committed even below a configured minimum ISR
-        // size, provided that half of the replicas are in sync.
+        // Records from before this leader's election may already have been acknowledged. So they are committed even if
+        // the ISR is below the configured minimum size, provided that half of the replicas are in sync.
         let min_isr = self.min_isr(term);
         let has_enough = term.isr.len() >= min_isr;
         if !has_enough && term.isr.len() < half(term.replicas.len()).min(min_isr) {

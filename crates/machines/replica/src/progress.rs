@@ -16,8 +16,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Followers {
     current: SortedMap<NodeId, Follower>,
-    /// The last state of forgotten followers. It is reported, but never counts towards a commit.
-    /// Boxed, because most replicas have none.
+    /// The last state of the followers whose progress was discarded. It is used only for reports, and never counts
+    /// towards a commit. Boxed, because most replicas have none.
     forgotten: Option<Box<SortedMap<NodeId, Follower>>>,
 }
 
@@ -30,16 +30,17 @@ struct Follower {
     caught_up: Option<Instant>,
     /// The time of the last fetch, and the leader's end offset at that time.
     last_fetch: (Instant, Offset),
-    /// The time and the leader's end offset of some recent fetches, for end offsets that the follower has not reached yet.
-    /// Oldest first.
+    /// Samples of (fetch time, leader's end offset) from recent fetches, for the end offsets that the follower has not
+    /// reached yet. Oldest first.
     unreached: VecDeque<(Instant, Offset)>,
     /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
 }
 
 impl Followers {
-    /// Records a fetch. A follower that has reached the leader's end offset as of an earlier fetch counts as caught up
-    /// at that time, because under load it can always be several fetches behind.
+    /// Records a fetch. If the follower has reached the end offset that the leader had at an earlier fetch, it counts
+    /// as having been caught up at the time of that fetch. Under load, a healthy follower can always be several fetches
+    /// behind.
     pub(crate) fn record_fetch(
         &mut self,
         node: NodeId,

@@ -23,7 +23,8 @@ use crate::{
     SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
 };
 
-/// The memory of an id apart from its text: its entry and its timer, assuming that the maps' chunks are two thirds full.
+/// The memory of a transactional id excluding its string: its entry and its timer, assuming that the maps' chunks are
+/// two thirds full.
 const ID_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +35,7 @@ pub struct Options {
     pub epoch_max: ProducerEpoch,
 }
 
-/// The bytes by which a coordinator may grow. The host renews them before each request.
+/// The number of bytes that a coordinator may still add. The host refreshes the allowance before each request.
 #[derive(Debug, Clone, Copy)]
 pub struct GrowthAllowance {
     pub new_ids: usize,
@@ -58,7 +59,7 @@ pub struct Coordinator {
     spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
     timers: SortedSet<(Instant, TransactionalId)>,
-    /// Requests that wait for the markers of their id's previous transaction, oldest first.
+    /// Requests that are waiting until the markers of their id's previous transaction are written, oldest first.
     held: VecDeque<HeldRequest>,
     id_bytes: usize,
     participant_bytes: usize,
@@ -186,12 +187,13 @@ impl Coordinator {
         })
     }
 
-    /// Describes the transactions whose participants wait for an outcome.
+    /// Describes the transactions whose participants are still waiting for an outcome.
     pub fn unfinished(&self) -> impl Iterator<Item = Description> {
         self.unfinished.keys().filter_map(|id| self.describe(id))
     }
 
-    /// Returns records that replace all earlier ones, including those of writes in flight.
+    /// Returns a snapshot of the state, as records that replace all earlier records, including those of in-flight
+    /// writes.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         self.ids.iter().flat_map(|(id, entry)| {
             let enrolled = StateRecord::enrolled(id, &self.participants_of(id));
@@ -229,7 +231,8 @@ impl Coordinator {
             Ok(RequestOutcome::Later) => return self.held.push_back(held),
             Err(error) => Err(error),
         };
-        // Even a refusal waits for the id's latest write, because it may reveal a change that a failed write would undo.
+        // Even an error reply waits for the id's latest write, because the error may reveal a change that a failed
+        // write would undo.
         let entry = id.and_then(|id| self.ids.get(id));
         let after = entry.map_or_else(|| self.out.last(), |it| it.written);
         let token = held.token;

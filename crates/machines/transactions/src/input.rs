@@ -14,7 +14,7 @@ pub struct CallId(pub u64);
 
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// A request, which gets exactly one reply. `time` is only displayed.
+    /// A request, which gets exactly one reply. `time` is used only for display.
     Request {
         token: CallId,
         request: Request,
@@ -24,8 +24,8 @@ pub enum Input {
     Marked(TransactionalId),
     /// This write and all earlier ones are on disk.
     Persisted(WriteId),
-    /// Aborts the open transactions of these users, and forgets their other ids. An id whose transaction is still ending is
-    /// forgotten only by a later input of this kind.
+    /// Aborts the open transactions of these users, and forgets their other ids. An id whose transaction is still
+    /// ending is kept until a later `UsersDeleted` input.
     UsersDeleted(sorted::SortedSet<alloc::string::String>),
     /// Fires the timers that are due. Every other input does this first, too.
     Tick,
@@ -43,9 +43,11 @@ pub enum Request {
     },
     /// Returns [`Reply::Enrolled`](crate::Reply::Enrolled).
     Enrol(EnrolRequest),
-    /// Returns the producer of the next transaction, as soon as the outcome is on disk.
+    /// Commits or aborts the open transaction. Returns the producer for the next transaction as soon as the outcome is
+    /// on disk.
     End(EndRequest),
-    /// Begins the transaction of a single request, or returns the receipts of the one that it repeats.
+    /// Begins a single-request transaction. If the request is a retry of a committed one, returns the original receipts
+    /// instead.
     Begin(BeginRequest),
     /// Commits the transaction of a single request if there are receipts, and otherwise aborts it. Returns
     /// [`Reply::Committed`](crate::Reply::Committed) or [`Error::Fenced`](crate::Error::Fenced) when all participants have
@@ -68,13 +70,13 @@ pub struct BeginRequest {
     pub id: TransactionalId,
     /// A hash of the request's contents.
     pub digest: [u8; 16],
-    /// Random, and different for each time that the client sends the request.
+    /// A random number that differs for each attempt by the client to send the request.
     pub attempt: u64,
     /// The participants, without duplicates.
     pub targets: Vec<ParticipantTarget>,
 }
 
-/// A request for the permission to write to participants.
+/// A request for permission to write to participants within a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnrolRequest {
     pub id: TransactionalId,
@@ -87,7 +89,7 @@ pub struct EnrolRequest {
 pub enum EnrolMode {
     /// Adds the participants, and begins a transaction unless one is open.
     Add,
-    /// Requires that the open transaction already has the participants. A log of one of the `predecessors` also counts,
+    /// Checks that the open transaction already has the participants. A log of one of the `predecessors` also counts,
     /// because the topic may have been replaced since the client added it.
     Verify { predecessors: Vec<TopicId> },
 }
@@ -103,7 +105,8 @@ pub struct EndRequest {
 /// The fencing method that keeps a delayed request from ending a later transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndProtocol {
-    /// The epoch stays. The request is valid only for the transaction whose serial the sender has learned.
+    /// The epoch does not change. The request is valid only for the transaction with this serial, which the sender has
+    /// learned earlier.
     SameEpoch(Option<Serial>),
     /// Each transaction has an epoch of its own (KIP-890).
     NextEpoch,

@@ -12,11 +12,13 @@
 //!                   └──────────────────────────────────────── Init ─────────────────────────┘
 //! ```
 //!
-//! **No transaction hangs.** A participant accepts data only after its enrolment is on disk. Every open transaction has a
-//! deadline, and a new coordinator sends the markers of every stored outcome again. A failover aborts nothing.
+//! **No transaction hangs.** A participant accepts data only after its enrolment is on disk. Every open transaction has
+//! a deadline, and a new coordinator resends the markers of every stored outcome. A failover does not abort any
+//! transaction.
 //!
-//! **Transactions do not overlap.** The next one begins only when all participants have the previous marker. Each has a
-//! [`Serial`](wire::transaction::Serial), by which a participant recognises a delayed marker.
+//! **Transactions do not overlap.** An id's next transaction begins only when all participants have the marker of the
+//! previous one. Each transaction has a [`Serial`](wire::transaction::Serial), by which a participant recognises a
+//! delayed marker.
 //!
 //! **Durability.** Replies and markers wait for [`Input::Persisted`]. Until then the state in memory is ahead of the
 //! log, so after a failed write the host must drop the coordinator, and replay the log with a [`CoordinatorLoader`].

@@ -35,7 +35,7 @@ pub enum Reply {
     Enrolled(Serial),
     Orphans(Vec<Participant>),
     Begun(Producer, Serial),
-    /// The receipts of a request that was committed before; empty in the reply to its own commit.
+    /// The receipts of an earlier commit, in the reply to a retry. Empty in the reply to the commit itself.
     Committed(Vec<u8>),
 }
 

@@ -30,7 +30,7 @@ const PARTICIPANTS_PER_RECORD_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateRecord {
-    /// Replaces an id's state. Its participants stay while the same transaction is unfinished.
+    /// Replaces an id's state. The id's participants are kept as long as the same transaction is unfinished.
     State {
         id: TransactionalId,
         state: TransactionalIdState,
@@ -41,7 +41,7 @@ pub enum StateRecord {
         participants: Vec<Participant>,
     },
     Forgotten(TransactionalId),
-    /// Changes nothing. Its commit proves that the writer still leads the log.
+    /// A no-op. Committing it proves that the writer is still the leader of the log.
     Barrier,
     /// Precedes the state of a single request's transaction.
     Request {

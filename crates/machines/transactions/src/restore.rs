@@ -39,7 +39,8 @@ impl CoordinatorLoader {
                 }
                 *known = state;
             }
-            // If the id has no state yet, this record precedes a rewrite of the log, which contains the participants again.
+            // If the id has no state yet, ignore the record. It precedes a rewrite of the log, and the rewrite contains
+            // the participants again.
             StateRecord::Enrolled { id, participants } => {
                 if let Some((_, known)) = self.ids.get_mut(&id) {
                     known.extend(participants);

@@ -15,8 +15,8 @@ use crate::limits::ID_BYTES_MAX;
 /// The number of coordinators in a cluster.
 pub const COORDINATORS: u32 = 32;
 
-/// The first character of a single request's id, before the user and the client's id. No producer's transactional id begins
-/// with it.
+/// The prefix of a single request's id. The user and the client's request id follow it. No producer's transactional id
+/// begins with this character.
 const REQUEST_MARK: char = '\0';
 
 /// The name that a producer keeps across restarts, or the id of a single request.
@@ -29,7 +29,7 @@ pub struct TransactionalId(pub(crate) Arc<str>);
 )]
 pub struct InvalidId;
 
-/// One incarnation of a transactional id. Each fences the earlier ones.
+/// One incarnation of a transactional id. Each incarnation fences the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
     pub id: ProducerId,
@@ -81,18 +81,19 @@ pub enum ParticipantTarget {
     Group(Arc<str>),
 }
 
-/// Returns the coordinator of a transactional producer, which the low bits of its id name.
+/// Returns the coordinator of a transactional producer, which is encoded in the low bits of the producer id.
 pub const fn coordinator_of(producer: ProducerId) -> PartitionIndex {
     PartitionIndex((producer.0 % COORDINATORS as u64) as u32)
 }
 
-/// Returns `id` with the low bits that name `coordinator`.
+/// Returns `id` with its low bits replaced, so that it maps to `coordinator`.
 pub const fn routed_like(id: ProducerId, coordinator: PartitionIndex) -> ProducerId {
     ProducerId(id.0 - id.0 % COORDINATORS as u64 + coordinator.0 as u64)
 }
 
 impl TransactionalId {
-    /// Returns the id of a request. Each user has ids of their own, and so do clients without a login.
+    /// Returns the transactional id for a single request. Each user has a separate namespace of ids, and clients
+    /// without a login share another.
     pub fn of_request(user: Option<&str>, id: &str) -> Result<Self, InvalidId> {
         let user = user.unwrap_or_default();
         let id = id.parse::<Self>()?;

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 /// The listening sockets, and the doors behind them.
 #[expect(missing_debug_implementations, reason = "a handler has none")]
 pub struct ClientPorts {
-    /// One for each address of `--http`. They serve HTTP, gRPC, Kafka and MQTT.
+    /// One listener for each address of `--http`. They serve HTTP, gRPC, Kafka and MQTT.
     pub main: Vec<TcpListener>,
     pub handler: Arc<dyn Handler>,
     /// Answers the WebSocket handshakes on the MQTT ports.
@@ -32,7 +32,7 @@ pub enum ExtraSocket {
     Mqtt(TcpListener),
 }
 
-/// Passes the connections that the HTTP door has upgraded to the MQTT door.
+/// Hands a connection to the MQTT door after the HTTP door has upgraded it to a WebSocket.
 #[derive(Debug)]
 pub struct MqttOverWebSocket(pub Arc<MqttDoor>);
 

@@ -34,7 +34,7 @@ const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for the TCP connection that tests whether a node's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time for which the progress of a slow transfer proves that a node is alive, so that no ping is needed.
+/// How long progress on a slow transfer counts as proof that a node is alive, so that no ping is needed.
 const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -108,7 +108,8 @@ impl Cluster for NodeCluster {
             return presence.map_or_else(|| fenced || catalog.is_edge(node), |it| !it.is_connected);
         }
         match self.seen().liveness(node) {
-            // If a controller could fence the node, wait for its verdict: the node may be losing only gossip datagrams.
+            // If a controller is able to fence the node, wait for it to do so. The node may be alive, with only its
+            // gossip datagrams being lost.
             Liveness::Down => fenced || !self.can_be_fenced(node),
             Liveness::Alive | Liveness::Suspected => false,
             // Just after startup gossip has seen no peers, so rely on the catalog.
@@ -176,8 +177,8 @@ impl Cluster for NodeCluster {
 
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            // Skip the transfer on a sole voter. Moving its vote is a membership change, which it would first have to write
-            // to disk.
+            // Skip the transfer if this node is the only voter. Moving its vote would be a membership change, which
+            // this node would first have to write to disk.
             if self.control.status().voters.len() > 1 {
                 self.control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
             }
@@ -338,8 +339,8 @@ impl NodeCluster {
         }
     }
 
-    /// Returns a node's liveness for lists. A suspicion shows only after the failure grace, because a busy node misses
-    /// probes all the time.
+    /// Returns a node's liveness for listings. A suspicion is shown only after the failure grace period, because a busy
+    /// node often misses probes.
     fn reported_liveness(&self, id: NodeId, view: &MemberView) -> environment::Liveness {
         let is_recent =
             |seen: &ObservedMember| self.clock.now().since(seen.row.since) < self.failure_grace;

@@ -1,4 +1,4 @@
-//! Tracks how far this boot has come with its registration, and what it is waiting for.
+//! Tracks the progress of this boot's registration, and what it is waiting for.
 
 use std::sync::Arc;
 
@@ -121,8 +121,8 @@ impl JoinProgress {
         Some(format!("a majority of the voters: {}", silent.join(", ")))
     }
 
-    /// Describes what a node waits for if it can already reach its cluster. The likely cause is that the cluster cannot
-    /// reach the node.
+    /// Describes what a node is waiting for when it can already reach its cluster. The likely cause of the wait is that
+    /// the cluster cannot reach the node.
     pub fn waits_for_peers(&self) -> String {
         match &self.0.address {
             Some(address) => format!(

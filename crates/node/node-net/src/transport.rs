@@ -48,9 +48,11 @@ struct Inner {
     clock: SystemClock,
     /// The members that have rejected this process's data directory as outdated or removed.
     final_rejections: Mutex<SortedMap<NodeId, Rejection>>,
-    /// The other cluster that has answered at a hub's address, if any has since this edge node last connected to a hub.
+    /// The id of a different cluster that has answered at a hub's address since this edge node last connected to a hub,
+    /// if any.
     other_cluster: Mutex<Option<ClusterId>>,
-    /// Set once this edge node finds that it has changes which its cluster has lost. It then connects to no hub.
+    /// Set once this edge node finds that it has changes that its cluster has lost. The node then no longer connects to
+    /// any hub.
     lost_history: std::sync::OnceLock<ClusterId>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
@@ -138,8 +140,8 @@ impl Links {
         self.0.peers.link_speed(next_hop)
     }
 
-    /// Returns a member's permanent rejection of this process. A removed or replaced node gets no catalog updates, so
-    /// this is the only way for it to find out.
+    /// Returns the members' permanent rejections of this process. A removed or replaced node gets no catalog updates,
+    /// so a rejection is the only way for it to learn of that.
     pub fn final_rejections(&self) -> SortedMap<NodeId, Rejection> {
         self.0.final_rejections.lock().clone()
     }
@@ -366,8 +368,8 @@ impl Admission for CatalogAdmission {
     }
 }
 
-/// Returns true if the peer has permanently rejected this process, because every later revision of its catalog will
-/// too. [`control::Control::yields_to`] decides whether that counts.
+/// Returns true if the peer's rejection of this process is permanent, because every later revision of the peer's
+/// catalog would reject it too. [`control::Control::yields_to`] decides whether this node accepts the rejection.
 pub fn is_final(rejection: &Rejection) -> bool {
     use RejectionCode::{OldCopy, OtherDisk, Removed};
     matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == RejectingSide::Them

@@ -127,8 +127,8 @@ impl fmt::Display for Client {
     }
 }
 
-/// Returns a member's mean interval between registrations. The service gets two per second from a cluster of any size,
-/// and one per second from a single node.
+/// Returns a member's mean interval between registrations. It is chosen so that the discovery service receives two
+/// registrations per second from a cluster of any size, and one per second from a single node.
 fn registration_interval(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
     Duration::from_millis(500).saturating_mul(members.max(2))

@@ -1,4 +1,4 @@
-//! Puts the doors of all protocols on the client ports.
+//! Attaches the doors of all protocols to the client ports.
 
 use std::sync::Arc;
 

@@ -41,7 +41,7 @@ async fn follow_hub_list(join: &Join) {
 }
 
 /// Probes the peers periodically while any hub is not connected. A hub's registered address may be private, or may have
-/// changed while this node was away.
+/// changed while this node was offline.
 async fn look_for_hubs(join: &Join) {
     loop {
         sleep(PROBE_INTERVAL).await;
@@ -103,7 +103,7 @@ async fn keep_connected(links: Links, hub: NodeId) {
         if !std::mem::replace(&mut is_reported, true) {
             tracing::info!(reason = failure, "not connected to node {hub}; retrying");
         }
-        // With jitter, so that many edge nodes do not return to a restarted hub at once.
+        // Add jitter, so that many edge nodes do not reconnect to a restarted hub at the same time.
         sleep(backoff.next_delay().mul_f64(0.5 + jitter.fraction() / 2.0)).await;
     }
 }

@@ -9,8 +9,8 @@ use tasks::join_all;
 use crate::PeerAddress;
 use crate::join::CLAIM_TIMEOUT;
 
-/// Fails if this node, which is about to found a cluster, has no key although one of its peers has. No member exists yet
-/// that could refuse it.
+/// Fails if this node is about to found a cluster without an encryption key, while one of its peers has a key. The
+/// founder must check this itself, because no member exists yet that could refuse it.
 pub(crate) async fn check_founder(
     control: &Control,
     peers: &Peers,
@@ -33,7 +33,8 @@ pub(crate) async fn check_founder(
     }
 }
 
-/// Logs the nodes that do not encrypt although others do, whenever they change.
+/// Logs a warning that lists the nodes that do not encrypt although others do. Logs it again whenever that list
+/// changes.
 pub(crate) async fn warn_while_mixed(control: Control) {
     let mut catalogs = control.watch();
     let mut logged = None;

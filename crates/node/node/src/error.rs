@@ -16,7 +16,8 @@ use crate::{ListenAddress, PeerAddress};
 
 pub(crate) type Result<T = (), E = StartError> = std::result::Result<T, E>;
 
-/// The reason why a node cannot start. A running node also stops with one, for example after it was removed.
+/// The reason why a node cannot start. A running node can also stop with this error, for example after it was removed
+/// from the cluster.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// `option` is the setting that names the address, such as `http`.
@@ -68,7 +69,8 @@ pub enum StartError {
         certified: NodeId,
         id: NodeId,
     },
-    /// The cluster has chosen an id for a name in the peers file, and the loaded certificate is for another one.
+    /// The cluster has assigned an id to this node's name in the peers file, but the loaded certificate is for a
+    /// different id.
     #[error(
         "'{name}' has id {id} in this cluster, and --cluster-dir has no certificate for it; start the node with \
          --cluster-dir DIR/node-{id} (`hark init --dir DIR --ids {}` makes it, where DIR has the ca.key of the cluster)",

@@ -1,5 +1,5 @@
-//! The extra ports for Kafka and MQTT clients, which can also use the client port. A node starts without a port that it
-//! cannot open.
+//! The extra ports for Kafka and MQTT clients, which can also use the client port. If an extra port cannot be opened,
+//! the node starts without it.
 
 use std::net::SocketAddr;
 
@@ -23,7 +23,8 @@ pub enum PortProtocol {
 #[derive(Debug)]
 pub(crate) struct WantedPort {
     pub(crate) protocol: PortProtocol,
-    /// The position among the values of its option. Nodes match their Kafka ports by it.
+    /// The port's position among the values of its option. Kafka ports with the same index on different nodes
+    /// correspond to each other.
     pub(crate) index: usize,
     pub(crate) bind: ListenAddress,
     advertised: Option<PeerAddress>,
@@ -90,8 +91,8 @@ impl WantedPort {
 }
 
 impl ExtraPorts {
-    /// Opens the ports. Call it after the node's client port and peer port listen, so that they win a conflict. `own` has
-    /// their numbers.
+    /// Opens the extra ports. Call this after the node's client port and peer port are listening, so that those two win
+    /// any conflict. `own` holds their port numbers.
     pub(crate) async fn open(wanted: Vec<WantedPort>, own: [u16; 2]) -> Self {
         let mut opened = Self::default();
         for port in wanted {
@@ -112,7 +113,8 @@ impl ExtraPorts {
         opened
     }
 
-    /// Returns the advertised address of each Kafka port of the plan, for the other nodes. A closed port keeps its place.
+    /// Returns the advertised address of each Kafka port in the plan, for the other nodes. A port that could not be
+    /// opened yields `None`, so that the indices stay aligned.
     pub(crate) fn advertised_for_kafka(&self, plan: &NodePlan) -> Vec<Option<String>> {
         let advertised = |index| {
             let port = self
@@ -134,7 +136,8 @@ impl ExtraPorts {
         self.of(protocol).map(|it| it.local).collect()
     }
 
-    /// Returns the address to give to a protocol's clients: that of its first open port, or else of the client port.
+    /// Returns the address to give to a protocol's clients: the address of the protocol's first open extra port, or
+    /// otherwise of the client port.
     pub(crate) fn address_for(&self, protocol: PortProtocol, own: &NodeAddresses) -> String {
         let main = &own.addresses.http;
         let Some(port) = self.of(protocol).next() else {
@@ -179,7 +182,8 @@ impl ExtraPorts {
     }
 }
 
-/// `rival` names the port of this node that has the same number, if there is one.
+/// Returns the warning for a port that could not be opened. `rival` names another port of this node with the same
+/// number, if there is one.
 fn warning(protocol: PortProtocol, error: &StartError, rival: Option<&str>) -> String {
     let name = protocol.name();
     let option = protocol.option();

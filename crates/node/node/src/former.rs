@@ -1,8 +1,9 @@
-//! The former data of an edge node that rejoins a cluster which was restored from a backup.
+//! Handles the old data of an edge node that rejoins its cluster after the cluster was restored from a backup.
 //!
-//! The restored cluster has new ids for its nodes and topics. So the edge node sets its data aside, and joins as a new
-//! node. It then uploads the records that the backup lacks, and deletes the former data. If the cluster has kept its ids,
-//! the node keeps its data in place, and only uploads the records that the hubs have lost.
+//! The restored cluster has new ids for its nodes and topics. So the edge node moves its data into a subdirectory, and
+//! joins as a new node. It then uploads the records that the backup lacks, and deletes the old data. If the restored
+//! cluster has kept its ids, the node instead keeps its data in place, and only uploads the records that the hubs have
+//! lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const PREFIX: &str = "former-";
 const FILLING: &str = "filling";
 /// The suffix of a directory of former data that has been uploaded and is being deleted.
 const UPLOADED: &str = "uploaded";
-/// An empty file that exists until the node has uploaded what its hubs have lost.
+/// An empty marker file that exists until the node has uploaded the records that its hubs have lost.
 const REJOINED: &str = "REJOINED";
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -54,7 +55,8 @@ pub fn set_aside(data: &Path, cluster: ClusterId) -> io::Result<()> {
     finish_moves(data)
 }
 
-/// Makes a stopped edge node upload what its hubs have lost, after its next start. The caller holds the directory's lock.
+/// Marks a stopped edge node, so that after its next start it uploads the records that its hubs have lost. The caller
+/// holds the directory's lock.
 pub fn mark_rejoined(data: &Path) -> io::Result<()> {
     files::durable::replace(&data.join(REJOINED), &[], 0o600)
 }
@@ -63,8 +65,8 @@ pub(crate) fn has_rejoined(data: &Path) -> bool {
     data.join(REJOINED).exists()
 }
 
-/// Returns an error if the node has rejoined with its data, but the restored hubs do not know it. Its slot may belong to
-/// another node by now, so the next start sets the data aside. In all other cases this never returns.
+/// Returns an error if the node has rejoined with its data, but the restored hubs do not know the node. Its slot may
+/// now belong to another node, so the next start moves the data aside. In all other cases the future never completes.
 pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
     let member = join.control.identity().member;
     match member.filter(|_| has_rejoined(data)) {

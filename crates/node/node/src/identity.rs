@@ -1,4 +1,4 @@
-//! Settles the node's id from its settings, its data directory and its certificate.
+//! Determines the node's id from its settings, its data directory and its certificate.
 //!
 //! A name in the peers file has no fixed id, because users edit the file. A member keeps the id in its data directory,
 //! and a new node asks the cluster (`join::id_offer`).
@@ -38,14 +38,15 @@ impl ClusterPlan {
         self.load_security()
     }
 
-    /// Fixes the id that the cluster has chosen. Returns false if the node has no certificate for it.
+    /// Adopts the id that the cluster has chosen. Returns false if the node has no certificate for that id.
     pub fn select_certificate(&mut self, id: NodeId) -> bool {
         self.wanted = Some(id);
         self.is_id_tentative = false;
         self.load_security().is_ok()
     }
 
-    /// Records the node's name, so that a later start with the directory of another name is refused.
+    /// Records the node's name in the data directory, so that a later start of this directory under a different name is
+    /// refused.
     pub(crate) fn record_name(&self, data: &Path) {
         let Some(PeersEntry { name, .. }) = &self.entry else {
             return;
@@ -59,7 +60,8 @@ impl ClusterPlan {
         }
     }
 
-    /// Adopts the id of a member, whose directory was last used under this name and peer address.
+    /// Adopts the id of an existing member. `name` and `address` are the name and peer address with which its data
+    /// directory was last used.
     fn resume_as(&mut self, id: NodeId, name: Option<&str>, address: Option<&str>) -> Result {
         let mut is_renumbered = false;
         if let Some(entry) = &self.entry {

@@ -36,7 +36,8 @@ impl KeyFetcher for HttpKeyFetcher {
     }
 }
 
-/// Refuses a URL on which others could replace the keys, or which would put a password into the catalog.
+/// Refuses a URL over which an attacker could replace the keys, or one that contains a password, which would be stored
+/// in the catalog.
 fn checked(url: &str) -> Result<Url, String> {
     let url = Url::parse(url).map_err(|error| error.to_string())?;
     let why = if url.password().is_some() || !url.username().is_empty() {
@@ -55,7 +56,8 @@ fn is_loopback(url: &Url) -> bool {
     host == "localhost" || address.is_ok_and(|it| it.is_loopback())
 }
 
-/// Builds a client for one fetch. Fetches are rare, and this way a new authority in the system's store needs no restart.
+/// Builds a client for one fetch. Fetches are rare, and a fresh client picks up a new CA certificate in the system's
+/// trust store without a restart.
 #[expect(clippy::disallowed_methods, reason = "it configures TLS")]
 async fn client(url: &Url) -> Result<reqwest::Client, String> {
     let trust = match url.scheme() {

@@ -1,4 +1,4 @@
-//! The settings for Kafka clients: their extra ports, and the addresses that they are given.
+//! The settings for Kafka clients: their extra ports, and the addresses that are advertised to them.
 
 use std::str::FromStr;
 
@@ -44,7 +44,7 @@ fn parse_advertised(text: &str) -> Result<PeerAddress, String> {
     })
 }
 
-/// Returns the node's configured host names, which a cluster of one gives to Kafka clients.
+/// Returns the node's configured host names, which a single-node cluster advertises to Kafka clients.
 pub(crate) fn own_host(plan: &NodePlan) -> ConfiguredHosts {
     let name = |bind: &ListenAddress| bind.name().map(str::to_owned);
     ConfiguredHosts {

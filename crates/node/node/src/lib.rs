@@ -3,17 +3,18 @@
 //! [`Node::start`] lists the parts in the order in which they start: `ports`, `storage`, `transport`, Raft, `join`,
 //! `membership`, the broker with its view of the `cluster`, and the doors.
 //!
-//! This crate is not optimised. Code that runs for each connection or message belongs in [`node_net`].
+//! This crate is built without optimisation. Code that runs for each connection or message belongs in [`node_net`].
 //!
 //! The entry points are not generic and return boxed futures, so that callers do not compile the node's code again.
 //!
 //! While a new node waits for its peers, the gRPC and Kafka doors respond from their `waiting.rs`, and HTTP with
 //! `not_registered`. A member that finds no majority serves only reads and gossip topics.
 //!
-//! `identity.rs` settles the node's id from the settings, the data directory and the certificate; a new name in the
-//! peers file asks a member (`join/id_offer.rs`). In an encrypted cluster, `catalog/encryption.rs` refuses a node
-//! without a key, and `encryption.rs` such a founder. `hark serve --check` runs the start's own checks through
-//! `preflight.rs`, and `serve/sources.rs` adds the origin of each setting to an error.
+//! `identity.rs` determines the node's id from the settings, the data directory and the certificate. A node with a new
+//! name in the peers file asks a member for its id (`join/id_offer.rs`). In an encrypted cluster,
+//! `catalog/encryption.rs` refuses a joining node without a key, and `encryption.rs` refuses a founder without a key.
+//! `hark serve --check` runs the same checks as a real start through `preflight.rs`, and `serve/sources.rs` adds the
+//! origin of each setting to an error.
 
 mod access;
 pub mod discovery;

@@ -12,9 +12,9 @@ use tokio::net::{TcpListener, TcpSocket};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
-/// Large, because a fleet of devices reconnects at once. The kernel may lower it.
+/// The listen backlog. It is large because a fleet of devices may reconnect at the same time. The kernel may lower it.
 const BACKLOG: u32 = 4096;
-/// Attempts to find a port that is free on all addresses of a name.
+/// The maximum number of attempts to find a port that is free on all addresses of a host name.
 const FREE_PORT_ATTEMPTS: usize = 32;
 
 /// The value of `--http`, `--peer-address` and `--listen`. Port 0 chooses a free port.
@@ -132,7 +132,7 @@ impl ListenError {
         let advertise = match (self, option) {
             (Self::InUse, _) => {
                 let other = address.with_port(address.port().checked_add(10).unwrap_or(0));
-                // With --port, a second node also gets a data directory of its own.
+                // Suggest `--port` for the client port, because it also gives a second node its own data directory.
                 return match option {
                     "http" => format!("--http {why}, as in --port {}", other.port()),
                     _ => format!("{why}, as in --{option} {other}"),

@@ -1,4 +1,4 @@
-//! Starts the failure detector (gossip), and keeps its member list equal to the catalog's hubs.
+//! Starts the failure detector (gossip), and keeps its member list in sync with the hubs in the catalog.
 //!
 //! Peers resolve this node's advertised name themselves. The local result may be useless to them: Debian maps a
 //! machine's own name to 127.0.1.1. So a failed local lookup only causes a warning.
@@ -128,7 +128,7 @@ async fn resolve_with_timeout(name: &str) -> Result<(), String> {
     }
 }
 
-/// Warns once if the advertised name does not resolve, and logs when it does.
+/// Warns once if the advertised name does not resolve, and logs again when it starts to resolve.
 pub(crate) async fn watch_name(own: PeerAddress) {
     let name = own.to_string();
     let mut has_warned = false;

@@ -35,7 +35,7 @@ const REPORT_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub enum Event {
-    /// The node serves readers, but its registration still waits for the condition described.
+    /// The node serves readers, but is not registered yet. The string describes what the registration is waiting for.
     Waiting(String),
     /// The cluster has registered this boot. This is the last event.
     Registered {
@@ -164,8 +164,8 @@ impl Node {
         self.doors.extra_ports.local_addresses(protocol)
     }
 
-    /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
-    /// shuts down without transferring partition leadership first.
+    /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` returns `Break`,
+    /// the node shuts down without transferring partition leadership first.
     ///
     /// Fails if another process has replaced this one, the node was removed from the cluster, `control.db` fails, or its
     /// data directory is deleted.
@@ -293,7 +293,8 @@ impl Registration {
         }
     }
 
-    /// Reports the progress of the registration. Breaks if it fails, or if `on_event` breaks.
+    /// Reports the progress of the registration. Returns `Break` if the registration fails, or if `on_event` returns
+    /// `Break`.
     async fn report(
         mut self,
         broker: &Broker,

@@ -9,7 +9,7 @@ const RESERVED_MIN: usize = 256;
 /// Descriptors needed besides client connections, segments and peer connections: about 30 permanent files and sockets,
 /// the journal under load (48), one file per disk read (32), and health checks (16).
 const OVERHEAD: usize = 128;
-/// Floors, so that a node with a very low limit still works.
+/// Lower bounds, so that a node with a very low file limit still works.
 const CLIENTS_MIN: usize = 16;
 const SEGMENTS_MIN: usize = 4;
 
@@ -27,12 +27,14 @@ impl FileBudget {
         Self::of(usize::try_from(limit).unwrap_or(usize::MAX))
     }
 
-    /// Returns the descriptors that MQTT clients may use. Devices stay connected, and must not lock out the operator.
+    /// Returns the number of descriptors that MQTT clients may use. They are limited because devices stay connected,
+    /// and must not lock out the operator.
     pub(crate) const fn mqtt_clients(self) -> usize {
         self.clients - self.clients / 16
     }
 
-    /// Gives clients up to three quarters of the limit, so that they are refused before the store runs out.
+    /// Gives clients up to three quarters of the limit, so that connections are refused before the store runs out of
+    /// descriptors.
     fn of(limit: usize) -> Self {
         let own = RESERVED_MIN.max(limit / 4);
         let clients = limit.saturating_sub(own);

@@ -44,7 +44,7 @@ pub struct NodePlan {
     pub sealer: Option<Arc<Sealer>>,
     /// True if the node may join without `sealer` although other nodes encrypt.
     pub allows_unencrypted: bool,
-    /// The settings that a new node should share, for `/status`.
+    /// The settings that a new node should have in common with this one. `/status` reports them.
     pub shared_settings: Vec<String>,
     /// The time for which another node may be silent without counting as failed.
     pub failure_timeout: Duration,
@@ -72,7 +72,7 @@ impl NodePlan {
         }
     }
 
-    /// Returns the time to add to each timeout that gives up on a silent node.
+    /// Returns the grace period that is added to every timeout after which a silent node counts as failed.
     pub(crate) const fn failure_grace(&self) -> Duration {
         self.failure_timeout.saturating_sub(FAILURE_TIMEOUT_DEFAULT)
     }
@@ -133,8 +133,8 @@ pub struct AccessPlan {
 #[derive(Debug)]
 pub struct ClusterPlan {
     pub wanted: Option<NodeId>,
-    /// True if `wanted` is only the position of a name in the peers file. The data directory, the certificate and the
-    /// cluster each take precedence.
+    /// True if `wanted` is only derived from the position of the node's name in the peers file. An id from the data
+    /// directory, the certificate or the cluster takes precedence over it.
     pub is_id_tentative: bool,
     pub entry: Option<PeersEntry>,
     /// The range from which the cluster may assign an id.
@@ -143,9 +143,9 @@ pub struct ClusterPlan {
     pub peers: Vec<PeerAddress>,
     pub discovery: Option<discovery::DiscoveryClient>,
     pub bootstrap: bool,
-    /// True for an edge node, which only makes outgoing connections. `bind` then serves only to name the node.
+    /// True for an edge node, which only makes outgoing connections. `bind` is then used only to identify the node.
     pub is_edge: bool,
-    /// True if the node's cluster exists already, so that it must not found one.
+    /// True if the node's cluster already exists, so that the node must not found a new one.
     pub is_invited_to_cluster: bool,
     pub bind: ListenAddress,
     pub bind_source: BindSource,
@@ -159,10 +159,10 @@ pub struct ClusterPlan {
 /// The setting from which the address of the peer port comes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BindSource {
-    /// No setting, so a free port may replace one that is in use.
+    /// The peer port is not configured, so a free port may be used if the default one is in use.
     Default,
     PeerAddress,
-    /// The node's entry, whose address may be on no interface.
+    /// The node's entry in the peers file. That address may not belong to any local interface.
     PeersFile,
     /// `--advertise`, whose address may be on no interface.
     Advertise,

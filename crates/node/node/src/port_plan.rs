@@ -17,7 +17,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The distance between the default ports, 7070 and 7946.
 const PEER_PORT_OFFSET: u16 = 876;
 
-/// Returns the preferred peer port of a node with this client port, or 0 for any.
+/// Returns the preferred peer port for a node with this client port, or 0 to use any free port.
 pub fn peer_port_for(client_port: u16) -> u16 {
     let port = client_port.checked_add(PEER_PORT_OFFSET);
     port.filter(|_| client_port != 0).unwrap_or(0)
@@ -27,9 +27,9 @@ pub fn peer_port_for(client_port: u16) -> u16 {
 pub(crate) struct PortPlan<'a> {
     node: &'a NodePlan,
     http: Vec<SocketAddr>,
-    /// A single address, because gossip identifies a node by one.
+    /// The address of the peer port. There is only one, because gossip identifies a node by a single address.
     pub peer: SocketAddr,
-    /// True if no setting names the peer port, so that a free one may replace it.
+    /// True if the peer port is not configured, so that a free port may be used instead.
     may_change_port: bool,
 }
 
@@ -98,7 +98,8 @@ impl<'a> PortPlan<'a> {
         })
     }
 
-    /// Fails if the peers file gives the client port to another node, for which this one would mistake itself.
+    /// Fails if the peers file lists this node's client address as the address of another node. This node would then
+    /// mistake itself for that node.
     fn check_other_entries(&self) -> Result {
         let Some(entry) = &self.node.cluster.entry else {
             return Ok(());
@@ -118,7 +119,8 @@ impl<'a> PortPlan<'a> {
         }
     }
 
-    /// Fails if the address of the discovery service is one of the node's own, where it would never find the service.
+    /// Fails if the address of the discovery service is one of the node's own addresses, because the node could never
+    /// reach the service there.
     fn check_discovery(&self) -> Result {
         let cluster = &self.node.cluster;
         let Some(service) = cluster.discovery.as_ref().and_then(|it| it.address()) else {
@@ -158,7 +160,8 @@ async fn peer_address(plan: &ClusterPlan) -> Result<SocketAddr> {
             Ok((Ipv6Addr::UNSPECIFIED, any.port()).into())
         }
         (Some(local), _) => Ok(local),
-        // A cloud machine's public address is on no interface: the provider translates it to a private one.
+        // A cloud machine's public address is not on any local interface: the provider translates it to a private
+        // address.
         (None, ListenAddress::Ip(public)) if is_derived => {
             tracing::info!(address = %public, "the peer address is on no interface of this machine; listening on all of them");
             Ok(wildcard(*public))
@@ -178,7 +181,7 @@ async fn is_ipv6_name(plan: &ClusterPlan) -> bool {
     !found.is_empty() && found.iter().all(SocketAddr::is_ipv6)
 }
 
-/// Returns the address if it is known to be of this machine, without looking up a name.
+/// Returns the address if it is known to belong to this machine without a DNS lookup.
 fn on_this_machine(address: &PeerAddress) -> Option<SocketAddr> {
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
     let local = address.literal().filter(|it| is_local(*it));
@@ -200,7 +203,7 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() != 0 && one.port() == other.port() && (covers(one, other) || covers(other, one))
 }
 
-/// Names the address of the peer port as the user gave it.
+/// Describes the address of the peer port in the form in which the user configured it.
 fn describe_peer_port(plan: &ClusterPlan) -> String {
     match (plan.bind_source, &plan.entry) {
         (BindSource::PeersFile, Some(entry)) => format!(

@@ -71,8 +71,8 @@ impl Ports {
 }
 
 impl HttpPort {
-    /// Waits for `ready`. If that takes long or depends on peers that may never have started, starts listening and
-    /// tells clients what `join` waits for.
+    /// Waits for `ready`. If the wait is long, or depends on peers that may never have started, starts listening and
+    /// reports to clients what `join` is waiting for.
     pub(crate) async fn until(
         self,
         plan: &NodePlan,
@@ -112,8 +112,8 @@ impl HttpPort {
         done.map(|()| Self::Listening(main, extra))
     }
 
-    /// Starts listening unless it already does, also on the extra ports. Fails if another process bound the
-    /// same address and listened first.
+    /// Starts listening on the client port and the extra ports, unless already listening. Fails if another process
+    /// bound the same address and listened first.
     pub(crate) async fn listen(self, plan: &NodePlan) -> Result<(Vec<TcpListener>, ExtraPorts)> {
         match self {
             Self::Bound { http, peer_port } => {
@@ -156,7 +156,8 @@ impl NodeAddresses {
 }
 
 /// Returns the client address to advertise. `name` is the host name in `--http`, and `advertised` is the node's
-/// advertised host or empty. A port bound to a single IP address uses `advertised` only if that is a name.
+/// advertised host, or empty. If the port is bound to a single IP address, `advertised` is used only if it is a host
+/// name rather than an IP address.
 fn http_for_others(http: SocketAddr, name: Option<&str>, advertised: &str) -> String {
     let is_named = advertised.parse::<IpAddr>().is_err() && !http.ip().is_loopback();
     match (PeerAddress::new(advertised, http.port()), name) {

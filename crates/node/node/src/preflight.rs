@@ -1,4 +1,5 @@
-//! Predicts the failures of a start by running its checks. Changes nothing in the data directory, and contacts no peer.
+//! Predicts whether a start would fail, by running the startup checks. Changes nothing in the data directory, and
+//! contacts no peer.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -17,17 +18,17 @@ use crate::plan::NodePlan;
 use crate::port_plan::PortPlan;
 use crate::storage;
 
-/// The files from which a start reads the node's identity.
+/// The files from which the node's identity is read at startup.
 const DATABASES: [&str; 4] = ["control.db", "control.db-wal", "hark.db", "hark.db-wal"];
 
-/// A running node that will stop before the start, and so release its ports and the data directory.
+/// A running node that will be stopped before the new one starts, and so will release its ports and the data directory.
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "it holds only a closure")]
 pub struct PreviousProcess<'a> {
     pub has_port: &'a dyn Fn(u16) -> bool,
 }
 
-/// Returns the error with which a start would fail, or the warnings that it would give about its ports.
+/// Returns the error with which startup would fail, or the port warnings that it would log.
 pub fn check<'a>(
     plan: &'a mut NodePlan,
     predecessor: Option<PreviousProcess<'a>>,
@@ -83,7 +84,8 @@ fn check_unlocked(data: &Path) -> Result {
     }
 }
 
-/// Runs the start's checks of the id on a copy of the databases: opening them writes, and a running node locks them.
+/// Runs the startup checks of the node id on a copy of the databases. A copy is needed because opening the databases
+/// writes to them, and a running node locks them.
 async fn check_identity(plan: &mut NodePlan, is_running: bool) -> Result {
     if !control::SqliteStore::path_in(&plan.data).exists() {
         return plan.cluster.identify(&plan.data, None).map(drop);
@@ -94,7 +96,7 @@ async fn check_identity(plan: &mut NodePlan, is_running: bool) -> Result {
             let action = format!("copy the databases of {}", plan.data.display());
             return Err(StartError::during(action)(error));
         }
-        // A start needs no temporary directory, so a missing or full one must not fail the check.
+        // A real start needs no temporary directory, so a missing or full one must not fail the check.
         Err(_) => return check_without_databases(plan),
     };
     let state = match storage::load_control(plan, copy.path()).await {
@@ -111,7 +113,8 @@ async fn check_identity(plan: &mut NodePlan, is_running: bool) -> Result {
     }
 }
 
-/// Checks the certificate of a member whose id cannot be read, if the settings fix that id.
+/// Fallback for when the member's id cannot be read from the databases: checks the certificate if the settings specify
+/// the id.
 fn check_without_databases(plan: &mut NodePlan) -> Result {
     let cluster = &mut plan.cluster;
     if cluster.wanted.is_some() && !cluster.is_id_tentative {

@@ -64,8 +64,8 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
     }
 }
 
-/// The files without which a node must stop. If it kept running after their deletion, it would acknowledge messages that
-/// are lost at the next restart.
+/// The files whose loss must stop the node. If it kept running after they were deleted, it would acknowledge messages
+/// that are lost at the next restart.
 #[derive(Debug)]
 pub(crate) struct RequiredFiles(Vec<(PathBuf, u64)>);
 
@@ -156,11 +156,12 @@ impl PendingStore {
         let has_store = plan.data.join(ENGINE_MARKER).exists();
         let is_encrypted = plan.data.join(KEY_CHECK_FILE).exists();
         if has_store && is_encrypted != plan.sealer.is_some() {
-            // The key setting does not match the store, so opening will almost certainly fail. It must fail before the
-            // cluster records the wrong encryption for this node.
+            // The key setting does not match the store, so opening will almost certainly fail. Open the store now, so
+            // that it fails before the cluster records the wrong encryption for this node.
             return Self::Deferred(disk).finish(plan).await.map(Self::Open);
         }
-        // The cluster may refuse a new node that has no key. Opening the store would make it unencrypted for good.
+        // Defer opening for a new node that has no key: the cluster may refuse the node, and opening would create a
+        // permanently unencrypted store.
         Ok(if !has_store && plan.encryption() == Encryption::Off {
             Self::Deferred(disk)
         } else {
@@ -283,8 +284,8 @@ fn read_marker(data: &Path) -> Result<Option<String>> {
     Ok(found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Writes the engine marker if it is missing. On a full disk, leaves that to a later start so that readers can be
-/// served.
+/// Writes the engine marker if it is missing. On a full disk, the write is left to a later start, so that the node can
+/// still serve readers.
 fn write_marker(engine: Engine, data: &Path) -> Result {
     if read_marker(data)?.is_some() {
         return Ok(());

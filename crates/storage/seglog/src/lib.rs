@@ -5,10 +5,10 @@
 //!
 //! Start with [`Store`], the contract of both engines, and [`log`], the default engine.
 //!
-//! The log has three steps: **commit** (queue, journal, sync), **flush** (from memory to the segments) and
-//! **checkpoint** (sync the segments, free the journal). A fourth preallocates journal files, and a fifth writes large
-//! appends in place (`log/in_place.rs`). Each has a thread; the simulator calls them in seeded order. See
-//! `docs/decisions/2026-11-20-shared-journal.md` and `docs/decisions/2026-12-28-writes-in-place.md`.
+//! The log has three main steps: **commit** (queue, journal, sync), **flush** (from memory to the segments) and
+//! **checkpoint** (sync the segments, free the journal). A fourth step preallocates journal files, and a fifth writes
+//! large appends in place (`log/in_place.rs`). Each step has its own thread; the simulator instead calls them in seeded
+//! order. See `docs/decisions/2026-11-20-shared-journal.md` and `docs/decisions/2026-12-28-writes-in-place.md`.
 
 pub mod disk;
 mod frame;

@@ -115,7 +115,7 @@ pub struct Log {
     /// True after the first large append. From then on, checkpoints allow extent entries in the journal.
     wants_extents: AtomicBool,
     poison: PoisonState,
-    /// True after the reserve file was deleted. Some of its space may still be free.
+    /// True after the reserve file was deleted. Some of the space that it released may still be free.
     reserve_released: AtomicBool,
     closed: AtomicBool,
     waits: WaitCounts,

@@ -67,7 +67,7 @@ pub use schema::DATABASE_FILE;
 
 /// The size limit of a [`crate::FinishedPart`], because compaction rewrites each part in one transaction.
 const PART_BYTES_MAX: u64 = 8 << 20;
-/// The directory that identifies a data directory of the log engine.
+/// The subdirectory whose presence shows that a data directory belongs to the log engine.
 const LOG_ENGINE_DIR: &str = "journal";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,8 +98,8 @@ pub struct SqliteStore {
     readers: Readers,
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
-    /// For each partition, the offset up to which retention has requested a roll. The rows before it count as finished
-    /// parts.
+    /// For each partition, the offset at which retention has requested the equivalent of a segment roll. The rows
+    /// before this offset count as finished parts.
     rolled_before: Mutex<SortedMap<PartitionId, Offset>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,

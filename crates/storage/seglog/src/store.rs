@@ -66,8 +66,8 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     fn damage_around(&self, partition: PartitionId, at: Offset)
     -> Result<Range<Offset>, ReadError>;
 
-    /// Durably overwrites damaged data with batches from another replica. They must start where
-    /// [`Store::damage_around`] says.
+    /// Durably overwrites damaged data with batches from another replica. The batches must begin at the start of the
+    /// range that [`Store::damage_around`] returns.
     fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError>;
 
     /// Returns the parts of a partition that receive no more appends and can be compacted, in order.
@@ -96,8 +96,9 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// engine removes only whole segments.
     fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError>;
 
-    /// Estimates when records were stored, for records whose age the broker has not tracked. Each pair says that all
-    /// records before the offset existed at that time. Empty if the engine cannot tell.
+    /// Estimates when records were stored, for records whose age the broker has not tracked. Each (offset, time) pair
+    /// means that all records before the offset existed at that time. Returns an empty list if the engine cannot
+    /// estimate this.
     fn written(&self, partition: PartitionId) -> Vec<(Offset, Timestamp)> {
         let _ = partition;
         Vec::new()
@@ -134,8 +135,8 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
 pub trait Appender {
     /// Queues a batch and returns immediately. If this returns `Ok`, `done` is always called later.
     ///
-    /// The base offset must equal the partition's end offset, including queued batches, or be a later [epoch
-    /// boundary](Offset::begins_epoch) of an origin log. Skipped offsets are never used.
+    /// The batch's base offset must equal the partition's end offset, counting queued batches. In an origin log it may
+    /// instead be a later [epoch boundary](Offset::begins_epoch). The skipped offsets are never used.
     fn append(
         &self,
         partition: PartitionId,
@@ -145,8 +146,8 @@ pub trait Appender {
 }
 
 pub trait Reader {
-    /// Reads whole batches, starting with the one that holds `from` or else the next one. Returns about `max_bytes`,
-    /// but at least one batch, unless `from` is the end offset. All checksums are verified.
+    /// Reads whole batches, starting with the batch that contains `from`, or with the next batch if none does. Returns
+    /// about `max_bytes`, and always at least one batch unless `from` is the end offset. All checksums are verified.
     fn read(
         &self,
         partition: PartitionId,
@@ -196,8 +197,8 @@ impl WaitStats {
     }
 }
 
-/// The offsets at which retention by time applies to a partition. The caller computes them, because the engine cannot
-/// know which clock to trust.
+/// The cutoff offsets for a partition's time-based retention. The caller computes them, because the engine cannot know
+/// which clock to trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RetentionCutoff {
     /// Records before this offset have expired.
@@ -226,9 +227,10 @@ pub struct PartitionSettings {
 }
 
 impl PartitionSettings {
-    /// A segment holds at most the retention size divided by this.
+    /// A segment holds at most the retention size divided by this constant.
     const SEGMENT_SHARE: u64 = 4;
-    /// A small retention size never lowers the segment size below this, which avoids many tiny files.
+    /// The lower bound on a segment size that is derived from the retention size. It avoids many tiny files when the
+    /// retention size is small.
     const SEGMENT_SHARE_BYTES_MIN: u64 = 1 << 20;
 
     /// Returns the size at which a segment rolls. Retention removes only whole segments, so they must be small relative
@@ -264,7 +266,7 @@ pub enum Health {
 pub enum AppendError {
     #[error("no such partition")]
     NoPartition,
-    /// The batch does not continue the partition, which is a bug in the caller.
+    /// The batch's base offset does not match the partition's end offset, which is a bug in the caller.
     #[error("the batch starts at {given}, the partition ends at {expected}")]
     OutOfOrder { expected: Offset, given: Offset },
     /// The batch exceeds what the engine's configuration can store.

@@ -53,8 +53,8 @@ impl StateDb {
     pub fn open(path: &Path) -> rusqlite::Result<Self> {
         let reserve = DiskReserve::beside(path);
 
-        // Create the file first, because SQLite would make it world-readable, and copies its mode to the WAL. Any error
-        // is left for SQLite to report.
+        // Create the file before SQLite does, because SQLite would make it world-readable. SQLite copies the file's
+        // mode to the WAL. Any error is left for SQLite to report.
         let new = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -84,7 +84,7 @@ impl StateDb {
             connection.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))
         })?;
 
-        // These pragmas must come last: they need the WAL, which on a full disk only the calls above can create.
+        // These pragmas must come last. They need the WAL, and on a full disk only the calls above can create it.
         let connection = &database.connection;
         connection.pragma_update(None, "cache_size", -512)?;
         connection.pragma_update(None, "synchronous", "FULL")?;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::{ROOM_BYTES, with_suffix};
 
-/// The free space required to create the reserve. It exceeds the log engine's reserve, so that this file cannot take
-/// that space while startup recreates it.
+/// The free space required to create the reserve. It exceeds the size of the log engine's reserve, so that this file
+/// cannot take that space while startup is recreating the log engine's reserve.
 const AMPLE_BYTES: u64 = 64 << 20;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -44,7 +44,8 @@ impl DiskReserve {
         }
     }
 
-    /// Allocates the reserve. On a nearly full disk no new reserve is created, because other files need the space.
+    /// Allocates the reserve. On a nearly full disk, no new reserve file is created, because other files need the
+    /// space.
     pub(crate) fn keep(&mut self) -> io::Result<()> {
         if self.is_kept {
             return Ok(());
@@ -87,8 +88,8 @@ fn take(path: &Path) -> io::Result<()> {
     taken
 }
 
-/// Allocates the file's blocks unless it already has them all, because on a full disk XFS rejects even a redundant
-/// allocation.
+/// Allocates the file's blocks, unless they are all allocated already. The check is needed because on a full disk XFS
+/// rejects even a redundant allocation.
 fn allocate(file: &File, how: fn(&File, u64) -> io::Result<()>) -> io::Result<()> {
     match file.metadata()?.blocks() * BLOCK_BYTES {
         ROOM_BYTES.. => Ok(()),

@@ -43,7 +43,7 @@ fn temporary_path(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn write_new(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    // A temporary file left by a crash may have other permissions.
+    // Remove any temporary file left by a crash instead of reusing it, because it may have different permissions.
     ignore_not_found(fs::remove_file(path))?;
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create_new(true).mode(mode).open(path)?;

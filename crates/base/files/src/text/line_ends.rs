@@ -5,8 +5,8 @@ use std::io::{self, Read};
 
 use memchr::{memchr_iter, memchr2, memrchr};
 
-/// The converter for one stream. The lines that it yields do not depend on how the stream is cut into pieces, except that
-/// a CRLF may stay or become a line feed.
+/// The line-end converter for one stream. The output has the same lines however the stream is split into pieces. The
+/// split affects only whether a CRLF is kept or becomes a line feed.
 ///
 /// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only in three cases:
 /// after a complete object or array, in a blank line, or if all earlier lines ended with a CR.
@@ -49,7 +49,7 @@ impl LineEnds {
         }
     }
 
-    /// Converts the next piece of the stream. The result is never longer.
+    /// Converts the next piece of the stream. The output is never longer than the input.
     pub fn convert<'a>(&mut self, mut piece: &'a [u8]) -> Cow<'a, [u8]> {
         // If the previous piece ended in a converted CR, a leading LF completes that CRLF and must not end another line.
         if !piece.is_empty()
@@ -147,7 +147,8 @@ impl<R: Read> Read for LineEndReader<R> {
                 }
                 Cow::Owned(converted) => converted.as_slice().read(room)?,
             };
-            // Returning 0 for the second half of a CRLF would signal the end of the input.
+            // If the read yielded only the LF of a converted CRLF, read again: returning 0 would signal the end of the
+            // input.
             if length > 0 || read == 0 {
                 return Ok(length);
             }

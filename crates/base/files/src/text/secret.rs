@@ -26,13 +26,13 @@ pub enum ExposedFileError {
          for a Kubernetes secret set defaultMode to 0440"
     )]
     ToAll { mode: u32 },
-    /// A group that the process does not belong to.
+    /// The file is accessible to a group that the process does not belong to.
     #[error(
         "group {group} may use the file (mode {mode:04o}), and this process does not belong to that \
          group: run chmod 600 on it; for a Kubernetes secret set fsGroup"
     )]
     ToGroup { mode: u32, group: u32 },
-    /// A user or a group in the file's ACL.
+    /// The file's ACL grants access to another user or group.
     #[error(
         "the file's access control list lets {kind} {id} use it, and this process does not run as that {kind}: run \
          setfacl -m {kind}:{entry}:- on it",
@@ -47,7 +47,7 @@ pub enum ExposedFileError {
     },
 }
 
-/// Rejects a file that users or groups other than those of this process can access.
+/// Rejects a file that is accessible to anyone but its owner and this process's user and groups.
 pub(crate) fn check(file: &File, metadata: &Metadata) -> Result<(), ExposedFileError> {
     let is_own = |group| {
         let others = getgroups().unwrap_or_default();

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 
 use super::Pool;
 
-/// The factor by which a holder's tenure (its minimum time before eviction) is shortened if the requesting user would still
-/// hold less memory than the holder's user.
+/// A holder's tenure (its minimum time before eviction) is divided by this if the holder's user has more memory than
+/// the requesting user would have after its reservation.
 const TENURE_DIVISOR: u32 = 10;
 
 pub(crate) trait ReclaimSource: Send + Sync {
     /// Frees the memory, or signals its owner to free it.
     fn reclaim(&self);
 
-    /// Returns the bytes that the owner has yet to free after the signal.
+    /// Returns the bytes that the owner has been asked to free, and has not freed yet.
     fn pending_bytes(&self) -> usize;
 }
 
@@ -106,7 +106,8 @@ impl Holders {
         }
         let now = Instant::now();
         let held = taker.held();
-        // A user may evict the holders of smaller users only if it has no holders of its own that it could wait for.
+        // A requesting user with holders of its own must wait for those to become evictable. It may not evict the
+        // holders of users who hold less memory.
         let has_holders = (self.users.get(&taker.id()))
             .is_some_and(|it| it.all.keys().any(|number| Some(*number) != own));
         let candidates = self.users.iter().filter_map(|(id, it)| {

@@ -43,7 +43,7 @@ impl Pool {
             && (waiters.line.lock().users.first_key_value()).is_some_and(has_priority)
     }
 
-    /// Reports that this user has released memory. Its own waiter may now rank higher.
+    /// Notifies the wait queue that this user has released memory, which may move the user's own waiter forward.
     pub(super) fn wake_waiters(&self) {
         let waiters = &self.0.pool.waiters;
         if waiters.count.load(Relaxed) > 0 {
@@ -72,7 +72,8 @@ impl<'a> WaitQueueEntry<'a> {
         Self { user, rank }
     }
 
-    /// Ranks the user again by what it holds now, and returns whether it is first. If not, the caller must wait to be woken.
+    /// Updates the user's rank from the memory that it holds now, and returns whether the user is first in the queue.
+    /// If not, the caller must wait to be woken.
     pub(super) fn is_first(&mut self) -> bool {
         let mut line = self.user.0.pool.waiters.line.lock();
         line.users.remove(&self.rank);

@@ -41,7 +41,8 @@ impl Platform for Linux {
     }
 
     fn is_copy_on_write(&self, file: &File) -> bool {
-        // Detect reflink support by cloning the file onto itself, which then succeeds or fails with `EINVAL`.
+        // Detect reflink support by cloning the file onto itself. If reflinks are supported, the call succeeds or fails
+        // with `EINVAL`.
         let cloned = rustix::fs::ioctl_ficlone(file, file);
         matches!(cloned, Ok(()) | Err(Errno::INVAL))
     }
@@ -82,7 +83,7 @@ impl Platform for Linux {
     }
 
     fn lower_thread_priority(&self) {
-        // On Linux, each thread has its own value. With 10, it still gets a tenth of a busy processor.
+        // On Linux, the nice value is per thread. At 10, the thread still gets a tenth of a busy processor.
         let _ = rustix::process::nice(10);
     }
 

@@ -60,7 +60,8 @@ impl Platform for Portable {
     }
 
     fn ignores_hangup(&self) -> bool {
-        // A child inherits ignored signals, so the shell survives its own `SIGHUP` only if this process ignores it.
+        // A child inherits ignored signals, so the shell survives sending itself `SIGHUP` only if this process ignores
+        // that signal.
         output("/bin/sh", &["-c", "kill -HUP $$"]).is_some()
     }
 

@@ -19,7 +19,7 @@ const CODEC_BITS: u16 = 0b0000_0111;
 pub(super) const APPEND_TIME_BIT: u16 = 0b0000_1000;
 pub(super) const TRANSACTIONAL_BIT: u16 = 0b0001_0000;
 pub(super) const CONTROL_BIT: u16 = 0b0010_0000;
-/// Hark's extension to Kafka's attributes. Only nodes see signed batches.
+/// The attribute bit of a signed batch, which is Hark's extension to Kafka's format. Clients never see signed batches.
 pub(super) const SIGNED_BIT: u16 = 0b1000_0000_0000_0000;
 const KNOWN_BITS: u16 = CODEC_BITS | APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | SIGNED_BIT;
 pub const SIGNATURE_BYTES: usize = 64;

@@ -14,11 +14,12 @@ use crate::reader::Reader;
 /// The minimum size of a record header: two lengths.
 const HEADER_BYTES_MIN: usize = 2;
 
-/// Iterator over `Result<(Offset, Record), BatchError>`. Keys, values and headers are slices of the
-/// payload; every length is checked against what remains before it is used. Ends after the first
-/// error. When it ends without one, the payload held exactly the records that the header promises.
+/// Iterator over `Result<(Offset, Record), BatchError>`. Keys, values and headers are slices of the payload, and every
+/// length is checked against the remaining bytes before it is used. Iteration ends after the first error. If it ends
+/// without an error, the payload held exactly the records that the header declares.
 ///
-/// One record, where *varint* is a zigzag integer of seven bits a byte, the lowest first:
+/// The layout of one record, where *varint* is a zigzag-encoded integer with seven bits per byte, least significant
+/// first:
 ///
 /// | field | |
 /// |---|---|
@@ -62,8 +63,8 @@ impl Records {
         &self.payload
     }
 
-    /// Yields empty keys, values and headers in place of the actual ones, which validates the records faster: every
-    /// slice of the payload costs two atomic operations.
+    /// Makes the iterator yield empty keys, values and headers. This speeds up validation, because each slice of the
+    /// payload costs two atomic operations.
     #[must_use]
     pub const fn without_contents(mut self) -> Self {
         self.has_contents = false;
@@ -76,7 +77,7 @@ impl Records {
         let wanted = wanted.min(u64::from(self.header.record_count));
         while !self.ended && u64::from(self.index) < wanted {
             let mut reader = Reader::new(&self.payload, self.at);
-            // The iterator reports the error when it reads this record.
+            // Stop at a malformed record. The iterator reports the error when it reads that record.
             if reader.part().is_err() {
                 return;
             }

@@ -1,7 +1,7 @@
-//! Batch signatures: 64 bytes after the records, which only nodes see.
+//! Batch signatures: 64 bytes after the records. Only nodes see them, never clients.
 //!
-//! A signature also covers the base offset and leader epoch, so a node that forwards a batch cannot modify or move it,
-//! or drop records. The length and checksum are derived values and are not covered.
+//! A signature also covers the base offset and leader epoch, so a node that forwards a batch cannot modify it, change
+//! its offsets, or drop records. The length and checksum are derived values and are not covered.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -34,10 +34,11 @@ pub struct BrowseCursor {
     pub kind: BrowseKind,
     /// The start position of every partition that has no position of its own yet.
     pub from: StartAt,
-    /// The topic that had the name when the cursor was issued; `None` before the first page.
+    /// The id of the topic that had the requested name when the cursor was issued; `None` before the first page.
     pub topic: Option<TopicId>,
-    /// In reading order; for a head, oldest first. Generations beyond the last one have not been read yet, and other
-    /// omitted generations are finished.
+    /// The positions in each generation (the topic or one of its predecessors), in reading order. A head cursor lists
+    /// the oldest first. A generation that is missing from the list is finished, unless it comes after the last entry,
+    /// in which case it has not been read yet.
     pub generations: Vec<BrowsedTopic>,
 }
 
@@ -63,7 +64,8 @@ pub struct BrowsedTopic {
 pub struct BrowsePosition {
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// The timestamp of a record beside the position. With it, a page need not read the partitions that it does not show.
+    /// The timestamp of a record adjacent to the position. It lets a page skip reading the partitions that contribute
+    /// no records to it.
     pub time: Option<Timestamp>,
 }
 

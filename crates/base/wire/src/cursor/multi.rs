@@ -1,6 +1,7 @@
 //! The cursor of a read that follows several topics. `docs/formats.md` describes its bytes.
 //!
-//! A topic is identified by half of its id, so that a thousand topics fit into a request head.
+//! A topic is identified by the first half of its id, so that a cursor for a thousand topics fits into the head of an
+//! HTTP request.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,11 +22,12 @@ use crate::codec::{DecodeError, Format};
 pub const FOLLOWED_TOPICS_MAX: usize = 5_000;
 /// Maximum partitions in the topics that one read follows.
 pub const FOLLOWED_PARTITIONS_MAX: usize = 25_000;
-/// Differs from the first byte of all other cursors.
+/// The version byte, which differs from the first byte of every other kind of cursor.
 const VERSION: u8 = 48;
 /// The character that [`VERSION`] becomes in base64.
 const FIRST_CHARACTER: char = 'M';
-/// Enough for the most topics and partitions with the largest offsets.
+/// The maximum length of the text. It allows for the maximum number of topics and partitions, all with the largest
+/// offsets.
 const TEXT_BYTES_MAX: usize = 480 * 1024;
 
 type Positions = Vec<(PartitionIndex, Offset)>;
@@ -35,11 +37,12 @@ type Writer = crate::codec::Writer<CursorFormat>;
 /// A reader's position in several topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MultiCursor {
-    /// A catalog revision that includes every change of the list of topics. A node must apply it before it can tell a
-    /// deleted topic from one that it does not know yet.
+    /// A catalog revision that includes every change to the cursor's list of topics. A node must have applied this
+    /// revision before it can distinguish a deleted topic from a topic that it does not know yet.
     pub revision: u64,
     pub origin: Origin,
-    /// The start position in a topic that existed at the origin and has no entry.
+    /// The start position for a topic that already existed when the reader began (`origin`), and has no entry in the
+    /// cursor.
     pub start: StartAt,
     /// The positions in each topic, sorted by partition.
     pub topics: SortedMap<IdPrefix, Positions>,
@@ -83,12 +86,12 @@ impl MultiCursor {
         }
     }
 
-    /// Returns true if a text is meant as this kind of cursor, and not as the cursor of one topic.
+    /// Returns true if the text looks like a multi-topic cursor rather than a single-topic cursor.
     pub fn is_kind_of(text: &str) -> bool {
         text.starts_with(FIRST_CHARACTER)
     }
 
-    /// Returns the number of topics and positions, to which the length of the text is roughly proportional.
+    /// Returns the number of topics and positions. The length of the encoded cursor is roughly proportional to it.
     pub fn entries(&self) -> usize {
         self.topics.values().map(|it| 1 + it.len()).sum()
     }

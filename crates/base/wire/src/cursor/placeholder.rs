@@ -1,5 +1,5 @@
-//! Reserved offsets that stand for a position which only the partition's leader can resolve. They are the highest offsets, and
-//! no record has one of them.
+//! Reserved offsets that stand for a position which only the partition's leader can resolve. They are the highest
+//! possible offsets, and are never assigned to a record.
 
 use model::{Offset, Timestamp};
 
@@ -10,7 +10,8 @@ pub const UNRESOLVED_START: Offset = match Offset::new(Offset::MAX.get() - 1) {
     Some(offset) => offset,
     None => Offset::MAX,
 };
-/// The placeholder for the end at time 0. Each later millisecond has the next offset.
+/// The placeholder for the end that a partition had at timestamp 0. The placeholder for a later time is this value plus
+/// the time in milliseconds.
 const FIRST_PAST_END: u64 = (1 << 63) - (1 << 48);
 
 pub const fn is_unresolved(at: Offset) -> bool {

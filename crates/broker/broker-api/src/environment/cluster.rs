@@ -30,7 +30,8 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         self.catalog().is_edge(self.me())
     }
 
-    /// Returns how often this edge node has connected to a hub. Either side may have lost state between two connections.
+    /// Returns the number of times that this edge node has connected to `hub`. Either side may have lost state between
+    /// two connections.
     fn connection_count(&self, hub: NodeId) -> u64 {
         let _ = hub;
         0
@@ -42,13 +43,14 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the extra time that a node may stay silent because lost packets are retransmitted over a high-latency link.
+    /// Returns the extra time for which a node may be silent, to allow for retransmitting lost packets over a
+    /// high-latency link.
     fn retransmission_time(&self, node: NodeId) -> Duration {
         let _ = node;
         Duration::ZERO
     }
 
-    /// Returns the time since a connected edge node was last heard.
+    /// Returns the time since the last message from a connected edge node.
     fn edge_silence(&self, edge: NodeId) -> Duration {
         let _ = edge;
         Duration::ZERO
@@ -74,7 +76,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         Box::pin(async {})
     }
-    /// Passes the controller's role to another voter, if this node has it. Needs no write to this node's disk.
+    /// If this node is the controller, transfers that role to another voter. Needs no write to this node's disk.
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -113,23 +115,25 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn has_majority(&self) -> bool {
         self.overview().has_majority
     }
-    /// Returns the reason why this edge node cannot use its hubs after their restore, with the remedy.
+    /// If this edge node cannot use its hubs because they were restored from a backup, returns the reason and the
+    /// remedy.
     fn stranded(&self) -> Option<String> {
         None
     }
-    /// Returns the step that this boot's registration waits for, phrased to follow "waiting for …". Nothing may be
-    /// acknowledged until this is `None`.
+    /// Returns the step that the registration of this boot is waiting for, as text that completes "waiting for …".
+    /// Nothing may be acknowledged until this returns `None`.
     fn waits_for(&self) -> Option<String> {
         None
     }
 }
 
-/// The sizes of transfers that suit the link to a node, so that other messages do not wait long behind them.
+/// The transfer sizes that suit the speed of the link to a node, so that other messages do not wait long behind a
+/// transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkSpeed {
     pub send_bytes: usize,
     pub receive_bytes: usize,
-    /// True if the link has recently held up a transfer that was making progress.
+    /// True if a transfer on this link was recently slow, although it was making progress.
     pub is_slow: bool,
 }
 
@@ -221,7 +225,7 @@ pub enum Liveness {
     /// Missed a probe, and may still refute the suspicion.
     Suspect,
     Down,
-    /// An edge node that is not connected, which is no fault.
+    /// An edge node that is not connected. This is normal for an edge node, and not a failure.
     Away,
 }
 

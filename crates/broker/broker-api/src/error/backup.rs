@@ -20,7 +20,7 @@ pub enum BackupError {
     NotAdministrator,
     #[error("the topic is not being restored; it was deleted, or its restore has finished")]
     NotRestoring,
-    /// The text is the decoder's, or names the rule that the call breaks.
+    /// An invalid call. The text is the decoder's error, or names the rule that the call violates.
     #[error("the call is invalid: {0}")]
     Invalid(String),
 }

@@ -1,6 +1,7 @@
 //! Details that the errors of several operations share.
 //!
-//! Nodes exchange these as text, so each has a variant for text that another node reported.
+//! Nodes send these causes to each other as text, so each type has a variant that holds the text reported by another
+//! node.
 
 use model::limits::{
     BATCH_BYTES_MAX, COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_COMMITS_MAX,
@@ -147,7 +148,7 @@ pub enum LimitExceeded {
 }
 
 impl LimitExceeded {
-    /// Reports a limit on topics that no setting raises.
+    /// Returns the error for a limit on topics that is not configurable.
     pub fn fixed(why: impl std::fmt::Display) -> Self {
         Self::Reported(format!("{why} (the limit is fixed)").into())
     }

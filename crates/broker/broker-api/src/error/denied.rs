@@ -70,12 +70,13 @@ pub enum LoginError {
 pub enum PermissionError {
     #[error("user '{}' lacks {}", .0.user, .0.right)]
     Missing(Box<MissingRight>),
-    /// A right that is denied although the rules for the resource itself allow it.
+    /// An indirect denial: the right is denied although the rules for the resource itself allow it.
     #[error("the client lacks {}: {}", .0.right, .0.why)]
     Derived(Box<DerivedDenial>),
     #[error("topic '{0}' does not exist, and a rule denies this client the right 'create'")]
     AutoCreate(Box<TopicName>),
-    /// Omits the topic, whose name the client may not see.
+    /// The client may not read the cursor's topic. The error omits the topic's name, which the client may not be
+    /// allowed to see.
     #[error("the client lacks the right 'read' on the topic of this cursor")]
     CursorTopic,
     #[error("this request needs the right to read the queue's topic")]

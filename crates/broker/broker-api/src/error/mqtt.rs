@@ -1,4 +1,4 @@
-//! The errors of requests for MQTT sessions and names that do not arrive over MQTT.
+//! The errors of requests about MQTT sessions and names that clients make through other protocols.
 
 use thiserror::Error;
 

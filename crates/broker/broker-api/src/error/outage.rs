@@ -58,7 +58,7 @@ pub enum Outage {
     /// A failed catalog read that was needed to authorize a change, with the opaque reason.
     #[error("nothing was changed, because the cluster cannot confirm the client's right: {0}")]
     RightUnconfirmed(Box<str>),
-    /// A refusal by the catalog that the operation has no error for.
+    /// A refusal by the catalog for which the operation has no specific error variant.
     #[error("{0}")]
     Refused(Box<Refusal>),
     #[error("the cluster returned an unexpected result")]
@@ -194,7 +194,7 @@ pub enum Outage {
 }
 
 impl Outage {
-    /// Returns the message, with the advice to retry exactly once.
+    /// Returns the message, and appends "try again" unless the message already advises a retry.
     pub(super) fn with_advice(&self) -> String {
         if self.advises_retry() {
             self.to_string()

@@ -42,8 +42,8 @@ impl Gossip {
         requests.shutdown().await;
     }
 
-    /// Notes that a client has used a group. An edge node then starts to receive the progress of groups, from which they
-    /// continue while it is disconnected.
+    /// Records that a client has used a group. An edge node then starts to receive the groups' progress, so that they
+    /// can continue from there while the node is disconnected.
     pub fn note_group_request(&self) {
         if self.is_edge
             && !self.edges.has_groups.swap(true, Ordering::Relaxed)
@@ -53,7 +53,7 @@ impl Gossip {
         }
     }
 
-    /// Updates what this edge node sends and receives of a topic, and the hubs that can serve it.
+    /// Updates which of a topic's logs this edge node uploads and downloads, and which hubs can be its parent.
     pub(crate) fn choose_parent(&self, topic: &GossipTopic) {
         let _turn = self.edges.choosing.lock();
         let is_needless = topic.id == PROGRESS_ID && !self.edges.has_groups.load(Ordering::Relaxed);
@@ -74,8 +74,8 @@ impl Gossip {
         self.edges.parents.lock().parent(topic)
     }
 
-    /// Drops the attachment of a topic after one of its logs was truncated. The next attachment makes the hub send the logs
-    /// from their local ends.
+    /// Drops the attachment of a topic after one of its logs was truncated. On the next attachment, the hub sends each
+    /// log from its end offset on this edge node.
     pub fn attach_again(&self, topic: TopicId) {
         if let Some(hub) = self.parent_of(topic) {
             self.leave_parent(topic, hub);

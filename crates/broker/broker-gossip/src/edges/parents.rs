@@ -1,6 +1,6 @@
 //! Chooses the parent of each topic on an edge node, without I/O.
 //!
-//! A topic keeps its parent for as long as that works, because a change may repeat the push in flight.
+//! A topic keeps its parent for as long as that parent works, because switching parents may repeat the push in flight.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use tasks::Backoff;
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
-/// The interval at which a topic attaches again. It limits the harm if a hub has lost a feed without this node noticing.
+/// The interval at which each topic's attachment is renewed. It limits the harm if a hub has lost a feed without this
+/// node noticing.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Identifies a connection to one run of a hub.
+/// Identifies one connection to one incarnation of a hub.
 pub(super) type Session = (Incarnation, u64);
 
 #[derive(Debug, Default)]
@@ -67,7 +68,7 @@ impl Parents {
         former.map(|it| it.hub)
     }
 
-    /// Records that this node has records of its own in a topic. Returns true if that is new.
+    /// Records that this node has its own records to upload in a topic. Returns true the first time for that topic.
     pub(super) fn note_upload(&mut self, topic: TopicId) -> bool {
         !std::mem::replace(&mut self.0.entry(topic).or_default().uploads, true)
     }
@@ -95,7 +96,8 @@ impl Parents {
         true
     }
 
-    /// Returns the requests to send, and counts their hubs as parents from now on: a hub may push before it responds.
+    /// Returns the attach requests that are due. Their hubs count as parents from now on, because a hub may push
+    /// records before it responds.
     pub(super) fn take_due(
         &mut self,
         now: Instant,

@@ -15,7 +15,7 @@ use crate::Gossip;
 use crate::rpc::{RESPONSE_TIMEOUT, Request, Response};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum interval between reports over one connection, unless the backlog is gone.
+/// The minimum interval between reports over one connection. It does not apply to the report that the backlog is empty.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 

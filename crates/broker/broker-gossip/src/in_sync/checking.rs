@@ -14,15 +14,15 @@ use super::comparing::Comparison;
 use super::{SyncObstacle, SyncVerdict};
 use crate::Gossip;
 
-/// The time within which a replica must get the records that other hubs had, like the lag allowed for a follower in leader
-/// mode. Without this allowance, no replica of a busy topic would ever be in sync.
+/// The time within which a replica must receive the records that other hubs had at a check. It corresponds to the lag
+/// allowed for a follower in leader mode. Without this allowance, no replica of a busy topic would ever be in sync.
 const LAG_MAX: Duration = Duration::from_secs(3);
 const SLOW_LINK_LAG_MAX: Duration = Duration::from_secs(9);
 /// The minimum pause between checks, which is needed because anyone can request one.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which a hub that is in sync looks for logs whose known end is beyond the local one. This needs no request to
-/// other nodes.
+/// The interval at which an in-sync hub looks for logs whose highest known end offset exceeds the local one. This needs
+/// no request to other nodes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A finished check of all replicas.
@@ -36,8 +36,8 @@ pub(super) struct FullCheck {
 }
 
 impl Gossip {
-    /// Checks that this node has the records of its gossip topics that any other hub has now. The caller must bring the
-    /// catalog up to date first, and limit the time.
+    /// Checks that this node has every record that any other hub currently has in the gossip topics that this node
+    /// stores. The caller must refresh the catalog first, and apply a timeout.
     pub async fn check_in_sync(&self) -> Result<(), SyncObstacle> {
         self.update_members();
         let members = self.members_changed.get();
@@ -46,8 +46,9 @@ impl Gossip {
         let mut checks = self.sync.checked.watcher();
         self.sync.check_wanted.notify_one();
 
-        // A check may take longer than a caller waits, so a check that is already running counts too. That is safe if the
-        // members have not changed, because `acks=all` has then waited for this node since that check began.
+        // Also accept the result of a check that was already running, because a check may take longer than the caller
+        // waits. That is safe if the members have not changed: `acks=all` has then waited for this node ever since that
+        // check began.
         let is_valid = |check: &FullCheck| {
             let was_running = Some(check.requests) != previous;
             check.requests >= request || was_running && check.members == members
@@ -84,7 +85,7 @@ impl Gossip {
         }
     }
 
-    /// Renews this hub's verdict. Returns the time for which it has kept the other hubs busy.
+    /// Renews this hub's verdict. Returns the time that the comparison with the other hubs took.
     async fn check_once(&self) -> Duration {
         let requests = self.sync.requests.load(Ordering::SeqCst);
         let is_full = requests > self.sync.last_full_check.lock().map_or(0, |it| it.requests);
@@ -131,7 +132,7 @@ impl Gossip {
         comparing
     }
 
-    /// Counts the gossip topics in which this hub is not in sync. Sends no request.
+    /// Counts the gossip topics in which this hub is not in sync. Uses only local state.
     pub fn topics_behind(&self) -> usize {
         let topics = self.topics.gossip_topics();
         topics.iter().filter(|it| self.is_behind(it)).count()
@@ -155,8 +156,8 @@ impl Gossip {
             return topics;
         };
 
-        // A hub that comes back may bring records. This also covers an outage of this hub, which then sees the others come
-        // back.
+        // Recheck a topic when one of its hubs comes back, because that hub may have more records. This also covers an
+        // outage of this hub, which afterwards sees the others come back.
         let has_new_holder = |topic: &GossipTopic| {
             let holders = topic.gossip.holders.lock();
             let mut holders = holders.iter().flatten();
@@ -175,7 +176,8 @@ impl Gossip {
         topics
     }
 
-    /// Fetches the records that the comparison has found, for a limited time. Returns the ends that each topic must reach.
+    /// Pulls the missing records that the comparison has found, for a limited time. Returns the end offsets that the
+    /// logs of each topic must reach.
     async fn catch_up_with(
         &self,
         comparison: &Comparison,
@@ -196,7 +198,8 @@ impl Gossip {
         targets
     }
 
-    /// Starts to pull the logs in which other hubs are ahead, if this one stores the topic. Returns the ends to reach.
+    /// If this hub stores the topic, starts to pull the logs in which other hubs are ahead. Returns the end offsets to
+    /// reach.
     fn pull_ahead(&self, topic: &GossipTopic, comparison: &Comparison) -> OriginEnds {
         if !self.is_stored_here(topic) {
             return OriginEnds::new();
@@ -212,7 +215,8 @@ impl Gossip {
             });
         }
 
-        // Records that no live hub has count as lost, unless a hub that is down, but not lost yet, may still have them.
+        // Records that no live hub has normally count as lost. But while a hub is down and not yet declared lost, it
+        // may still have them, so they remain part of the target.
         let lost = self.node.rebuild.lost_nodes();
         if !comparison.down.is_subset(&lost) {
             ends.extend(topic.known_ends());
@@ -235,13 +239,14 @@ impl Gossip {
             return None;
         }
 
-        // An answer from one assigned replica suffices. Otherwise no node could start while another one is down.
+        // An answer from one assigned replica suffices. If all had to answer, no node could start while another one is
+        // down.
         let assigned = self.topics.assigned_replicas(topic);
         if assigned.iter().any(|it| comparison.answered.contains(it)) {
             return None;
         }
-        // An assigned replica stops waiting for a lost node. A substitute keeps waiting, because it has no records of its own
-        // to rely on.
+        // If this node is an assigned replica, it stops waiting for a lost node. If it is a substitute, it keeps
+        // waiting, because it has no records of its own to rely on.
         let lost = self.node.rebuild.lost_nodes();
         let is_awaited =
             |hub: &&NodeId| **hub != me && !(assigned.contains(&me) && lost.contains(hub));

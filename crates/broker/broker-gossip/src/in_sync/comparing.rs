@@ -1,5 +1,6 @@
-//! Asks all other hubs in which origin logs they are ahead. Any hub may have records that no assigned replica has: its own, or
-//! those of a topic that it stored earlier.
+//! Asks all other hubs which of their origin logs are ahead of this hub's. All hubs are asked because any of them may
+//! have records that no assigned replica has: records that it accepted itself, or those of a topic that it used to
+//! store.
 
 use broker_partitions::topic::GossipTopic;
 use broker_remote::Rejection;
@@ -30,7 +31,7 @@ pub struct LogAhead {
 /// The answers of the other hubs.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// The highest end offset on any hub's disk, with that hub, for each log in which one is ahead.
+    /// For each log in which another hub is ahead: the highest end offset on any hub's disk, and the hub that has it.
     pub(super) furthest: SortedMap<TopicId, SortedMap<PartitionId, (Offset, NodeId)>>,
     pub(super) answered: SortedSet<NodeId>,
     /// The hubs that did not answer, although they count as up.
@@ -153,8 +154,8 @@ impl Gossip {
         Ok(Response::LogsAhead(logs))
     }
 
-    /// Fails if this node considers the caller to be down. This node then acknowledges messages without waiting for the caller,
-    /// so any answer would be outdated at once.
+    /// Fails if this node considers the caller to be down. In that state this node acknowledges messages without
+    /// waiting for the caller, so any answer would immediately be outdated.
     pub(super) fn check_counts_as_up(&self, caller: NodeId) -> Result<(), Rejection> {
         if self.node.is_up(caller) {
             return Ok(());

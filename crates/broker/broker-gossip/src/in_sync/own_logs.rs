@@ -1,5 +1,6 @@
-//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store. If no hub has
-//! the records, this hub continues the log immediately, so that readers get a gap for them.
+//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store. If no
+//! hub has the records, this hub resumes the log immediately, so that readers are notified of the lost records by a
+//! gap.
 
 use broker_partitions::topic::GossipTopic;
 use model::{Offset, PartitionIndex};
@@ -19,7 +20,8 @@ struct IncompleteOriginLog<'a> {
 }
 
 impl Gossip {
-    /// Begins to restore the own logs that lack records, and adds their ends to the `targets` of their topics.
+    /// Starts to restore this node's origin logs that lack records, and adds their end offsets to the `targets` of
+    /// their topics.
     pub(super) async fn restore_own_logs(
         &self,
         comparison: &Comparison,
@@ -27,7 +29,7 @@ impl Gossip {
         targets: &mut [OriginEnds],
         until: Instant,
     ) {
-        // A drained node gives up its logs on purpose.
+        // Skip a drained node, which drops its own logs on purpose.
         let Some(own) = self.node.own_slot().filter(|_| !self.is_leaving_cluster()) else {
             return;
         };
@@ -74,7 +76,7 @@ impl Gossip {
         own: PartitionIndex,
         comparison: &Comparison,
     ) {
-        // The ends are saved, because the hubs that know them may fail before the records have arrived.
+        // Persist the known end offsets, because the hubs that know them may fail before the records have arrived.
         let unsaved = logs.iter().filter_map(|IncompleteOriginLog { topic, .. }| {
             let heard = topic.partition(own)?.known_end();
             let is_new = heard > topic.gossip.own_log_progress.lock().saved_end;
@@ -88,7 +90,8 @@ impl Gossip {
         let have_all_answered = comparison.silent.is_empty() && comparison.down.is_empty();
         for log in logs {
             if log.topic.synced_end(own) < log.stored_end {
-                // Gossip brings the logs of the topics that are stored here.
+                // Only a topic that is not stored here needs an explicit pull. For the other topics, gossip delivers
+                // the missing records.
                 if !self.is_stored_here(log.topic) {
                     self.want_own_logs();
                 }

@@ -15,8 +15,8 @@ use crate::rpc::{RESPONSE_TIMEOUT, Request, Response};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The time per listed topic that is added to the retry interval, so that long lists do not congest the link over which their
-/// hub catches up.
+/// The time that is added to the retry interval for each topic that a hub lists as behind. It keeps long lists from
+/// congesting the link over which that hub is catching up.
 const INTERVAL_PER_TOPIC: Duration = Duration::from_millis(1);
 /// The time for which a request waits for a running check. It is below the caller's timeout.
 const CHECK_WAIT: Duration = Duration::from_secs(2);
@@ -51,8 +51,8 @@ impl Gossip {
     }
 
     async fn fetch_verdict(&self, hub: NodeId) {
-        // Read the generation before the revision. A hub that has reached the revision has then applied the change behind every
-        // generation up to this one.
+        // Read the generation before the catalog revision. A hub that has applied that revision has then applied every
+        // change that caused a generation up to this one.
         let generation = self.sync.newest_generation();
         let revision = self.node.cluster.catalog().revision();
         let request = Request::TopicsBehind {
@@ -71,9 +71,10 @@ impl Gossip {
         }
     }
 
-    /// Returns true if a hub has been down since its last verdict. If it was only paused, it may not know that itself.
+    /// Returns true if a hub has been down since its last verdict. A hub that was only paused may not know that it was
+    /// considered down.
     fn has_returned(&self, hub: NodeId) -> bool {
-        // Every hub stores this topic while it is up.
+        // Use `__subscriptions`, because every hub stores that topic while it is up.
         let topic = self.topics.gossip_by_id(SUBSCRIPTIONS_ID);
         let joined = topic.and_then(|it| self.generation_in(&it, hub));
         let verdicts = self.sync.verdicts.lock();
@@ -82,7 +83,8 @@ impl Gossip {
             .is_some_and(|it| joined > Some(it.generation))
     }
 
-    /// Returns this hub's verdict, once that covers all changes of members that it or the caller knows of.
+    /// Returns this hub's verdict. First waits until the verdict covers every membership change that this hub or the
+    /// caller knows of.
     pub(crate) async fn handle_topics_behind(
         &self,
         caller: NodeId,

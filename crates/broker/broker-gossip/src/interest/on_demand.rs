@@ -22,13 +22,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_REQUESTS_MAX: usize = 4;
 
 impl Gossip {
-    /// Returns true if this node has the topic's records without subscribing to it first.
+    /// Returns true if this node already has the topic's records, so that a read does not need to subscribe it.
     pub fn can_read_passively(&self, name: &model::TopicName) -> bool {
         let topic = self.topics.gossip_by_name(name);
         topic.is_none_or(|it| self.is_stored_here(&it))
     }
 
-    /// Returns true if a read has subscribed this node, and the topic's earlier records may still be on their way.
+    /// Returns true if a read has subscribed this node to the topic, and the earlier records may not all have arrived
+    /// yet.
     pub(crate) fn is_catching_up(&self, topic: &GossipTopic) -> bool {
         let demand = &topic.gossip.demand;
         demand.is_recent(self.node.now())
@@ -93,7 +94,8 @@ impl Gossip {
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
 
-        // If some pull did not finish, pass the heads to the state machine, which schedules further pulls.
+        // If some pull did not finish, pass the other nodes' end offsets to the state machine, which schedules further
+        // pulls.
         for (node, heads) in responses.iter().filter(|_| !is_complete) {
             let by = (*node).into();
             let topic = topic.id;
@@ -129,7 +131,7 @@ impl Gossip {
     ) -> Vec<(NodeId, Vec<(PartitionIndex, Offset)>)> {
         let heads = topic.synced_ends();
         let revision = topic.agreed().changed;
-        // An edge node asks only its parent, whose records it gets.
+        // An edge node asks only its parent, because it receives records from no other hub.
         let count = if self.is_edge {
             1
         } else {

@@ -1,5 +1,5 @@
-//! Tells all nodes when a substitute for a lost replica has caught up. It announces a subscription to a pseudo topic, which
-//! earlier releases ignore.
+//! Notifies all nodes when a substitute for a lost replica has caught up. The substitute announces a subscription to a
+//! pseudo topic, which earlier releases ignore.
 
 use broker_partitions::topic::GossipTopic;
 use model::{NodeId, TopicId};
@@ -8,7 +8,7 @@ use super::has_subscribed;
 use crate::Gossip;
 
 impl Gossip {
-    /// Returns the substitutes of a topic that have not reported that they have its records.
+    /// Returns the substitutes of a topic that have not yet reported catching up.
     pub(crate) fn lagging_substitutes(&self, topic: &GossipTopic) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let mut nodes = self.unassigned_replicas(topic);
@@ -27,7 +27,7 @@ impl Gossip {
         topics.iter().map(|it| marker_of(it.id)).collect()
     }
 
-    /// Returns the nodes that stand in for lost replicas, whether or not they are also subscribed.
+    /// Returns the substitutes for lost replicas, whether or not they are also subscribed.
     fn unassigned_replicas(&self, topic: &GossipTopic) -> Vec<NodeId> {
         // Every hub stores the internal topics anyway.
         if self.node.rebuild.lost_nodes().is_empty() || self.is_stored_everywhere(topic) {

@@ -1,5 +1,5 @@
-//! Drops the local logs of topics that this node no longer stores, once the assigned replicas have them. Only a drained node
-//! drops its own logs, and it takes them back when the drain ends.
+//! Drops the local logs of topics that this node no longer stores, once the assigned replicas have their records. A
+//! node drops its own origin logs only while it is drained, and pulls them back when the drain ends.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,8 +33,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the logs that this node need not keep. A log with late records is kept until those have moved to the topic's
-    /// successor.
+    /// Returns the logs that this node need not keep. A log with late records (those beyond its final offset in the
+    /// catalog) is kept until they have been republished to the topic's successor.
     fn unwanted_logs(&self, topic: &GossipTopic) -> Vec<Arc<Replica>> {
         if self.is_stored_here(topic) {
             return Vec::new();
@@ -90,7 +90,8 @@ impl Gossip {
         }
 
         if let Some(own) = own {
-            // Save the end first. It keeps this node from reusing these offsets, even if the node is isolated later.
+            // Persist the end offset before dropping the log, so that this node never reuses these offsets, even if it
+            // is isolated later.
             let progress = (topic.clone(), own.id, own.synced_end());
             if !self.save_progress(vec![progress]).await {
                 return;
@@ -116,8 +117,8 @@ impl Gossip {
         self.own_logs_wanted.notify_one();
     }
 
-    /// Pulls this node's own logs back after a drain or the loss of its disk. Tries each once: the first publish makes
-    /// another attempt.
+    /// Pulls this node's own logs back after a drain or the loss of its disk. Tries each log once; if that fails, the
+    /// first publish to the log tries again.
     pub async fn take_back_logs(self: Arc<Self>) {
         let mut changes = self.members_changed.watcher();
         loop {
@@ -141,7 +142,7 @@ impl Gossip {
             return;
         };
         let local_end = topic.replica(own).map(|it| it.synced_end());
-        // A predecessor takes no more records, and gossip brings its logs where they are needed.
+        // Skip a closed topic: it accepts no more records, and gossip delivers its logs to the nodes that need them.
         if topic.is_closed() || local_end.unwrap_or_default() >= end {
             return;
         }

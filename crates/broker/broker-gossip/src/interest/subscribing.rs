@@ -145,7 +145,8 @@ impl Gossip {
         let written = self
             .announce_subscriptions(&log, self.interests.is_handed_off())
             .await;
-        // Only unsubscribing needs this write: without it, a restart would restore the old subscription.
+        // A failed write is an error only when unsubscribing, because a restart would then restore the old
+        // subscription.
         if is_on { Ok(()) } else { written }
     }
 
@@ -223,7 +224,8 @@ impl Gossip {
         })
     }
 
-    /// Returns the id of a topic unless it is provisional: a subscription must outlive a merge, which deletes that id.
+    /// Returns the id of a topic, or `None` if the topic is provisional. Merging provisional topics deletes their id,
+    /// and the subscription must survive that.
     fn id_of(&self, topic: &TopicName) -> Option<TopicId> {
         let id = self.topics.by_name(topic)?.id;
         self.node.cluster.catalog().is_id_used(id).then_some(id)

@@ -1,4 +1,4 @@
-//! Divides the space of one push among the logs that are due.
+//! Divides the size limit of one push among the logs that have records to send.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) enum PushPart {
     Oversized(PushedBatches),
     /// The message is full.
     Deferred,
-    /// The log is missing or unreadable, or has no such records any more.
+    /// The log is missing or unreadable, or no longer has the requested records.
     Unavailable,
 }
 
@@ -33,7 +33,8 @@ pub(super) struct PushBuilder {
     pub(super) found: Vec<PushPart>,
     left: usize,
     batch_bytes_max: usize,
-    /// The oversized batches that may still be read. Each is held until the message is complete.
+    /// The number of oversized batches that may still be read. It is limited because each one stays in memory until the
+    /// message is complete.
     oversized_left: usize,
 }
 

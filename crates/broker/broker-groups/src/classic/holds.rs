@@ -1,6 +1,7 @@
 //! Stops consumption-based retention from deleting records before a group of classic members has made its first commit.
 //!
-//! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
+//! A *hold* is a commit at the start of a partition. It is hidden from classic members, so they still choose their own
+//! start position.
 
 use broker_api::ClassicError;
 use groups::consumer_protocol::TopicPartitions;
@@ -46,7 +47,8 @@ impl Groups {
             ..commit_at(start)
         };
         for chain in &chains {
-            // If the lookup fails, the subscription still retains the topic's records for as long as the group has members.
+            // A failed lookup is tolerable: the subscription still retains the topic's records for as long as the group
+            // has members.
             let starts = self.read.earliest_offsets(chain).await.unwrap_or_default();
             offsets.extend(starts.into_iter().map(|(id, start)| (id, hold(start))));
         }

@@ -26,7 +26,7 @@ pub(crate) type Changes = Vec<(PartitionId, Option<Commit>)>;
 pub(super) struct CommitPlan {
     pub(super) commits: Vec<(PartitionId, Commit)>,
     deletions: Changes,
-    /// Each topic's chain, and the log that gets the commit in each of its partitions.
+    /// Each topic's chain, with the log that receives the commit for each partition.
     chains: Vec<(Chain, SortedMap<PartitionIndex, PartitionId>)>,
     pub(super) failures: Failures,
 }
@@ -46,7 +46,8 @@ impl Groups {
             return Ok(plan.failures);
         }
 
-        // A commit without a member is a reset: it excludes all other commits, and voids earlier deliveries.
+        // A commit without a member is a reset. It runs exclusively of all other commits, and invalidates earlier
+        // deliveries.
         let ledger = coordinator.ledgers.of(group);
         let is_reset = fence.is_none();
         let _lock = if is_reset {
@@ -100,7 +101,8 @@ impl Groups {
         let mut offsets = PartitionMap::default();
         for (name, indexes) in wanted {
             let Some(chain) = self.chain_named(&name) else {
-                // A commit in a topic that this node has not opened yet must not look like no commit.
+                // Fail if the topic is in the catalog but this node has not opened it yet. Omitting the topic would
+                // suggest that the group has no commit in it.
                 if !name.is_internal() && catalog.topic(&name).is_some() {
                     return Err(GroupError::CoordinatorUnavailable(Outage::CatalogBehind).into());
                 }
@@ -217,7 +219,8 @@ impl Groups {
         plan
     }
 
-    /// Stores commit changes that need no member fence. Changes in gossip topics are also shared with the other nodes.
+    /// Stores changes to commits without checking a member's fence. Changes in gossip topics are also shared with the
+    /// other nodes.
     async fn amend(
         &self,
         coordinator: &Coordinator,
@@ -306,8 +309,8 @@ impl CommitPlan {
 }
 
 impl Coordinator {
-    /// Returns the changes to the chain's other logs that follow from commits in the logs named by `committed`. `staged`
-    /// holds commits that are not stored yet, and counts as if they were.
+    /// Returns the changes that commits in the logs named by `committed` imply for the chain's other logs. `staged`
+    /// holds commits that are not stored yet; they are treated as if they were stored.
     pub(super) fn implied_commits(
         &self,
         group: &GroupName,
@@ -324,7 +327,8 @@ impl Coordinator {
         Ok(implied.map(|(id, at)| (id, at.map(commit_at))).collect())
     }
 
-    /// Returns a group's commits in these partitions. A gossiped offset that is higher replaces the commit and its metadata.
+    /// Returns a group's commits in these partitions. If the gossiped offset of a partition is higher, it replaces the
+    /// commit and its metadata.
     fn commits_with_metadata(
         &self,
         group: &GroupName,
@@ -357,7 +361,7 @@ fn offsets_of(commits: &Commits) -> SortedMap<PartitionId, Offset> {
     commits.iter().map(|(id, it)| (*id, it.offset)).collect()
 }
 
-/// Returns the deletion of the commit in each log of a partition. Empty if there is no such partition.
+/// Returns the changes that delete the commit in each log of a partition. Empty if there is no such partition.
 fn deletions(chain: Option<&Chain>, index: PartitionIndex) -> Changes {
     let logs = chain.into_iter().flat_map(|it| it.log_ids_of(index));
     logs.map(|id| (id, None)).collect()

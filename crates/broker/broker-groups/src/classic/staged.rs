@@ -29,7 +29,8 @@ impl Groups {
         Ok(plan.failures)
     }
 
-    /// Returns the partitions of chains whose commit an open transaction may change.
+    /// Returns the partitions whose commit an open transaction may change. They are identified by chain, as classic
+    /// members see them.
     pub(super) fn unstable_partitions(
         &self,
         coordinator: &Coordinator,

@@ -1,4 +1,5 @@
-//! The rules that explain why a group does not advance. Each yields at most one finding, which names the first case.
+//! The rules that explain why a group does not advance. Each rule yields at most one finding, which names the first
+//! case that the rule found.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -10,14 +11,15 @@ use model::{PartitionIndex, Timestamp, TopicName};
 use crate::message::survey::StalledPartition;
 use crate::queues;
 
-/// The time for which a commit by a non-member shows that the group is in use. A consumer that chooses its own partitions
-/// never joins, and stream processors commit only at their checkpoints.
+/// A group counts as in use for this long after a commit by a non-member. Such clients are legitimate: a consumer that
+/// chooses its own partitions never joins, and stream processors commit only at their checkpoints.
 const OUTSIDE_COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(5 * 60);
 
 pub(super) struct DiagnosisInput<'a> {
     pub(super) group: &'a GroupDescription,
     pub(super) lagging: Vec<LaggingPartition<'a>>,
-    /// May include partitions that the caller must not see, and records that were committed since.
+    /// The stalled partitions. May include partitions that the caller must not see, and stalls whose records have since
+    /// been committed.
     pub(super) stalls: Vec<StalledPartition>,
     pub(super) idle_members: usize,
     /// The time of the last commit by a client that has not joined the group.
@@ -29,7 +31,7 @@ pub(super) struct LaggingPartition<'a> {
     pub(super) position: &'a GroupCommit,
     /// The timestamp of the first uncommitted record.
     pub(super) oldest: Option<Timestamp>,
-    /// True if that record is from before a change of mode or partitions.
+    /// True if the first uncommitted record is from before a change of mode or partitions.
     pub(super) is_predecessor: bool,
     /// True if the partition has records from after the latest change.
     pub(super) has_newer: bool,
@@ -65,7 +67,7 @@ impl<'a> DiagnosisInput<'a> {
         findings.into_iter().flatten().collect()
     }
 
-    /// Keeps the stalls whose record is part of a reported lag.
+    /// Drops the stalls whose record is not part of a reported lag.
     fn drop_unmatched_stalls(&mut self) {
         let mut first = HashMap::new();
         for LaggingPartition { position: it, .. } in &self.lagging {

@@ -25,7 +25,7 @@ pub enum ClassicRequest {
         fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
-    /// Fetches the commits in these partitions, or in all.
+    /// Fetches the commits in the given partitions, or in all partitions if none are given.
     FetchOffsets {
         group: GroupName,
         partitions: Option<PartitionSet>,
@@ -100,7 +100,8 @@ impl ClassicRequest {
         }
     }
 
-    /// Returns the time that the coordinator may hold the request. A rebalance lasts as long as any member allows.
+    /// Returns the time that the coordinator may hold the request. A rebalance may last as long as the longest timeout
+    /// among the members.
     pub const fn wait(&self) -> Duration {
         match self {
             Self::Join(_) | Self::Sync(_) => REBALANCE_TIMEOUT_MAX,

@@ -18,8 +18,8 @@ pub struct TopicsPollRequest {
     pub names: Vec<TopicName>,
     /// The catalog revision at which `names` was determined.
     pub revision: u64,
-    /// True if the poll follows [`TopicsPollResponse::Outdated`]. It then joins at any revision, and waits for no
-    /// records.
+    /// True if this poll is the retry after [`TopicsPollResponse::Outdated`]. The member then joins regardless of the
+    /// catalog revision, and does not wait for records.
     pub is_repeated: bool,
     /// The origin in the client's cursor.
     pub origin: Option<Origin>,
@@ -51,8 +51,8 @@ pub struct TopicsCommit {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum TopicsPollResponse {
-    /// The member must join, but its node must first match the patterns again at this catalog revision. This lets all
-    /// members pick up a new topic in the same rebalance.
+    /// The member must join, but the node that it is connected to must first match the patterns again at this catalog
+    /// revision. This lets all members pick up a new topic in the same rebalance.
     Outdated(u64),
     Read(TopicsPage),
 }

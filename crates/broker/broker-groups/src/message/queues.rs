@@ -38,7 +38,7 @@ pub struct DisposalRequest {
     pub group: String,
     pub disposal: Disposal,
     pub messages: Vec<(PartitionIndex, Offset)>,
-    /// The cursor in the failed topic at which an earlier request has stopped searching.
+    /// The cursor in the failed topic at which an earlier request stopped searching. The search resumes there.
     pub after: Option<String>,
 }
 

@@ -25,7 +25,8 @@ pub enum ShareRequest {
     },
     /// The gateway is the sending node, or `None` if that has not registered yet.
     Fetch(ShareFetch, TakeId, Option<ShareGateway>),
-    /// Like `Fetch`, plus `max_with_batch`, which the encoding of a fetch does not include.
+    /// Like `Fetch`, plus `max_with_batch`, which is a separate field because the encoding of a fetch does not include
+    /// it.
     FetchBatches(ShareFetch, TakeId, Option<ShareGateway>, usize),
     Describe {
         group: String,
@@ -58,7 +59,8 @@ pub enum ShareResponse {
     Done,
     Assigned(Result<ShareAssignment, ShareMemberError>),
     Fetched(ShareFetchOutcome),
-    /// Like `Fetched`, plus the batches of each topic that has a queue. The encoding of an outcome does not include them.
+    /// Like `Fetched`, plus the batches of each topic that has a queue. They are a separate field because the encoding
+    /// of an outcome does not include them.
     FetchedBatches(ShareFetchOutcome, Vec<Vec<LeasedBatch>>),
     Described(ShareGroupDescription),
     Progress(Vec<ShareProgress>),

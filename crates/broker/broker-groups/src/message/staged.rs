@@ -10,7 +10,7 @@ use wire::transaction::{Outcome, Transaction};
 pub enum TransactionRequest {
     /// Stages a commit or acks.
     Stage(Transaction, TransactInput),
-    /// Applies or drops what a transaction has staged in a group or queue.
+    /// Applies or discards the changes that a transaction has staged in a group or queue.
     End(Transaction, GroupName, Outcome),
 }
 

@@ -40,12 +40,12 @@ pub enum SurveyResponse {
     },
     Groups {
         groups: Vec<GroupDescription>,
-        /// True if the response is full, so that the names after its last group were not handled.
+        /// True if the response reached its size limit. The requested names after its last group were not handled.
         more: bool,
     },
     /// One list per requested topic.
     Extents(Vec<Vec<LogExtent>>),
-    /// One entry per requested position, until the receiver's time limit.
+    /// One entry per requested position. The list is cut short if the receiver reached its time limit.
     Timestamps(Vec<Option<Timestamp>>),
     Stalls(Vec<StalledPartition>),
     Consumption {
@@ -59,14 +59,14 @@ pub enum SurveyResponse {
 /// The progress of all groups and queues in a topic and its predecessors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumptionProgress {
-    /// For each partition, the offset before which all readers have finished, if there is one. `None` if no group or queue
-    /// reads the topic.
+    /// For each partition, the offset before which all readers have finished every record. Partitions without such an
+    /// offset are omitted. `None` if no group or queue reads the topic.
     pub finished: Option<Vec<(PartitionIndex, Offset)>>,
     /// True if a queue copies its failed messages to the topic.
     pub is_failed_topic: bool,
 }
 
-/// A partition in which a group has not committed a record that it received a while ago.
+/// A partition in which a group received a record some time ago, and has still not committed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StalledPartition {
     pub group: String,

@@ -51,7 +51,8 @@ impl Groups {
         };
         let topics = Vec::from_iter(current());
         if let ([name], [], None) = (poll.names, &*topics, poll.several) {
-            // The topic may not be deleted: its name is also unbound for a moment while it changes its mode or partitions.
+            // The topic has not necessarily been deleted: its name is also briefly unbound during a change of mode or
+            // partitions.
             self.topics
                 .find_topic(name)
                 .await
@@ -75,7 +76,8 @@ impl Groups {
             .is_some_and(|it| !is_current && revision > it.request.revision);
         let membership = match alive {
             Some(membership) => membership,
-            // `Outdated` makes the caller repeat the request. That would turn a consumer that has left into a new member.
+            // Do not return `Outdated` to a consumer that has left. The caller would repeat the request, and the
+            // consumer would join as a new member.
             None if is_outdated && !slot.has_left() => return Ok(JoinOutcome::Outdated(revision)),
             None => match coordinator
                 .join_before(slot, &names, poll.session, poll.deadline)
@@ -148,8 +150,9 @@ impl Groups {
         Ok(sources)
     }
 
-    /// Returns the logs that the group has reached under this name, and its start there. A member that never commits follows
-    /// its own cursor instead, because the group's commits will not move.
+    /// Returns the link (the topic or one of its predecessors) that the group has reached under this name, and the
+    /// start position in it. A member that never commits follows its own cursor instead, because the group's commits
+    /// will not move.
     pub(super) async fn topic_of_member(
         &self,
         poll: &MemberPoll<'_>,
@@ -166,8 +169,9 @@ impl Groups {
         })
     }
 
-    /// Returns the start in a topic's partitions without a commit. A topic is read from its first record if it appeared
-    /// after the member subscribed, or after the `newest` topic in which the group has begun.
+    /// Returns the start position for a topic's partitions that have no commit. A topic is read from its first record
+    /// in two cases: it appeared after the member subscribed, or it was created after `newest`, the creation time of
+    /// the newest topic in which the group has commits.
     fn start_in(
         &self,
         poll: &MemberPoll<'_>,
@@ -197,8 +201,8 @@ impl Groups {
 
     /// Returns the creation time of the newest topic that matches a pattern and in which the group has commits.
     ///
-    /// A poll commits initial offsets in all its topics. So any newer topic has appeared since the last poll, even if the
-    /// group had no members when it appeared.
+    /// A poll commits initial offsets in all its topics. So any topic that is newer than the returned time has appeared
+    /// since the last poll, even if the group had no members when it appeared.
     fn newest_begun(&self, poll: &MemberPoll<'_>, topics: &[Arc<Topic>]) -> Option<Timestamp> {
         let several = poll
             .several
@@ -213,9 +217,10 @@ impl Groups {
         begun.map(|it| self.topics.first_created(it)).max()
     }
 
-    /// Returns the member's subscription. It keeps the topics that the consumer reads with other polls.
+    /// Returns the topics that the member subscribes to. They include the topics that the consumer reads with other
+    /// polls.
     fn subscription(&self, poll: &MemberPoll<'_>, sources: &[TopicSource]) -> SortedSet<TopicName> {
-        // Closed logs are subscribed to under their own internal name.
+        // The closed logs of a predecessor are subscribed to under the predecessor's internal name.
         let mut names =
             SortedSet::from_iter(sources.iter().map(|it| it.topic.agreed().name.clone()));
         let Some(MultiTopicPoll { request, .. }) = poll.several else {

@@ -1,4 +1,5 @@
-//! Remembers when a group started at `latest` in a topic, for the partitions whose leaders were unreachable then.
+//! Remembers the time at which a group started at `latest` in a topic, for the partitions whose leaders were
+//! unreachable at that time.
 //!
 //! The [placeholder](wire::cursor::placeholder) for the end at that time is stored like a durable subscription without a
 //! selector. It therefore survives the members and the coordinator, and earlier releases ignore it.
@@ -23,8 +24,8 @@ pub(super) struct InitialOffsetAttempt {
     known: Vec<Arc<Topic>>,
 }
 
-/// Returns the start for an attempt to find initial offsets. In every attempt, `latest` means the end of the topic at the
-/// time of the first attempt.
+/// Returns the start position for an attempt to find initial offsets. `latest` always means the end of the topic at the
+/// time of the first attempt, even in later attempts.
 pub(super) fn start_of(poll: &MemberPoll<'_>, source: &TopicSource) -> ReadStart {
     match stored(poll, &source.topic) {
         Some(end) if source.start == ReadStart::Latest => ReadStart::Offset(end),
@@ -33,8 +34,8 @@ pub(super) fn start_of(poll: &MemberPoll<'_>, source: &TopicSource) -> ReadStart
 }
 
 impl InitialOffsetAttempt {
-    /// Records the outcome of the attempt for one topic. `missed` is the placeholder if the attempt has left out a
-    /// partition.
+    /// Records the outcome of the attempt for one topic. If the attempt could not resolve some partition, `missed` is
+    /// the placeholder for that partition's end.
     pub(super) fn note(
         &mut self,
         poll: &MemberPoll<'_>,
@@ -72,7 +73,7 @@ impl InitialOffsetAttempt {
         let count = changes.len();
         let group = group.clone();
         let request = Request::Amend { group, changes };
-        // A failure is harmless: a leftover placeholder can only make a later start at `latest` begin earlier.
+        // A failure is harmless: a leftover placeholder can only make a later read from `latest` start earlier.
         drop(poll.coordinator.call_with_permits(request, count).await);
     }
 }

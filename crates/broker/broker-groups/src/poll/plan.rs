@@ -20,7 +20,7 @@ use super::missed_end::{self, InitialOffsetAttempt};
 use crate::Groups;
 use crate::slot::Membership;
 
-/// The time for which a slow leader of one topic may hold up the others.
+/// The maximum time for which a slow leader of one topic may delay the other topics.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The topics that a member reads under one assignment. `lanes` holds the read positions for `topics`, in the same order.
@@ -37,7 +37,7 @@ pub(super) struct MemberTopic {
     pub(super) source: TopicSource,
     pub(super) assigned: Vec<PartitionId>,
     pub(super) grant: DeliveryAllowance,
-    /// The member's position while it may not read. Its lane is then empty.
+    /// The member's position in the topic, kept here while it may not read the topic. The topic's lane is then empty.
     pub(super) paused: Option<Cursor>,
     /// The offsets at which the read begins, if the logs are closed.
     pub(super) closed_from: Option<Vec<(PartitionIndex, Offset)>>,
@@ -83,7 +83,7 @@ impl Groups {
                 Err(error) if poll.several.is_none() => return Err(error.into()),
                 Err(error) => {
                     outages.add(&topic, assigned.iter().map(|id| id.index), &error.into());
-                    // Keep the member's position, so that it gets no record twice.
+                    // Keep the member's position, so that it receives no record twice.
                     (
                         source
                             .after
@@ -118,8 +118,9 @@ impl Groups {
         })
     }
 
-    /// Commits the start of all topics in one write, so that "latest" means the same for every member and every later poll.
-    /// Removes the topics whose start is unknown from `sources`, and returns their partitions.
+    /// Commits the initial offsets of all topics in one write, so that "latest" means the same for every member and
+    /// every later poll. Removes the topics whose initial offsets could not be resolved from `sources`, and returns
+    /// their partitions.
     async fn commit_initial_offsets(
         &self,
         poll: &MemberPoll<'_>,
@@ -211,8 +212,9 @@ impl Groups {
             return topic.indexes().collect();
         }
 
-        // The group has started, so a partition lacks a commit if its leader was unreachable then. Logs that are newer than
-        // the group need no initial offset, because they are read from their start.
+        // The group has already started in this topic. A partition needs an initial offset only if its leader was
+        // unreachable at that time. Logs that are newer than the group need none, because they are read from their
+        // start.
         assigned.retain(|id| {
             !known.contains_key(id)
                 && !topic.gains_partitions()
@@ -221,8 +223,9 @@ impl Groups {
         assigned.iter().map(|id| id.index).collect()
     }
 
-    /// Returns the group's commits in the granted partitions, or the positions of `after` where those are further.
-    /// A partition without either starts at the earliest record, if the poll says so or it is newer than the group.
+    /// Returns the read position in each granted partition: the group's commit, or the position in `after` if that is
+    /// further. A partition with neither starts at its earliest record if the poll asks for that, or if the partition
+    /// is newer than the group.
     async fn member_positions(
         &self,
         poll: &MemberPoll<'_>,
@@ -265,8 +268,8 @@ impl Groups {
                 .await?,
         );
 
-        // With any other start, these partitions are not read until their leaders respond and their initial offsets are
-        // committed.
+        // With any other start position, the remaining partitions are not read until their leaders respond and their
+        // initial offsets are committed.
         if poll.options.never_commits || *start == ReadStart::Earliest {
             positions.extend(self.read.positions(topic, &others, start).await?);
         }

@@ -22,7 +22,8 @@ use crate::handover::MemberBatch;
 use crate::message::multi_topic::TopicsPage;
 use crate::slot::Membership;
 
-/// The longest wait while reading closed logs. The group moves on to their successors as soon as the other members finish.
+/// The longest wait while reading closed logs. It is short because the group moves on to their successors as soon as
+/// the other members finish.
 const CLOSED_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The longest wait while the start of a partition is unknown. The next poll asks its leader again.
 const UNSTARTED_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -96,7 +97,8 @@ impl Groups {
         until: Instant,
         memory: &mut ResponseMemory,
     ) -> ReadResult {
-        // A limit on uncommitted records applies to each topic, and pacing to the whole response.
+        // A limit on uncommitted records applies to each topic separately, whereas a pacing limit applies to the whole
+        // response.
         let paced = topics
             .iter()
             .map(|it| it.grant.max_records)
@@ -253,7 +255,8 @@ impl Groups {
                 cursor = next;
                 has_advanced = true;
             } else if lane.topic.is_closed() {
-                // The partitions assigned under this name belong to the logs that follow the closed ones, so leave them out.
+                // Omit the partitions that are assigned under this name. They belong to the successor, and not to the
+                // closed logs that were read.
                 page.assignment
                     .partitions
                     .retain(|(name, _)| *name != lane.topic.name);
@@ -268,8 +271,8 @@ impl Groups {
         Ok(Some(MemberRead { page, has_advanced }))
     }
 
-    /// Returns true if a record lies within its log's span and before the cursor. The end of the span is not checked for an
-    /// origin log, which may have been closed below the record since the read.
+    /// Returns true if a record lies within its log's span and before the cursor. For an origin log the end of the span
+    /// is not checked, because the log may have been closed at an offset below the record since the read.
     fn is_passed_in_span(&self, cursor: &Cursor, record: &Delivered) -> bool {
         let log = PartitionId {
             topic: cursor.topic(),
@@ -287,7 +290,8 @@ impl Groups {
     /// Returns the positions of an empty response that can be committed on the member's behalf, because no message lies
     /// between the group's commit and the position.
     ///
-    /// A member need not commit an empty response, but the group leaves closed logs only once its commits are at their end.
+    /// This is needed because a member does not have to commit an empty response, but the group moves on from closed
+    /// logs only once its commits have reached their end.
     async fn passed_without_messages(
         &self,
         poll: &MemberPoll<'_>,
@@ -304,7 +308,7 @@ impl Groups {
         let mut passed = Vec::new();
         for (id, to) in positions_of(&topic.source.topic, cursor) {
             let commit = commits.get(&id).copied();
-            // A member that reads ahead may have begun after messages that it has not finished.
+            // For a member that reads ahead, the read may have started after messages that the member has not finished.
             let has_read_all = commit.map_or_else(
                 || topic.source.after.is_none(),
                 |at| from.contains(&(id.index, at)),
@@ -339,7 +343,7 @@ impl MemberPoll<'_> {
                 && coordinator.claim(slot, &self.claim(&it.source, &it.assigned)) != it.grant
         };
         loop {
-            // Created before the heartbeat, so that no rebalance is missed.
+            // Register for notifications before sending the heartbeat, so that no rebalance is missed.
             let changed = slot.changed.notified();
             let current = Box::pin(coordinator.heartbeat(slot, membership)).await?;
             if current.as_ref() != Some(membership) || topics.iter().any(is_released) {

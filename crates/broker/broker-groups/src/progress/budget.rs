@@ -1,8 +1,8 @@
-//! Bounds the shared progress, which every node holds for the whole cluster.
+//! Limits the memory of the shared progress, which every node holds for the whole cluster.
 //!
-//! Only the node that is about to add an entry can refuse it. Dropping an entry that other nodes know could revive a deleted
-//! group's offsets, and make a new group of that name skip records. Refusing is safe: a fallback coordinator then merely
-//! lacks the group's progress.
+//! The limit is enforced only by the node that is about to add an entry, which can refuse it. An entry that other nodes
+//! already know is never dropped: that could revive a deleted group's offsets, and make a new group of that name skip
+//! records. Refusing is safe, because a fallback coordinator then merely lacks the group's progress.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -18,7 +18,7 @@ const NAME_BYTES: usize = 640;
 pub(super) const OFFSET_BYTES: usize = 80;
 
 impl Progress {
-    /// Counts memory that this node is about to add. Returns false if there is no room for it.
+    /// Reserves memory for entries that this node is about to add. Returns false if there is no room for them.
     pub(super) fn admit(&self, bytes: usize) -> bool {
         let has_room = self.bytes.load(Relaxed) + bytes <= BYTES_MAX;
         if has_room {
@@ -33,7 +33,7 @@ impl Progress {
         has_room
     }
 
-    /// Forgets the offsets in deleted topics, and counts the memory anew.
+    /// Forgets the offsets in deleted topics, and recomputes the memory usage.
     pub(super) fn prune(&self, catalog: &Catalog) {
         if self.bytes.load(Relaxed) < BYTES_MAX / 2
             || self.pruned_at.swap(catalog.revision(), Relaxed) == catalog.revision()

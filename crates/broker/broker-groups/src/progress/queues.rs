@@ -1,4 +1,5 @@
-//! The definitions of queues in `__progress`. The key is the queue's name and a zero byte, which no name contains.
+//! The definitions of queues in `__progress`. The key is the queue's name followed by a zero byte, which no name
+//! contains.
 
 use std::sync::atomic::Ordering::Relaxed;
 

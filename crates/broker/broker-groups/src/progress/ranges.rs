@@ -1,7 +1,9 @@
-//! The ranges of messages that a queue has finished beyond its marks. The key is the queue's name and the byte 1.
+//! The ranges of messages that a queue has finished beyond its marks (its shared offsets). The key is the queue's name
+//! followed by the byte 1.
 //!
-//! The value is the byte 3 and a list of ranges, in the encoding of [`wire::codec`] with varints. Each has its log, the
-//! resets of the queue's mark in that log, and its first and end offset. Ranges only grow, so they merge by union.
+//! The value is the byte 3 followed by a list of ranges, in the encoding of [`wire::codec`] with varints. Each range
+//! has its log, the number of times that the queue's mark in that log was reset, its first offset and its end offset.
+//! Ranges only grow, so they merge by union.
 
 use std::ops::Range;
 

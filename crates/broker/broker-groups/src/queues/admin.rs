@@ -24,7 +24,7 @@ use crate::error::stopping;
 use crate::member::{name, new_name};
 
 impl QueueService {
-    /// Returns the queue of a take. Creates it, or binds it to the topic, if necessary.
+    /// Returns the queue that a take addresses. If necessary, creates the queue, or binds it to the take's topic.
     pub(super) async fn queue_of_take(
         &self,
         coordinator: &Coordinator,
@@ -106,7 +106,8 @@ impl QueueService {
             .await
     }
 
-    /// Checks that a fallback coordinator may create a queue, although the regular one may have a group of that name.
+    /// Checks whether a fallback coordinator may create a queue. The risk is that the regular coordinator already has a
+    /// group of that name.
     fn check_unknown_to_fallback(
         &self,
         group: &GroupName,
@@ -117,7 +118,8 @@ impl QueueService {
         if !commits.is_empty() && self.progress.queue(group).is_none() {
             return Err(QueueError::NotQueue.into());
         }
-        // Any later start would be shared as marks, which would make an existing queue of this name skip messages.
+        // Allow only `Earliest`. A later start position would be gossiped as the queue's marks, which would make an
+        // existing queue of this name skip messages.
         match start {
             ReadStart::Earliest => Ok(()),
             _ => Err(GroupError::CoordinatorUnavailable(Outage::NoMajority)),
@@ -170,7 +172,8 @@ impl QueueService {
             self.require_version(VERSION_OF_QUEUES).await?;
         }
 
-        // Checked again under the lock that creates consumer groups, so that no name gets both kinds.
+        // Check again under the lock that guards the creation of consumer groups, so that no name is used for both a
+        // queue and a group.
         let machine = coordinator.machine.lock();
         if machine.coordinator.has_group(&group) {
             return Err(QueueError::NotQueue.into());
@@ -189,7 +192,8 @@ impl QueueService {
         }
 
         if self.progress.queue(&group).is_none() {
-            // An expired consumer group of this name may have left offsets, which are not this queue's marks.
+            // Discard any offsets that an expired consumer group of this name has left, so that they are not mistaken
+            // for this queue's marks.
             self.progress.forget(&group);
         }
         let queue = Queue::new(queues.log.clock.now(), queues.new_id(), settings);
@@ -269,7 +273,8 @@ impl QueueHost {
         if after.failed_topic != before.failed_topic {
             self.services
                 .check_failed_topic(after.failed_topic.as_ref())?;
-            // A redrive reads only the current failed topic, so copies in the previous one would become unreachable.
+            // Refuse to change the failed topic while it holds copies. A redrive reads only the current failed topic,
+            // so those copies would become unreachable.
             let exists = |it| self.services.topics.by_name(&it).is_some();
             if self.state.lock().queue.totals().in_failed_topic > 0
                 && before.failed_topic.is_some_and(exists)
@@ -282,7 +287,8 @@ impl QueueHost {
         self.call_all(requests).await
     }
 
-    /// Submits a request that may move the queue back, and forgets the marks that would move it forward again.
+    /// Submits a request that may rewind the queue. Forgets the gossiped marks, which would otherwise move the queue
+    /// forward again.
     pub(super) fn submit_move(&self, state: &mut HostState, request: Request) -> PendingReply {
         self.services.progress.forget(&self.name);
         state.marks.clear();
@@ -302,8 +308,8 @@ impl QueueHost {
         Ok(())
     }
 
-    /// Returns a cursor's positions as offsets. A queue that has entered a successor is past all its predecessors, even in
-    /// the partitions that it has not read yet.
+    /// Returns a cursor's positions as offsets. A queue that has entered a successor has finished all its predecessors,
+    /// even in the partitions that it has not read in the successor yet.
     pub(super) fn resolved_positions(&self, cursor: &Cursor) -> SortedMap<PartitionIndex, Offset> {
         let known = cursor
             .positions()
@@ -362,7 +368,7 @@ impl QueueHost {
     }
 }
 
-/// Returns the request that excludes the earlier records of a new failed topic from redrives.
+/// Returns the request that makes redrives ignore the records that a new failed topic already contains.
 const fn skip_copies(cursor: Cursor) -> Request {
     Request::RedriveCopies {
         messages: Vec::new(),

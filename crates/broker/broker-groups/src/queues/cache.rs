@@ -15,7 +15,7 @@ pub(super) struct RecordCache {
     bytes: usize,
 }
 
-/// A cached record or batch. It is a copy, so that it keeps no read buffer alive.
+/// A cached record or batch. It is a copy, so that it does not pin a read buffer in memory.
 #[derive(Debug)]
 pub(super) enum CacheEntry {
     Record(Record),
@@ -32,8 +32,8 @@ impl RecordCache {
         record.size() + OVERHEAD_BYTES <= BYTES_MAX
     }
 
-    /// Adds an entry. Evicts the oldest entries if the cache is full: a queue reads that far ahead only if those are
-    /// blocked.
+    /// Adds an entry, and evicts the oldest entries if the cache is full. The oldest go first because a queue reads
+    /// that far ahead only if their messages are blocked.
     pub(super) fn insert(&mut self, number: MessageNumber, cached: CacheEntry) {
         self.bytes += cached.cost();
         self.entries.insert(number, cached);

@@ -81,8 +81,8 @@ impl QueueHost {
         Ok(count_of(&self.call(request).await?))
     }
 
-    /// Advances the cursor in the failed topic to the oldest remaining copy, so that the queue can forget the chosen copies
-    /// before it.
+    /// Advances the queue's cursor in the failed topic to the oldest remaining copy. The queue can then forget the
+    /// copies before it that were chosen for a redrive or discard.
     async fn pass_chosen_copies(&self) -> Result<(), GroupError> {
         let mut cursor = self.state.lock().queue.failed_cursor().clone();
         let mut max = TAKE_RECORDS_MAX;
@@ -119,8 +119,8 @@ impl QueueHost {
             numbers.len() == before
         });
 
-        // A copy that was redriven earlier is open under its position in the failed topic. Its original position is only in
-        // its record, which must therefore be read.
+        // A copy that was redriven earlier is an open message under its position in the failed topic. Its original
+        // position is stored only in its record, so the record must be read.
         let is_copy = |it: &Message| !chain.contains(it.partition.topic);
         let mut first = MessageNumber::default();
         while !wanted.is_empty() {

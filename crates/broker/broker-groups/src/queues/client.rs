@@ -139,8 +139,8 @@ fn limit_leases(leases: &mut [String]) -> Result<(), QueueError> {
     Ok(())
 }
 
-/// Shortens a reason instead of refusing it: a worker that sends a stack trace must still be able to answer. Keeps both ends,
-/// because Java names the exception first, and Python last.
+/// Truncates an overlong reason instead of refusing it, so that a worker that sends a stack trace can still answer.
+/// Keeps the start and the end, because Java puts the exception first, and Python puts it last.
 fn limit_reason(reason: &mut Option<Arc<str>>) {
     const START_BYTES: usize = 200;
     const END_BYTES: usize = REASON_BYTES_MAX - START_BYTES - '…'.len_utf8();

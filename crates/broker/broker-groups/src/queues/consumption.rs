@@ -1,4 +1,4 @@
-//! Reports the records that queues still need: in their own topics, and the copies in their failed topics.
+//! Reports the records that queues still need, both in the topics that they read and in their failed topics.
 
 use broker_api::error::GroupError;
 use broker_api::is_unresolved;
@@ -57,8 +57,8 @@ impl QueueHost {
                 .done_before()
                 .keys()
                 .any(|it| chain.contains(it.topic));
-            // A queue without failed messages does not advance its cursor in the failed topic, so it must not count as a
-            // reader there: it would hold back retention.
+            // Count the queue as a reader of its failed topic only if it has failed messages. Otherwise its cursor
+            // there never advances, and would hold back retention.
             if has_open_copies || queue.counts().failed + queue.totals().in_failed_topic > 0 {
                 consumption.add_reader(self.finished_in(queue, chain, queue.failed_cursor()));
             }

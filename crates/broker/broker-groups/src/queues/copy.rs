@@ -7,7 +7,8 @@ use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use queue::OpenMessage;
 
-/// Returns the copy of a failed message. Its id is the last lease, so that a copy repeated after a failover is stored once.
+/// Returns the copy of a failed message. The copy's message id is the message's last lease, so a copy that is published
+/// again after a failover is deduplicated.
 pub(super) fn copy(
     queue: &str,
     topic: &TopicName,
@@ -45,8 +46,8 @@ pub(super) fn copy(
     record
 }
 
-/// Returns true if the copy belongs to this queue. Several queues may share a failed topic. A client can publish such a
-/// record only if it may also write to the queue's topic.
+/// Returns true if the copy belongs to this queue, which must be checked because several queues may share a failed
+/// topic. A client can publish a record that passes this check only if it may also write to the queue's topic.
 pub(super) fn is_of(queue: &str, topic: &TopicName, copy: &Record) -> bool {
     CopySource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
 }
@@ -68,8 +69,8 @@ pub(super) fn original(mut copy: Delivered) -> Delivered {
     copy
 }
 
-/// Converts a copy back to the original message, and adds the header `hark-failed-at`. Its value is the copy's own
-/// timestamp, which was assigned right after the failure.
+/// Converts a copy back to the original message, and adds the header `hark-failed-at`. The header's value is the copy's
+/// own timestamp, which was assigned right after the failure.
 pub(super) fn describe(copy: Delivered) -> QueueMessage {
     let attempts = failure_fact(&copy.record, "attempts").unwrap_or_default();
     let consumer = failure_fact(&copy.record, "consumer");

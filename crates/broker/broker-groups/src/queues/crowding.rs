@@ -1,4 +1,5 @@
-//! Keeps a queue from filling up with the messages of one partition, such as those behind its busy keys.
+//! Keeps a queue from filling up with the messages of one partition, such as messages that are blocked behind that
+//! partition's busy keys.
 //!
 //! The last quarter of the queue's capacity is reserved for the partitions that have few open messages. The other partitions
 //! are *crowded*, and are not read until there is more room.
@@ -14,7 +15,7 @@ const RESERVE_DIVISOR: usize = 4;
 pub(super) struct PartitionAdmission {
     pub(super) crowded: Vec<PartitionIndex>,
     pub(super) partitions: u32,
-    /// The number of messages that may be opened in the other partitions.
+    /// The number of messages that may be opened in the partitions that are not crowded.
     pub(super) room: usize,
 }
 
@@ -27,18 +28,20 @@ impl PartitionAdmission {
 }
 
 impl QueueHost {
-    /// Returns the number of messages that any partition may open.
+    /// Returns the number of messages that may be opened in any partition, without using the reserved capacity.
     pub(super) fn unreserved_room(&self, state: &HostState) -> usize {
         state.room().saturating_sub(reserve(state))
     }
 
-    /// Returns `None` unless some partitions are crowded, and others are not.
+    /// Returns the crowded partitions and the room for the others. Returns `None` if no partition is crowded, or if all
+    /// are.
     pub(super) fn crowding(&self, state: &HostState) -> Option<PartitionAdmission> {
         if self.unreserved_room(state) > 0 {
             return None;
         }
         let id = state.queue.cursor().topic();
-        // To keep the order of keys, a topic that has gained partitions must be read in all of them.
+        // If the topic has gained partitions, all its partitions must be read, to preserve the order of each key's
+        // messages.
         if self.has_grown(id) && state.queue.settings().key_order {
             return None;
         }

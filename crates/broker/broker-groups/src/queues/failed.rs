@@ -1,7 +1,8 @@
 //! Moves failed messages to the failed topic, and redrives or discards them.
 //!
-//! A failed message closes only when its copy is on disk. A redrive opens the copies as messages of this queue, so no
-//! other reader of the original topic sees them again, and that topic's retention does not matter.
+//! A failed message is closed only once its copy is on disk. A redrive opens the copies as messages of this queue
+//! instead of republishing them. So other readers of the original topic do not see them again, and that topic's
+//! retention does not matter.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use super::records::RecordLookup;
 use super::{QueueHost, QueueService, copy};
 
 const COPY_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// The time after which a request stops reading the failed topic, and reports that more is left.
+/// The time after which a request stops reading the failed topic, and reports that more messages remain.
 pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl QueueHost {
@@ -51,7 +52,8 @@ impl QueueHost {
 
     pub(super) async fn redrive(&self, max: u64) -> Result<RedriveOutcome, GroupError> {
         let _lock = self.failed_lock.lock().await;
-        // After a failover, the first failed messages may have copies already. Copying them again closes them.
+        // After a failover, the first failed messages may still be open although their copies are already stored.
+        // Copying them again closes them.
         let _ = Box::pin(self.copy_some(MessageNumber::default())).await;
 
         let max = usize::try_from(max).unwrap_or(usize::MAX);
@@ -93,8 +95,8 @@ impl QueueHost {
         Ok(self.redriven(count_of(&reply)))
     }
 
-    /// Reads up to `max` records of the failed topic, and returns those that are this queue's remaining copies. The flag is
-    /// true at the end of the topic. Returns `None` if there is nothing to read from.
+    /// Reads up to `max` records of the failed topic, and returns those that are this queue's remaining copies. The
+    /// returned flag is true if the read reached the end of the topic. Returns `None` if there is nothing to read from.
     pub(super) async fn read_copies(
         &self,
         cursor: &Cursor,
@@ -196,7 +198,7 @@ impl QueueHost {
             {
                 (None, Err(error.to_string()))
             }
-            // A message that the topic refuses must not hold back the others.
+            // Publish the copies one by one, so that a copy that the topic refuses does not hold back the others.
             Err(_) => {
                 for one in copies.chunks(1) {
                     let published = self.publish_copies(&target, one).await;
@@ -240,8 +242,8 @@ impl QueueHost {
 }
 
 impl QueueService {
-    /// Rejects a compacted failed topic, which would keep only one failed message of each key. Also rejects a topic that
-    /// stamps records with their publisher, because a copy keeps the headers of its original.
+    /// Rejects a compacted failed topic, which would keep only one failed message per key. Also rejects a topic that
+    /// stamps records with their publisher, because a copy keeps the headers of the original message.
     pub(super) fn check_failed_topic(&self, topic: Option<&TopicName>) -> Result<(), QueueError> {
         match topic.and_then(|it| self.topics.by_name(it)) {
             Some(topic) if self.node.catalog().is_compacted(topic.id) => {

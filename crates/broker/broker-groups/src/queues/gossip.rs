@@ -1,9 +1,9 @@
 //! Shares the definition and the progress of a queue on a gossip topic with all nodes, through `__progress`.
 //!
-//! The shared *mark* in each origin log is an offset. All messages before the highest mark are done, or the regular
-//! coordinator has them on disk for a retry or as failed. A fallback coordinator starts a queue of its own at the marks, and
-//! the regular one skips to them when the network heals. The ranges of finished messages after the marks are
-//! shared too, so that one long job does not make another coordinator repeat all later ones.
+//! The queue shares one offset per origin log, called its *mark*. Every message before the highest mark is either done,
+//! or stored by the regular coordinator as awaiting a retry or as failed. A fallback coordinator starts its own queue
+//! at the marks, and the regular coordinator skips to the marks when the network heals. The ranges of finished messages
+//! after the marks are shared too. Otherwise one long-running job would make another coordinator repeat all later ones.
 
 use broker_api::is_unresolved;
 use groups::GroupName;
@@ -22,8 +22,8 @@ const FALLBACK_BIT: u64 = 1;
 
 /// The encoded definition of a queue. In a conflict, the greater value wins.
 ///
-/// It is the byte 2 and a big-endian `u64` revision. Unless the queue was deleted, the length of the topic's name (one
-/// byte), that name and the [`Settings`] follow.
+/// The encoding is the byte 2 followed by a big-endian `u64` revision. Unless the queue was deleted, the length of the
+/// topic's name (one byte), that name and the [`Settings`] follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SharedQueue(Vec<u8>);
 
@@ -56,8 +56,8 @@ impl SharedQueue {
     }
 }
 
-/// Builds a queue id that shows whether a fallback coordinator runs the queue, so that any node can route an answer by its
-/// lease.
+/// Builds a queue id that encodes whether a fallback coordinator runs the queue. Leases contain the id, so any node can
+/// route an answer to the right coordinator.
 pub(super) const fn queue_id(random: u64, is_fallback: bool) -> u64 {
     random & !FALLBACK_BIT | if is_fallback { FALLBACK_BIT } else { 0 }
 }
@@ -68,14 +68,15 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
 }
 
 impl QueueService {
-    /// Returns the start of an existing queue at a fallback coordinator. The regular one remains responsible for earlier links.
+    /// Returns the cursor at which a fallback coordinator starts an existing queue. The regular coordinator remains
+    /// responsible for the earlier links of the topic.
     pub(super) fn start_at_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
         let marks = self.shared_marks(name);
         let has_reached = |link| marks.keys().any(|log| log.topic == link);
         cursor_at(self.read.link_to_continue(topic, &has_reached), marks)
     }
 
-    /// Returns the start of a queue that only fallback coordinators have run.
+    /// Returns the start cursor for a queue that has so far run only on fallback coordinators.
     ///
     /// Such a queue began at the earliest message, so only the marks in the topic's oldest link count. A mark in a later
     /// link says nothing about the earlier links, because a second fallback coordinator skips those.
@@ -96,7 +97,8 @@ fn cursor_at(link: TopicId, marks: Marks) -> Cursor {
 }
 
 impl QueueHost {
-    /// Adopts the marks of other coordinators, and shares this queue's. Returns false if its topic is not a gossip topic.
+    /// Adopts the marks of other coordinators, and shares this queue's marks. Returns false if the queue's topic is not
+    /// a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
         let topics = &self.services.topics;
         let progress = &self.services.progress;
@@ -149,7 +151,8 @@ impl QueueHost {
         self.skip_shared_ranges(state);
     }
 
-    /// Skips the messages before the marks. Only the marks in the link that the cursor points to move the cursor.
+    /// Skips the messages before the marks. The cursor is moved only by the marks in the link that it currently points
+    /// to.
     pub(super) fn skip_to_marks(&self, state: &mut HostState) {
         let done = state.marks.clone().into_iter().collect();
         self.handle(state, Input::DoneBefore(done));

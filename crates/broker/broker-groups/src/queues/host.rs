@@ -45,7 +45,7 @@ pub(crate) struct QueueHost {
     pub(super) signals: QueueSignals,
     /// Held while failed messages are copied, redriven or discarded, so that none is both copied and redriven.
     pub(super) failed_lock: tokio::sync::Mutex<()>,
-    /// Held while the share group of this name changes its queues or their settings.
+    /// Held while the share group with this queue's name changes its queues or their settings.
     pub(super) group_lock: tokio::sync::Mutex<()>,
 }
 
@@ -69,18 +69,18 @@ pub(super) struct HostState {
     pub(super) holders: HolderDeadlines,
     replies: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_token: u64,
-    /// The write in flight, until the task starts to wait for it.
+    /// The write in flight. The queue's task takes it from here when it starts to wait for the write.
     pub(super) write: Option<SubmittedWrite>,
     /// The time at which the task's timer fires.
     pub(super) armed: Option<Instant>,
     pub(super) reader: ReaderState,
     pub(super) cache: RecordCache,
-    /// The progress in a gossip topic that this queue has shared or adopted.
+    /// The marks (offsets in a gossip topic) that this queue has shared with other nodes or adopted from them.
     pub(super) marks: SortedMap<PartitionId, Offset>,
     /// The totals at the time when the queue last shared its finished ranges.
     pub(super) shared_totals: Totals,
     pub(super) copy_error: Option<String>,
-    /// The first unreadable message of each partition that takes currently skip.
+    /// For each partition that takes currently skip, its first unreadable message.
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
@@ -101,7 +101,8 @@ impl QueueHost {
         services: Arc<QueueService>,
         log: Arc<Log>,
     ) -> Self {
-        // The members of a shared subscription cannot choose the size of their takes.
+        // Spread bursts over the members of a shared MQTT subscription, because those members cannot choose how many
+        // messages they take.
         if key_filter(name.as_str()).is_some() {
             queue.spread_bursts();
         }
@@ -163,7 +164,8 @@ impl QueueHost {
         self.update(|state| self.handle(state, input));
     }
 
-    /// Runs `change` under the lock, then carries out the machine's outputs. All its inputs share one write.
+    /// Runs `change` under the lock, then carries out the state machine's outputs. All inputs that `change` feeds to
+    /// the machine are persisted in one write.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut HostState) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state);
@@ -215,7 +217,8 @@ impl QueueHost {
         let tenant = state.tenant();
         let records = records.map(|it| {
             let record = with_tenant(stored::encode(&self.name, it), tenant.name());
-            // A queue that any user has used has a named tenant. Without one, no lease has a user to record.
+            // Record the users of the leases only if the queue has a named tenant. Any queue that a user has used has
+            // one, so otherwise no lease has a user.
             match it.filter(|_| tenant.name().is_some()) {
                 Some(it) => with_holders(record, it.lease_users(), &node.catalog()),
                 None => record,
@@ -272,7 +275,7 @@ impl HostState {
         }
     }
 
-    /// Sends a reply. Returns it if its request was cancelled.
+    /// Sends a reply to the request `token`. If that request was cancelled, returns the reply instead.
     pub(super) fn reply(&mut self, token: CallId, reply: Reply) -> Option<Reply> {
         match self.replies.remove(&token) {
             Some(sender) => sender.send(reply).err(),
@@ -281,7 +284,7 @@ impl HostState {
     }
 }
 
-/// Waits for a reply that needs at most the write in flight and the next one.
+/// Waits for a reply that is ready, at the latest, once the write in flight and the next write have finished.
 pub(super) async fn stored_reply(reply: &mut PendingReply) -> Result<QueueReply, GroupError> {
     let received = timeout(WRITE_TIMEOUT, reply).await;
     converted(received.map_err(|_| QueueError::NotStored)?)

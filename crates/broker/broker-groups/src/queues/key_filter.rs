@@ -1,5 +1,6 @@
-//! The queues behind MQTT's shared subscriptions. Such a queue has its filter in its name, and opens only the records whose keys
-//! match it: `$share/GROUP/FILTER` for the topic `mqtt`, and `$share:TOPIC/GROUP/FILTER` for a topic that claims names.
+//! The queues behind MQTT's shared subscriptions. Such a queue has an MQTT filter in its name, and opens only the
+//! records whose keys match that filter. The name is `$share/GROUP/FILTER` for the topic `mqtt`, and
+//! `$share:TOPIC/GROUP/FILTER` for a topic that claims MQTT names.
 
 use model::TopicName;
 use queue::Settings;
@@ -22,7 +23,8 @@ pub(super) fn key_filter(queue: &str) -> Option<Filter> {
     rest.splitn(3, '/').nth(2)?.parse().ok()
 }
 
-/// Returns the settings of a new queue. MQTT has no order between the members of a shared subscription, and no dead letters.
+/// Returns the initial settings of a new queue. They differ for a shared MQTT subscription, because MQTT has neither
+/// ordering across its members nor dead letters.
 pub(super) fn initial_settings(queue: &str) -> Settings {
     match key_filter(queue) {
         Some(_) => Settings {

@@ -62,7 +62,7 @@ impl QueueHost {
     ) -> Result<(), GroupError> {
         let until = Instant::now() + SEARCH_TIME_MAX;
         let mut bytes = 0;
-        // A full page reads one more record, to learn whether it is the last.
+        // When the page is full, read one more record to learn whether this is the last page.
         while let Some((copies, false)) = self
             .read_copies(&cursor, (max - page.messages.len()).max(1))
             .await?

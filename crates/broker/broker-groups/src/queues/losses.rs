@@ -1,4 +1,5 @@
-//! Counts the messages that are deleted before they are done, and reports their ranges to a worker.
+//! Counts the messages that are deleted from the topic before the queue has finished them, and reports their offset
+//! ranges to a worker.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::host::HostState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const GAPS_MAX: usize = 100;
-/// A gap of at least this size contains a jump of the offsets to a later epoch.
+/// A gap of at least this many offsets contains a jump to a later epoch, so not all of its offsets were records.
 const JUMP_MIN: u64 = 1 << 27;
 
 impl QueueHost {
@@ -78,7 +79,8 @@ impl QueueHost {
         }
     }
 
-    /// Reads the first unleased message of a partition, and then at the cursor, as a take would. Those reads find the gaps.
+    /// Finds the gaps after a partition was trimmed. It does so by reading as a take would: first the partition's first
+    /// unleased message, and then at the cursor.
     async fn on_trimmed(&self, id: PartitionId) {
         let first = self.state.lock().queue.first_unleased(id);
         self.look_up(first.as_slice()).await;

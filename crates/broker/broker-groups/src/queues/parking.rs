@@ -1,7 +1,8 @@
-//! Lets a queue park the messages of its busiest keys, and reads them again when their turn is near.
+//! Lets a queue park the messages of its busiest keys, which means storing only their offset ranges. Reads them again
+//! shortly before they are due for delivery.
 //!
-//! A range is read once more for each key that has parked messages in it. So only a key with a large share of the open
-//! messages is parked, and only when room is short.
+//! Parking costs extra reads: a range is read again for each key that has parked messages in it. So a key is parked
+//! only if it has a large share of the open messages, and only when the queue is short of room.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const READS_AT_ONCE: usize = 4;
 
 impl QueueHost {
-    /// Returns the conditions for parking, if room is short and a key is busy enough.
+    /// Returns the parking policy if the queue is short of room and some key is busy enough to be parked.
     pub(super) fn wanted_parking(&self, state: &HostState) -> Option<ParkingPolicy> {
         let open = state.queue.open_count();
         let room = state.room();
@@ -59,7 +60,7 @@ impl QueueHost {
         }
     }
 
-    /// Waits until a take can get the parked messages whose turn it is.
+    /// Waits until the parked messages that are next in line are available to a take.
     pub(super) async fn unpark_for_take(&self) {
         while self.state.lock().queue.deliverable() == 0 && Box::pin(self.unpark_due()).await {}
     }
@@ -79,7 +80,7 @@ impl QueueHost {
                 });
             }
         }
-        // Wakes the task again if a range is still due.
+        // This empty update wakes the queue's task again if a range is still due.
         self.update(|_| ());
         has_advanced
     }

@@ -1,7 +1,7 @@
 //! Reads a queue's topic ahead of its workers, and opens the messages.
 //!
-//! At the end of the topic the reader waits in a long poll. A take that does not wait asks it to *catch up* first, with
-//! reads that do not wait either, so that the take finds every record that was acknowledged before it.
+//! At the end of the topic, the reader waits in a long poll. A non-waiting take first asks the reader to *catch up*
+//! with non-waiting reads, so that the take finds every record that was acknowledged before it.
 
 use std::time::Duration;
 
@@ -30,9 +30,9 @@ const READ_RECORDS_MIN: usize = 32;
 const POLL_WAIT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time after its last take for which a queue keeps reading ahead.
+/// A queue keeps reading ahead for this long after its last take.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A queue that needs full reads this often is draining a backlog.
+/// A queue counts as draining a backlog if its reads hit the record limit at least this often.
 const DRAINING_INTERVAL: Duration = Duration::from_millis(100);
 /// Records are cached only while the node's budget for queues has this much room.
 const CACHE_HEADROOM_BYTES: usize = 4 << 20;
@@ -53,7 +53,7 @@ pub(super) struct ReaderState {
     /// The partitions to which the current read is limited, because takes wait for them. Sorted.
     starved: Vec<PartitionIndex>,
     catch_ups: u64,
-    /// The end of the latest read, if it found as many records as a read may.
+    /// The time at which the latest read ended, if that read hit the record limit.
     last_full_read: Option<Instant>,
     pub(super) running_takes: usize,
     /// The record count of the largest stored batch that the latest take would accept whole.
@@ -172,8 +172,8 @@ impl QueueHost {
             if must_pause {
                 drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await);
             } else if has_passed_over {
-                // Each shared subscription reads and skips the messages of all the others. One user's readers take turns at
-                // this, so that other tasks do not have to wait behind all of them.
+                // Each shared subscription has to read and skip the messages of all the others. The readers of one user
+                // take turns at this, so that other tasks do not have to wait behind all of them.
                 let _first = self.services.idle_readers.enter(&tenant).await;
                 yield_now().await;
             } else {
@@ -182,7 +182,7 @@ impl QueueHost {
         }
     }
 
-    /// Waits until the queue has ready messages, or has found that its topic offers none.
+    /// Waits until the queue has ready messages, or has found that its topic has no more to read.
     pub(super) async fn catch_up(&self) {
         let request = self.update(|state| {
             state.reader.catch_ups += 1;
@@ -201,7 +201,7 @@ impl QueueHost {
         }
     }
 
-    /// Ends the reader's long poll, so that it plans its next read afresh.
+    /// Ends the reader's long poll, so that it plans its next read again.
     pub(super) fn interrupt_reader(&self) {
         self.signals.reader.wake.notify_one();
     }
@@ -222,7 +222,8 @@ impl QueueHost {
         }
     }
 
-    /// Returns the number of records to read. Without workers a queue opens only one, which shows the backlog's age.
+    /// Returns the number of records to read. A queue without workers opens only one message, which is enough to report
+    /// the age of the backlog.
     fn wanted(&self, state: &HostState, is_catching_up: bool) -> usize {
         let wanted = state.queue.wanted(is_catching_up);
         if wanted == 0 {
@@ -235,7 +236,7 @@ impl QueueHost {
             room => room,
         };
         let wanted = wanted.min(room);
-        // A single read must not fill the queue with one key before its messages can be parked.
+        // Limit the read, so that it cannot fill the queue with the messages of one key before they can be parked.
         let wanted = wanted.min(state.room().div_ceil(2).max(READ_RECORDS_MIN));
         if is_catching_up || state.reader.has_workers(self.services.node.now()) {
             wanted
@@ -244,13 +245,15 @@ impl QueueHost {
         }
     }
 
-    /// Returns the partitions that must be read for waiting takes, although the queue has enough messages of others.
+    /// Returns the partitions that must be read because takes are waiting for them, although the queue has enough
+    /// messages from other partitions.
     fn starved(&self, state: &HostState) -> Vec<PartitionIndex> {
         let starved = state.queue.starved();
         let id = state.queue.cursor().topic();
         if starved.is_empty()
             || self.unreserved_room(state) == 0
-            // To keep the order of keys, a topic that has gained partitions must be read in all of them.
+            // If the topic has gained partitions, all its partitions must be read, to preserve the order of each key's
+            // messages.
             || self.has_grown(id) && state.queue.settings().key_order
         {
             return Vec::new();
@@ -295,8 +298,8 @@ impl QueueHost {
         })
     }
 
-    /// Returns the record count of the largest batch that the next take will probably lease whole. If a cached batch is
-    /// leased in any other way, its records have to be read again.
+    /// Returns the record count of the largest batch that the next take will probably lease whole. The estimate matters
+    /// because the records of a cached batch must be read again if the batch is not leased whole.
     fn batch_records_max(&self, state: &HostState, max_records: usize) -> usize {
         if max_records < TAKE_RECORDS_MAX
             || state.queue.settings().key_order
@@ -421,8 +424,8 @@ impl QueueHost {
     }
 }
 
-/// Adds the positions that a read of some partitions has left out. If the topic was created again meanwhile, discards the
-/// read and returns false.
+/// After a read of only some partitions, adds the positions of the other partitions to the cursor. If the topic was
+/// recreated in the meantime, discards the read and returns false.
 fn complete_cursor(polled: &mut PollResponse, before: &Cursor) -> bool {
     let after = std::mem::replace(&mut polled.cursor, before.clone());
     if after.topic() != before.topic() {

@@ -18,7 +18,8 @@ use super::{QueueHost, copy};
 
 const READ_BYTES: usize = 1 << 20;
 pub(crate) const LOOKUP_BYTES_MAX: usize = 32 << 20;
-/// A lookup of up to this size does not wait for other lookups. The connection limit bounds the number of such lookups.
+/// A lookup of up to this size does not wait for other lookups. The number of such lookups is bounded by the limit on
+/// connections.
 const SMALL_LOOKUP_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Clone)]
@@ -79,7 +80,8 @@ impl QueueHost {
             duplicates,
             // With key order, a mix of partitions gives the workers more distinct keys to process.
             prefers_runs: is_draining && !key_order,
-            // A read of only some partitions must not advance to the next link, because the others may be unread.
+            // A read of only some partitions must not advance to the next link, because the other partitions may have
+            // unread records.
             stays_in_link: is_partial,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
@@ -88,7 +90,7 @@ impl QueueHost {
         read.poll_with_batches(request, batch_records_max).await
     }
 
-    /// Reads one log without waiting. Also returns the offset up to which the read has come.
+    /// Reads one log without waiting. Also returns the offset that the read has reached.
     pub(super) async fn poll_partition(
         &self,
         name: &TopicName,
@@ -151,7 +153,7 @@ impl QueueHost {
             .collect()
     }
 
-    /// Returns the name under which a topic is read. Closes its messages if it was deleted.
+    /// Returns the name under which a topic is read. If the topic was deleted, closes the queue's messages from it.
     pub(super) async fn name_of(&self, topic: TopicId) -> Result<Option<TopicName>, FetchError> {
         self.services.topics.refresh_if_unknown(topic).await?;
         let name = self.services.topics.by_id(topic).map(|it| it.name.clone());
@@ -182,7 +184,8 @@ impl QueueHost {
                 .range(first..first.saturating_add(TAKE_RECORDS_MAX as u64))
                 .next_back();
             let count = near.map_or(0, |(last, _)| last.since(first)) as usize + 1;
-            // A message stays open even if its primary copy arrives later.
+            // Read all copies, because an open message stays open even if its primary copy arrives later in another
+            // origin log.
             let read = self.poll_partition(&name, id, first, count, DuplicatePolicy::All);
             let (polled, end) = read.await?;
             next = end;
@@ -211,9 +214,9 @@ impl QueueHost {
     }
 }
 
-/// Returns a record that may be kept after its read. Usually this is a copy, which releases the read buffer, so that the
-/// next read never waits for memory that this one holds. A record that is large enough to fill a take stays in its buffer,
-/// where it counts towards a budget.
+/// Returns a record that may be kept after its read has finished. Usually this is a copy, which frees the read buffer,
+/// so that the next read never waits for memory that this read holds. A record that is large enough to fill a take is
+/// not copied; it stays in its buffer, which counts towards a memory budget.
 pub(super) fn kept(record: &Record) -> Record {
     if record.size() > TAKE_BYTES_MAX {
         record.clone()

@@ -85,8 +85,8 @@ impl Coordinator {
         Err(QueueError::NotQueue.into())
     }
 
-    /// Returns the queue that `leases` belong to. Returns `None` if a fallback coordinator issued them for a queue that this
-    /// coordinator lacks. Only the worker's next take creates the queue here.
+    /// Returns the queue that `leases` belong to. Returns `None` if a fallback coordinator issued them for a queue that
+    /// this coordinator does not have yet. The queue is then created here by the worker's next take, not by this call.
     pub(crate) fn queue_of(
         &self,
         group: &str,

@@ -1,8 +1,8 @@
 //! Share groups (KIP-932), which have one queue for each topic.
 //!
-//! The group's *main* queue has its name, its members and its settings, and reads the first topic. A further topic gets a
-//! queue named `GROUP.TOPIC.N`, where `N` is the lowest number that gives it the same coordinator. All are ordinary queues,
-//! which any worker or operator can use by name.
+//! The group's *main* queue has the group's name, holds its members and settings, and reads its first topic. Each
+//! further topic gets a queue named `GROUP.TOPIC.N`, where `N` is the lowest number for which that name hashes to the
+//! same coordinator. All of these are ordinary queues, which any worker or operator can use by name.
 
 mod fetch;
 mod members;
@@ -70,7 +70,8 @@ impl QueueTable {
 }
 
 impl QueueService {
-    /// Changes the settings of a share group and of all its queues. Creates the group if a setting is given a value.
+    /// Changes the settings of a share group and of all its queues. If the group does not exist and any setting is
+    /// given a value, creates the group.
     pub(crate) async fn configure_group(
         &self,
         coordinator: &Coordinator,
@@ -110,8 +111,8 @@ impl QueueService {
         main.call(Request::Share(sharing)).await.map(drop)
     }
 
-    /// Turns a queue that plain workers have created into the main queue of a share group, so that it stores the node of
-    /// each member's session.
+    /// Turns a queue that plain workers have created into the main queue of a share group. From then on, the queue
+    /// stores the node on which each member's session runs.
     async fn adopt(&self, main: &QueueHost) -> Result<(), GroupError> {
         if main.state.lock().queue.sharing().is_some() {
             return Ok(());
@@ -135,7 +136,7 @@ impl QueueService {
         if hosts.iter().any(is_in_use) {
             return Err(QueueError::InUse.into());
         }
-        // The main queue goes last, so that a failure leaves no queue without its group.
+        // Delete the main queue last, so that a failure cannot leave a queue without its group.
         for host in hosts.iter().rev() {
             self.delete(host).await?;
         }
@@ -168,7 +169,8 @@ impl QueueService {
         host.bind(topic.name.clone(), start).await.map(|()| host)
     }
 
-    /// Returns a share group's queue for a topic. A new one begins at `start`, or else as the group's settings say.
+    /// Returns a share group's queue for a topic. A new queue begins at `start` if that is given, and otherwise at the
+    /// position in the group's settings.
     async fn queue_of_topic(
         &self,
         coordinator: &Coordinator,
@@ -202,7 +204,8 @@ impl QueueService {
     ) -> Result<Arc<QueueHost>, GroupError> {
         self.require_version(VERSION_OF_SHARE_GROUPS).await?;
         let ShareSettings { queue, sharing } = main.share_settings();
-        // The main queue's own failed topic is not inherited: the user who chose it may lack the right to read this topic.
+        // Do not inherit the failed topic of the main queue: the user who chose it may lack the right to read this
+        // queue's topic.
         let settings = Settings {
             failed_topic: None,
             paused: false,

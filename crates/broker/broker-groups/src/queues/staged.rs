@@ -1,4 +1,4 @@
-//! Stages the acks of transactions in a queue, and ends them.
+//! Stages a transaction's acks in a queue, and applies or drops them when the transaction ends.
 
 use broker_api::error::{GroupError, QueueError};
 use groups::GroupName;

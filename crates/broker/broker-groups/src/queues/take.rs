@@ -22,7 +22,7 @@ use super::records::RecordLookup;
 use crate::message::queues::TakeId;
 use crate::message::wrong_response;
 
-/// A take with a shorter wait lets the reader catch up first.
+/// A take whose wait is shorter than this first lets the reader catch up.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 const RECORD_OVERHEAD_BYTES: usize = 128;
 
@@ -35,7 +35,7 @@ pub(super) struct RunningTake<'a> {
 
 /// An answer that waits for its write.
 struct PendingSettlement {
-    /// The error of each lease that did not parse, in the order of the request.
+    /// One result per lease, in request order. It holds the error for a lease that did not parse.
     parsed: Vec<LeaseResult>,
     reply: PendingReply,
 }
@@ -80,8 +80,8 @@ impl QueueHost {
             let has_grants = !running.grants.is_empty();
             (taken.records, _) = running.deliver(None, memory).await;
 
-            // If the leased messages turned out to have no records, continue past the deadline, because other messages may
-            // be ready behind them.
+            // If the records of the leased messages turned out to be gone, continue past the deadline, because other
+            // messages may be ready behind them.
             let end = if has_grants {
                 until + SHORT_WAIT
             } else {
@@ -109,7 +109,8 @@ impl QueueHost {
         pending.results().await
     }
 
-    /// Registers a take. Also returns whether the reader may lack records that the take should get.
+    /// Registers a take. Also returns whether the reader must catch up, because it may not have read all records that
+    /// the take should get.
     fn begin_take(&self, take: &LeaseRequest) -> (RunningTake<'_>, bool) {
         self.update(|state| {
             let is_first = !state.reader.has_workers(self.services.node.now());
@@ -122,7 +123,8 @@ impl QueueHost {
         })
     }
 
-    /// Counts a take as running until the result is dropped, which must happen outside the queue's lock.
+    /// Counts a take as running until the returned guard is dropped. The guard must be dropped outside the queue's
+    /// lock.
     pub(super) fn register_take(&self, state: &mut HostState) -> RunningTake<'_> {
         self.adopt_marks(state);
         state.reader.running_takes += 1;
@@ -202,8 +204,8 @@ impl RunningTake<'_> {
         Ok(())
     }
 
-    /// Attaches the records to the leases. Closes the messages whose records are gone, and defers unreadable ones. Only a take
-    /// with a `selection` gets batches.
+    /// Attaches the records to the leases. Closes the messages whose records are gone, and defers those whose records
+    /// are unreadable. Whole batches are returned only to a take with a `selection`.
     pub(super) async fn deliver(
         &mut self,
         selection: Option<&PartitionSelection>,
@@ -263,7 +265,8 @@ impl RunningTake<'_> {
         (records, batches)
     }
 
-    /// Returns the grants outside whole batches, each with its record if that is cached, and those batches.
+    /// Takes this take's records from the cache. Returns the grants that are not part of a whole batch, each with its
+    /// record if that is cached, and the whole batches.
     fn take_cached(
         &self,
         selection: Option<&PartitionSelection>,

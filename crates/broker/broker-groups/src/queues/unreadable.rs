@@ -1,4 +1,5 @@
-//! Keeps the messages of an unavailable partition away from takes, so that they delay no others.
+//! Makes takes skip the messages of an unavailable partition, so that they do not delay the messages of other
+//! partitions.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Deletes a page of the sessions that match a filter.
 //!
-//! Each session is looked up again, and the deletion names its connection. So a session stays if its client has returned since
-//! the list was made, even during the deletion.
+//! Each session is looked up again, and the deletion is conditional on the session's connection id. So a session is
+//! kept if its client has reconnected since the list was made, even during the deletion.
 
 use broker_api::error::{MqttError, Outage};
 use futures_util::future::BoxFuture;
@@ -38,7 +38,7 @@ enum Outcome {
 }
 
 impl Mqtt {
-    /// Ends up to `max` matching sessions without their wills.
+    /// Ends up to `max` matching sessions without publishing their wills.
     pub fn delete_sessions(
         &self,
         filter: SessionFilter,
@@ -120,7 +120,8 @@ impl Mqtt {
             }
         }
 
-        // A node does not report whether it still had the session, so look for a client that has resumed it.
+        // A node does not report whether it still had the session when the deletion arrived, so check whether a client
+        // has resumed the session.
         let is_on_node =
             self.works_alone() || copies.iter().any(|it| it.session.header.is_online());
         if outcome == Outcome::Deleted && is_on_node {

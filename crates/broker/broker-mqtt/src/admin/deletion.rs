@@ -1,5 +1,5 @@
-//! Deletes a session. All its copies end before its connection is closed, so that no will is published and a client that
-//! reconnects at once finds nothing to resume.
+//! Deletes a session. All copies of the session are deleted before its connection is closed, so that no will is
+//! published, and a client that reconnects at once finds nothing to resume.
 
 use broker_api::error::{MqttError, Outage};
 use broker_coordinator::LOCAL_PARTITION;
@@ -18,7 +18,8 @@ const ATTEMPTS_MAX: usize = 3;
 const DELETIONS_AT_ONCE: usize = 64;
 
 impl Mqtt {
-    /// Ends a session without its will. Returns false if a node that may have its connection or a copy did not confirm that.
+    /// Ends a session without publishing its will. Returns false if a node that may have the session's connection or a
+    /// copy of it did not confirm the deletion.
     pub fn delete_session(&self, client: ClientId) -> BoxFuture<'_, Result<bool, MqttError>> {
         Box::pin(async move {
             check_length(&client)?;
@@ -46,7 +47,8 @@ impl Mqtt {
         })
     }
 
-    /// Ends the sessions of deleted users that this node coordinates. The caller repeats that for those that remain.
+    /// Ends the sessions of deleted users that this node coordinates. The caller repeats the call while such sessions
+    /// remain.
     pub fn release_users<'a>(&'a self, users: &'a SortedSet<String>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut clients = Vec::new();
@@ -70,7 +72,8 @@ impl Mqtt {
         })
     }
 
-    /// Ends the session of one of this node's present or past connections, for the node that an operator has asked.
+    /// Ends the session of one of this node's current or past connections, on behalf of the node that received the
+    /// operator's request.
     pub(crate) async fn delete_own(&self, id: ConnectionId) -> Result<(), Outage> {
         let client = match self.connections.get(id) {
             Some(handle) => Some(handle.client.clone()),

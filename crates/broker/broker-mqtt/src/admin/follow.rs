@@ -1,4 +1,5 @@
-//! Follows MQTT filters for a client of another protocol. It gets a clean session with QoS 0, so it sees what an MQTT client would.
+//! Follows MQTT filters for a client of another protocol. The client gets a clean session with QoS 0, so it sees the
+//! same messages as an MQTT client would.
 //!
 //! No session outlives the stream. The client keeps its [position](super::position) instead, and can continue on any node.
 
@@ -21,7 +22,8 @@ use super::position::StreamPosition;
 use crate::connection::ResumePositions;
 use crate::{Mqtt, MqttCaller, MqttConnect, MqttConnection};
 
-/// The identifier of shared subscriptions. Their messages come from queues, and so do not move the position.
+/// The subscription identifier used for shared subscriptions. Their messages come from queues, and so do not move the
+/// stream's position.
 const SHARED_ID: u32 = 1;
 
 /// A subscription, which its owner must keep polling and then [close](Self::close).
@@ -49,7 +51,7 @@ pub enum MqttEvent {
 enum Stage {
     Subscribing,
     Replaying,
-    /// The retained messages were delivered, but not yet the event that says so.
+    /// The retained messages have been delivered, but the event that announces this has not.
     Replayed,
     Live,
 }
@@ -156,15 +158,15 @@ impl MqttFollower {
         }
     }
 
-    /// Returns the cursor with which another stream continues after the latest event. For a message in the middle of a burst, it
-    /// is returned only if it is short.
+    /// Returns the cursor from which another stream can continue after the latest event. For a message in the middle of
+    /// a burst, the cursor is returned only if it is short enough to be cheap.
     pub fn cursor(&self, event: &MqttEvent) -> Option<String> {
         let is_within_burst = matches!(event, MqttEvent::Message(_))
             && self.connection.session().unsent_packets() > 0;
         (!is_within_burst || self.position.is_short()).then(|| self.position.encode())?
     }
 
-    /// Keeps the session running while its client takes no messages.
+    /// Keeps the session running while its client is not reading messages.
     pub fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), MqttError> {
         self.note_progress();
         self.connection.drive(cx).map_err(|refusal| {
@@ -173,7 +175,7 @@ impl MqttFollower {
         })
     }
 
-    /// Returns true if a client that does not read must give up its messages.
+    /// Returns true if memory is so short that a client which is not reading must give up its buffered messages.
     pub fn is_memory_short(&self) -> bool {
         self.connection.is_memory_short()
     }

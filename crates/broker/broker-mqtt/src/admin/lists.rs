@@ -43,7 +43,7 @@ pub struct MqttRetainedList {
 #[derive(Debug)]
 pub enum MqttRetainedScope {
     Matching(Filter),
-    /// One level of the tree of names: that after this prefix, which is empty or ends with `/`.
+    /// One level of the tree of names: the level directly below this prefix. The prefix is empty or ends with `/`.
     Children(String),
 }
 
@@ -63,7 +63,8 @@ impl MqttRetainedScope {
     fn topics(&self, routes: &Routes) -> Result<Vec<TopicName>, MqttError> {
         let filter = match self {
             Self::Matching(filter) => filter.clone(),
-            // No single filter matches both the names that begin with `$` and the others.
+            // The top level needs all topics. It cannot be expressed as a filter, because no filter matches both the
+            // names that begin with `$` and the other names.
             Self::Children(prefix) if prefix.is_empty() => {
                 let claiming = routes.claims.iter().map(|it| &it.0);
                 return Ok(claiming.chain([&routes.default]).cloned().collect());
@@ -85,7 +86,8 @@ impl MqttRetainedScope {
 }
 
 impl Mqtt {
-    /// Lists the sessions that match. The filter applies here, because only the latest copy of a session counts.
+    /// Lists the sessions that match the filter. The filter is applied here and not at the coordinators, because only
+    /// the latest copy of a session counts.
     pub fn list_sessions(
         &self,
         filter: SessionFilter,
@@ -99,7 +101,7 @@ impl Mqtt {
 
             let until = Instant::now() + 2 * REQUEST_TIMEOUT;
             let mut unavailable = Vec::new();
-            // Twice a coordinator's share of the page, which suffices unless few sessions match.
+            // Ask each coordinator for twice its share of the page, which is enough unless few sessions match.
             let mut per_coordinator = (2 * max).div_ceil(COORDINATORS as usize) + 1;
             loop {
                 let request = Request::List {
@@ -193,8 +195,9 @@ impl Mqtt {
         })
     }
 
-    /// Requests a page from each coordinator that has not failed yet. Returns the sessions up to the first client id after which
-    /// a coordinator has more, together with that id.
+    /// Requests a page from each coordinator that has not failed yet. The merged result is complete only up to the
+    /// lowest client id after which some coordinator has more sessions. Returns the sessions up to that id, together
+    /// with the id.
     async fn scan_sessions(
         &self,
         request: Request,
@@ -231,7 +234,8 @@ impl Mqtt {
         }
         latest.retain(|client, _| horizon.as_ref().is_none_or(|it| client <= it));
 
-        // The cluster may have ended these during an outage that was too short for this node to notice.
+        // Verify the offline sessions that exist only in the local log. The cluster may have ended them during an
+        // outage that was too short for this node to notice.
         let is_only_local = |client: &ClientId| {
             let coordinator = Some(partition_of(client));
             !in_cluster.contains(client) && unavailable.iter().all(|it| it.0 != coordinator)
@@ -262,8 +266,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns a full page, or all remaining messages, and whether more may follow. Filling the page ensures that it never
-    /// ends at a name that the caller may not read.
+    /// Returns a full page of retained messages, or all remaining ones, and whether more may follow. Filling the page
+    /// ensures that it never ends at a name that the caller may not read.
     async fn retained_in(
         &self,
         topic: &TopicName,

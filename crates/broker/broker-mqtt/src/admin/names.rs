@@ -1,5 +1,5 @@
-//! Publishes to MQTT names, and reads and deletes retained messages, for a client of another protocol. It has the rights that it
-//! would have over MQTT, and no session.
+//! Publishes to MQTT names, and reads and deletes retained messages, for a client of another protocol. The client has
+//! the same rights as it would have over MQTT, but no session.
 
 use std::sync::Arc;
 
@@ -21,21 +21,21 @@ use crate::{Mqtt, MqttCaller};
 
 /// The client id in the records of these publishes.
 const CLIENT: &[u8] = b"hark-http";
-/// Keeps a caller's ids apart from those of sessions, which count from 0.
+/// The first message id for these callers. It separates their ids from those of sessions, which count from 0.
 const FIRST_ID: u64 = 1 << 63;
 
 #[derive(Debug)]
 pub struct MqttPublish {
-    /// The name as the key, and the properties as the headers.
+    /// A record with the MQTT name as its key, and the MQTT properties as its headers.
     pub template: Record,
     pub payloads: Vec<Bytes>,
     pub qos: Qos,
     pub retain: bool,
-    /// A repeated request with the same number stores nothing twice.
+    /// An optional idempotency key. A repeated request with the same id stores nothing twice.
     pub id: Option<u64>,
 }
 
-/// A message as a subscriber gets it, in the form of a record.
+/// An MQTT message as a subscriber receives it, in the form of a record.
 #[derive(Debug)]
 pub struct MqttRecord {
     /// `None` if the caller may not know it.
@@ -55,7 +55,7 @@ pub struct MqttRetainedDeletion {
 }
 
 impl Mqtt {
-    /// Stores messages in their order. After a failure some of them may be stored.
+    /// Stores the messages in order. If the call fails, some of them may have been stored.
     pub fn publish_to_name(
         &self,
         caller: MqttCaller,
@@ -118,8 +118,9 @@ impl Mqtt {
         })
     }
 
-    /// Deletes up to `max` of the matching messages that the caller may read. It publishes an empty retained message to each name, so
-    /// that subscribers learn of it. Deletes nothing if the caller may not write one of them.
+    /// Deletes up to `max` of the matching retained messages that the caller may read. Publishes an empty retained
+    /// message to each name, so that subscribers learn of the deletion. Deletes nothing unless the caller may write to
+    /// all of those names.
     pub fn delete_retained(
         &self,
         caller: MqttCaller,
@@ -166,7 +167,7 @@ impl Mqtt {
             !(self.access).is_hidden(&caller.login, &caller.principal, topic)
         };
         let mut delivered = entry.to_delivered(retain);
-        // The values below `$SYS` are never stored, so they have no time.
+        // The values under `$SYS` are never stored, so they have no timestamp.
         if entry.timestamp == Timestamp::default() {
             delivered.record.timestamp = Some(self.node.time());
         }
@@ -188,7 +189,7 @@ impl Mqtt {
             will: None,
             connection: None,
         };
-        // Checked first, so that a denied request stores none of its messages.
+        // Check the rights for all messages first, so that a denied request stores none of them.
         let routes = self.routes();
         for Publication { message, .. } in round {
             (publisher.rights).check_write(routes.topic_of(&message.name), &message.name)?;

@@ -1,7 +1,9 @@
-//! The position of a stream of MQTT filters: a cursor in each topic, as a persistent session has. Its client keeps it.
+//! The position of a stream that follows MQTT filters. Like the position of a persistent session, it has a cursor in
+//! each topic, but the client stores it.
 //!
-//! The text is the cursors joined by `.`, after the word `retained` while the retained messages are incomplete. It has no names of
-//! topics, which the client may not be allowed to know. A topic without a cursor is newer than the stream, and is read from its start.
+//! The text form is the cursors joined by `.`, preceded by the word `retained` until all retained messages have been
+//! sent. It contains no topic names, because the client may not be allowed to know them. A topic without a cursor is
+//! newer than the stream, and is read from its start.
 
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ use crate::lookup::without_unresolved;
 
 const SEPARATOR: &str = ".";
 const LACKS_RETAINED: &str = "retained";
-/// The number of topics and partitions up to which the text is cheap enough for each message.
+/// The maximum number of topics and partitions for which the position is cheap enough to encode with every message.
 const SHORT_ENTRIES_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -27,7 +29,7 @@ pub(super) struct StreamPosition {
 }
 
 impl StreamPosition {
-    /// Leaves out the topics that are deleted, or that get no MQTT names.
+    /// Parses a position. Ignores the cursors of topics that are deleted, or that store no MQTT names.
     pub(super) fn parse(text: &str, service: &Mqtt) -> Result<Self, MqttError> {
         let catalog = service.node.catalog();
         let routes = service.routes();
@@ -51,7 +53,7 @@ impl StreamPosition {
         Ok(position)
     }
 
-    /// Returns `None` if there is no cursor, as with only shared subscriptions.
+    /// Encodes the position. Returns `None` if it has no cursor, as when the stream has only shared subscriptions.
     pub(super) fn encode(&self) -> Option<String> {
         let known = self.cursors.values().filter(|it| !it.awaits_topic());
         let mut parts = Vec::from_iter(known.map(Cursor::encode));
@@ -69,7 +71,7 @@ impl StreamPosition {
         entries.sum::<usize>() <= SHORT_ENTRIES_MAX
     }
 
-    /// Moves past a record, if a cursor is in its topic.
+    /// Advances the position past a record. Does nothing if the position has no cursor in the record's topic.
     pub(super) fn pass(&mut self, record: Position) {
         if let Some(cursor) = (self.cursors.values_mut()).find(|it| it.topic() == record.link) {
             cursor.set(record.partition, record.offset.saturating_add(1));

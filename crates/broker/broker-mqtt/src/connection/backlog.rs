@@ -1,5 +1,5 @@
-//! Keeps the messages of each name in order across their sources. A session first gets its backlog, and only then the retained
-//! messages, or those of a topic that has claimed its names since.
+//! Keeps the messages of each MQTT name in order when they come from several sources. A session first receives its
+//! backlog. Only then does it receive retained messages, or the messages of a topic that has since claimed its names.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -13,26 +13,29 @@ use super::MqttConnection;
 use super::sources::start_of;
 use crate::lookup::local_end;
 
-/// The interval for polling the backlog. A feed wakes a session only for a message, not when it passes the end of a backlog.
+/// The interval for polling the backlog. Polling is needed because a feed wakes a session only for a message, and not
+/// when it passes the end of the backlog.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The time without a delivery after which retained messages stop waiting. The rest of a gossip topic may be out of reach.
+/// Retained messages stop waiting for the backlog after this time without a delivery. The rest of a gossip topic's
+/// backlog may be on unreachable nodes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// With more pairs of a new and an existing filter than this, two of them are assumed to overlap.
+/// The maximum number of comparisons between new and existing filters. If more would be needed, an overlap is assumed.
 const COMPARISONS_MAX: usize = 1 << 16;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The ends of the topics at the connect, or at the latest SUBSCRIBE that had a backlog.
+    /// The end offsets of the topics at the time of the connect, or of the latest SUBSCRIBE that had a backlog.
     ends: StartCursors,
     /// True if the SUBSCRIBE in flight has a backlog.
     precedes_subscribe: bool,
-    /// True if an older subscription may match the names of the present replays, as for those that a disconnect has interrupted.
+    /// True if an older subscription may match the names in the current replays. That includes replays that a
+    /// disconnect has interrupted.
     has_overlap: bool,
     /// The time of the latest delivery, while the session is behind `ends`.
     last_delivery: Option<Instant>,
     /// True if the session had no room for messages at the last check. Time without room does not count as a stall.
     was_full: bool,
-    /// The position in the default topic that the session must reach before it reads other topics.
+    /// The position in the default topic that the session must reach before it reads the topics that claim names.
     before_claims: Option<Cursor>,
 }
 
@@ -62,20 +65,22 @@ impl Backlog {
 }
 
 impl MqttConnection {
-    /// Notes whether older messages for the filters of a SUBSCRIBE may still be on their way to the session.
+    /// Records whether older messages that match the filters of a SUBSCRIBE may still be on their way to the session.
     pub(super) fn before_locating(&mut self, filters: &[Filter]) {
         let session = &self.session;
         let overlaps = |new: &Filter| session.subscriptions().any(|it| it.filter.overlaps(new));
         let pairs = filters.len() * session.subscription_count();
         let has_overlap = pairs > COMPARISONS_MAX || filters.iter().any(overlaps);
 
-        // A replay that has begun must stay ahead of its live messages.
+        // Do not wait for a backlog while a replay is running, because that replay must stay ahead of its live
+        // messages.
         let backlog = &mut self.sources.backlog;
         backlog.precedes_subscribe = has_overlap && !session.has_replays();
         backlog.has_overlap = has_overlap || (backlog.has_overlap && session.has_replays());
     }
 
-    /// Returns the position from which the session gets all messages of a replay's names, if an older subscription may match them.
+    /// If an older subscription may match a replay's names, returns the position from which the session receives all
+    /// live messages for those names.
     pub(super) fn overlap_from(&self, replay: &RetainedReplay) -> Option<Cursor> {
         if !self.sources.backlog.has_overlap {
             return None;
@@ -90,7 +95,8 @@ impl MqttConnection {
         Some(if has_begun { cursor } else { start })
     }
 
-    /// Begins the subscriptions of a SUBSCRIBE. Their retained messages wait for its backlog.
+    /// Starts the subscriptions of a SUBSCRIBE. Their retained messages wait until the backlog of that SUBSCRIBE is
+    /// delivered.
     pub(super) fn on_located(
         &mut self,
         mut located: Vec<Result<StartCursors, Refusal>>,
@@ -107,11 +113,13 @@ impl MqttConnection {
         }
         self.rewind(&mut located);
         self.feed(Input::Located(located));
-        // Attach the subscriptions now. The backlog of a topic without a feed would count as delivered.
+        // Attach the subscriptions to their feeds now. Otherwise the backlog of a topic without a feed would count as
+        // delivered.
         self.perform_all()
     }
 
-    /// Holds the other topics back until the session has the default topic's present messages.
+    /// Holds back the topics that claim names until the session has received the messages that are now in the default
+    /// topic.
     pub(super) fn hold_claims(&mut self) {
         let sources = &self.sources;
         let default = &self.sources.routes.default;
@@ -174,7 +182,8 @@ impl MqttConnection {
             if it.topic() == end.topic() {
                 it.has_reached(end)
             } else if topics.has_no_topic(&it) {
-                // The session has yet to begin in a topic that is newer than its cursor.
+                // The cursor's topic does not exist, so the session has not started to read the current topic of that
+                // name.
                 topics.has_no_topic(end)
             } else {
                 !read.ids_ahead_of(it.topic()).contains(&end.topic())

@@ -14,11 +14,13 @@ use crate::{Mqtt, memory_exhausted};
 /// The memory of a subscription besides its filter, and of one level in a feed's trie.
 const SUBSCRIPTION_BYTES: usize = 512;
 const LEVEL_BYTES: usize = 256;
-/// The memory of one membership in a shared subscription's queue. Most of it is the pending request for messages.
+/// The memory of one membership in a shared subscription's queue. The pending request for messages accounts for most of
+/// it.
 const MEMBERSHIP_BYTES: usize = 8 << 10;
-/// The memory of an open packet id: in a set that may be half empty, and in the copy that is being saved.
+/// The memory of an open packet id. It allows for a set that may be half empty, and for the copy that is being saved.
 const PACKET_ID_BYTES: usize = 8;
-/// The part of the client id and the aliases that the limit on connections accounts for.
+/// The bytes of client id and topic aliases that are not charged to this budget, because the limit on connections
+/// already accounts for them.
 const UNCOUNTED_TEXT_BYTES: usize = 2 << 10;
 
 /// A connection's part of the node's budget for subscriptions.
@@ -28,7 +30,8 @@ pub(super) struct ConnectionBudget {
     holding: QuotaHolding,
     alias_bytes: usize,
     id_bytes: usize,
-    /// The size that the connection will have after a pending SUBSCRIBE, or 0. Other connections must not take that memory.
+    /// The size that the connection will have after a pending SUBSCRIBE, or 0 if none is pending. That memory is
+    /// reserved, so that other connections cannot take it.
     reserved: usize,
 }
 
@@ -54,7 +57,7 @@ impl ConnectionBudget {
 }
 
 impl MqttConnection {
-    /// Notes the size of all names that the client's topic aliases stand for. Fails if they have outgrown the budget.
+    /// Records the total size of the names that the client's topic aliases stand for. Fails if they exceed the budget.
     #[inline]
     pub fn set_alias_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
         if bytes == self.budget.alias_bytes {
@@ -63,8 +66,8 @@ impl MqttConnection {
         self.resize(|it| it.alias_bytes = bytes)
     }
 
-    /// Attaches the subscriptions of a stored session, which take far more memory than they do offline. They were admitted once,
-    /// so they may use the budget's reserve.
+    /// Attaches the subscriptions of a stored session. Attached subscriptions take far more memory than offline ones.
+    /// They may use the budget's reserve, because they have been admitted before.
     pub(crate) fn attach_stored(&mut self) -> Result<(), Refusal> {
         self.budget.id_bytes = self.id_bytes();
         let filters = self.session.subscriptions().map(|it| &it.filter);
@@ -79,7 +82,7 @@ impl MqttConnection {
         Ok(())
     }
 
-    /// Reserves memory for the new filters of a SUBSCRIBE packet. Returns the room that they may take.
+    /// Reserves memory for the new filters of a SUBSCRIBE packet. Returns the number of bytes that they may use.
     pub(super) fn begin_subscribing(&mut self, filters: &[Filter]) -> usize {
         self.reserve(0);
         let room = self.room();
@@ -97,7 +100,8 @@ impl MqttConnection {
         }
     }
 
-    /// Counts the open QoS 2 publishes beyond the Receive Maximum, which MQTT 3 lacks. Fails if they have outgrown the budget.
+    /// Charges the open QoS 2 publishes beyond the Receive Maximum to the budget. They are possible because MQTT 3 has
+    /// no Receive Maximum. Fails if they exceed the budget.
     pub(super) fn count_open_ids(&mut self) -> Result<(), Refusal> {
         let bytes = self.id_bytes();
         if bytes == self.budget.id_bytes {
@@ -152,7 +156,7 @@ impl MqttConnection {
         self.room_within(self.budget.share.room())
     }
 
-    /// Returns the bytes that the connection's user may add, if `open` bytes of the budget are open to any user.
+    /// Returns the bytes that the connection's user may add. `open` is the part of the budget that any user may take.
     fn room_within(&self, open: usize) -> usize {
         let memory = budget_of(&self.service().attachments, open);
         (self.budget.holding.tenant()).byte_room(Quota::Subscriptions, memory)

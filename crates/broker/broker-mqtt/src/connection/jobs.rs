@@ -28,7 +28,8 @@ use crate::rights::Rights;
 use crate::store::Publisher;
 use crate::{Mqtt, lacking, memory_exhausted, unavailable};
 
-/// The time for which a replay may still send a message that an operator has deleted.
+/// The maximum age of the retained index that a replay uses. A replay may still send a message for this long after an
+/// operator has deleted it.
 const INDEX_AGE_MAX: Duration = Duration::from_secs(1);
 
 type Job = BoxFuture<'static, Result<Input, Refusal>>;
@@ -41,9 +42,9 @@ pub(super) struct SessionJobs(Vec<Job>);
 #[derive(Debug)]
 struct SubscribeLimits {
     tenant: Tenant,
-    /// The filters of the packet that the session has already.
+    /// The packet's filters to which the session is already subscribed.
     known: SortedSet<Filter>,
-    /// The number of the other filters that were accepted.
+    /// The number of new filters in the packet that were accepted.
     added: usize,
     bytes: usize,
     shares: usize,
@@ -106,8 +107,9 @@ impl MqttConnection {
             }),
             Output::ReadRetained(replay, max) => {
                 let freshness = self.freshness_for(&replay);
-                // With No Local, leave out the values that this client has published since its connect. A bridge that has
-                // published newer ones in the meantime would otherwise retain the echo of an older value.
+                // With No Local, omit the values that this client has published since it connected. Otherwise a bridge
+                // would get its own older value echoed back, and would retain that instead of a newer value that it has
+                // published since.
                 let hidden_from = (self.session.is_no_local(&replay.filter))
                     .then(|| (self.handle().client.clone(), self.connected_at));
                 let overlap_from = self.overlap_from(&replay);
@@ -173,7 +175,7 @@ impl Mqtt {
         for (publication, outcome) in round.iter().zip(&outcomes) {
             if let Err(refusal) = outcome {
                 report(publication, refusal);
-                // The later messages were refused only because this one was, so they are not reported.
+                // Do not report the later messages, because they were refused only as a consequence of this refusal.
                 if publisher.stops_at_refusal {
                     break;
                 }
@@ -274,7 +276,8 @@ impl Mqtt {
         Ok(starts)
     }
 
-    /// Returns the end of a topic, which one packet or round looks up once.
+    /// Returns the end of a topic. The result is cached in `known`, so that a packet or round looks up each topic only
+    /// once.
     async fn shared_end(
         &self,
         topic: &TopicName,

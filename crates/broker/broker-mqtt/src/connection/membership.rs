@@ -1,5 +1,5 @@
-//! A connection as a worker of the queues behind its shared subscriptions. PUBACK acknowledges a lease, and a disconnect gives
-//! the others back.
+//! Makes a connection a worker of the queues behind its shared subscriptions. A PUBACK acknowledges a lease, and a
+//! disconnect returns the unacknowledged leases to their queues.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -30,8 +30,8 @@ use crate::route::RETRY_INTERVAL;
 use crate::shares::queue_name;
 
 const SHARES_MAX: usize = 256;
-/// The maximum number of messages per take. It is small, so that few messages wait behind a slow member. The queue returns
-/// fewer while other members are idle.
+/// The maximum number of messages per take. It is small, so that few messages wait behind a slow member. The queue
+/// returns fewer messages while other members are idle.
 const TAKE_RECORDS: usize = 16;
 const TAKE_WAIT: Duration = Duration::from_secs(60);
 /// The duration of a lease, and so the delay until other members get the messages of a dead node.
@@ -47,7 +47,7 @@ const GIVE_BACK: Verdict = Verdict::Nack {
 
 /// A queue's name, and a lease in it.
 type Lease = (Arc<str>, String);
-/// Yields the records, and the meter that they count against.
+/// A pending take, which yields the records and the memory meter that they are charged to.
 type Take = BoxFuture<'static, (Vec<LeasedRecord>, MemoryMeter)>;
 
 #[derive(Default)]
@@ -67,7 +67,7 @@ struct Member {
     subscription: Arc<Subscription>,
     topic: TopicName,
     queue: Arc<str>,
-    /// The start of the queue, if it must be created again.
+    /// The start position for the queue, in case it must be created again.
     start: ReadStart,
     taking: Option<Take>,
 }
@@ -229,7 +229,8 @@ impl MqttConnection {
             let routes = service.routes();
             let claim = routes.claim_of(&member.topic);
             for record in records {
-                // A placeholder suffices as the link. It is needed only to resend a message, and shared ones are never resent.
+                // Use a placeholder for the link. The link is needed only to resend a message, and the messages of
+                // shared subscriptions are never resent.
                 let link = Cursor::awaiting().topic();
                 let entry = SharedMessage::of(link, &record.delivered, &meter);
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());
@@ -290,8 +291,8 @@ impl Member {
                     service.drop_unverified_publishers(service.topics.by_name(&topic), records);
                     return (taken.records, meter);
                 }
-                // The memory ran out during the wait, so give the messages back. That can happen at once, because one published
-                // message may complete the takes of a thousand queues.
+                // The memory ran out during the wait, so give the messages back. Memory can run out suddenly, because
+                // one published message may complete the takes of a thousand queues.
                 Ok(taken) => {
                     let records = taken.records.into_iter();
                     let leases = records.map(|it| (Arc::clone(&queue), it.lease.to_string()));
@@ -310,7 +311,7 @@ impl Member {
     }
 }
 
-/// Applies a verdict to leases. If that fails for a lease, it expires, and its message is delivered again.
+/// Applies a verdict to leases. If that fails for a lease, the lease expires, and its message is delivered again.
 fn answer(service: &Arc<Mqtt>, leases: Vec<Lease>, verdict: &Verdict) -> BoxFuture<'static, ()> {
     let mut by_queue = SortedMap::<_, Vec<_>>::new();
     leases

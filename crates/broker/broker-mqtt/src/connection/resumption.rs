@@ -1,4 +1,4 @@
-//! Lets the subscriptions of a clean session begin at cursors that its client has kept.
+//! Lets the subscriptions of a clean session resume from cursors that the client has stored.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use super::MqttConnection;
 #[derive(Debug)]
 pub(crate) struct ResumePositions {
     pub(crate) starts: StartCursors,
-    /// Says for each filter of the next SUBSCRIBE whether it is shared. Those continue where their queues are.
+    /// Whether each filter of the next SUBSCRIBE is shared. Shared subscriptions ignore the cursors, and continue from
+    /// the position of their queues.
     pub(crate) are_shared: Vec<bool>,
 }
 
@@ -27,7 +28,7 @@ impl MqttConnection {
             .filter_map(|(feed, id)| Some((feed.source.0.clone(), feed.fanout.lock().cursor(*id)?)))
     }
 
-    /// Replaces the ends of the topics, at which new subscriptions begin.
+    /// Makes new subscriptions begin at the client's cursors, instead of at the ends of their topics.
     pub(super) fn rewind(&mut self, located: &mut [Result<StartCursors, Refusal>]) {
         let Some(resumption) = self.sources.resumption.take() else {
             return;
@@ -43,7 +44,8 @@ impl MqttConnection {
         }
     }
 
-    /// Keeps a cursor within the `end` of its topic, beyond which a read would fail. In a gossip topic it may be ahead of this node.
+    /// Clamps a cursor to the `end` of its topic, because a read beyond the end would fail. In a gossip topic, a cursor
+    /// may be ahead of this node.
     fn within(&self, cursor: &Arc<Cursor>, end: &Cursor) -> Arc<Cursor> {
         let topic = self.service().topics.by_id(cursor.topic());
         if !topic.is_some_and(|it| it.id == end.topic() && it.needs_leaders()) {

@@ -31,7 +31,8 @@ pub(super) struct MessageSources {
     pub(super) bytes: usize,
 }
 
-/// Returns the position at which a subscription begins in a topic. A topic without a start is newer than the subscription.
+/// Returns the position at which a subscription begins in a topic. If the subscription has no start position there, the
+/// topic is newer than the subscription, and is read from its first record.
 pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor {
     let start = subscription.start_in(topic);
     start.map_or_else(Cursor::awaiting, |it| Cursor::clone(it))
@@ -81,7 +82,8 @@ impl Drop for MessageSources {
 }
 
 impl MqttConnection {
-    /// Attaches all subscriptions by the present claims, and leaves the topics whose claims have ended.
+    /// Attaches all subscriptions according to the current claims on MQTT names, and detaches from the topics whose
+    /// claims have ended.
     pub(super) fn attach_all(&mut self) {
         self.note_cursors();
         let routes = Arc::clone(&self.sources.routes);
@@ -124,7 +126,8 @@ impl MqttConnection {
         self.handle().has_deliveries.store(true, SeqCst);
     }
 
-    /// Returns the topics that a filter reads. One that is older than a claim reads the default topic too, for its backlog.
+    /// Returns the topics that a filter reads. A subscription that is older than a topic's claim also reads the default
+    /// topic, which holds its backlog.
     pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
         let routes = &self.sources.routes;
         let mut topics = Vec::from_iter(routes.topics_of(filter).cloned());
@@ -137,7 +140,8 @@ impl MqttConnection {
         topics
     }
 
-    /// Returns true if a topic has claimed names after the subscription, or was recreated after the session last read it.
+    /// Returns true if a topic claimed its names after the subscription was made, or was recreated after the session
+    /// last read it.
     fn is_new_claim(&self, topic: &TopicName, subscription: &Subscription) -> bool {
         let cursor = self
             .session

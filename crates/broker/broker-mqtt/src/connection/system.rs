@@ -1,4 +1,5 @@
-//! Delivers the values below `$SYS/broker` with QoS 0: all of them to a new subscription, and then those that change.
+//! Delivers the values under `$SYS/broker` with QoS 0. A new subscription first receives all values, and then each
+//! value that changes.
 
 use std::sync::Arc;
 
@@ -9,14 +10,14 @@ use mqtt::{Delivery, DeliveryOptions, Filter, SharedMessage};
 use super::MqttConnection;
 use crate::system::{INTERVAL, PREFIX, Sample};
 
-/// A connection's position in the values. The masks have a bit for each value of a [`Sample`].
+/// A connection's progress in delivering the `$SYS` values. Each mask has one bit for each value of a [`Sample`].
 #[derive(Debug, Default)]
 pub(super) struct SystemReader {
     /// The time of the next check for changes, while a subscription may match a value.
     pub(super) due: Option<Instant>,
     /// The time of the sample that was checked last.
     seen: Instant,
-    /// The values that a new subscription has yet to get.
+    /// The mask of the values that a new subscription has not received yet.
     retained: u32,
     changed: u32,
 }
@@ -107,7 +108,8 @@ fn may_match(filter: &Filter) -> bool {
     text.starts_with(PREFIX) || text.starts_with("$SYS/+") || text == "$SYS/#"
 }
 
-/// Selects values by the time of their last change, and by their name.
+/// Returns the mask of the values for which `is_selected`, given the time of the last change and the name, returns
+/// true.
 fn mask(sample: &Sample, is_selected: &dyn Fn(Instant, &str) -> bool) -> u32 {
     let values = sample.values.iter().enumerate();
     let selected = values.filter(|(_, (at, entry))| is_selected(*at, &entry.message.name));

@@ -1,7 +1,8 @@
-//! Corrects the last event of a client in gossip mode, where several nodes report on one client id.
+//! Corrects a client's last event in gossip mode, where several nodes may publish events for the same client id.
 //!
-//! The cluster reports the clients of an isolated node as lost, and a node may report the end of a connection after its client has
-//! moved. So once a node has caught up with the cluster, it repeats the connect of each such client that is connected.
+//! The last event can be wrong in two ways: the cluster reports the clients of an isolated node as lost, and a node may
+//! report the end of a connection after its client has moved. So once a node has caught up with the cluster, it
+//! publishes the connect event again for each affected client that is still connected.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -42,26 +43,30 @@ struct WatchedClients {
 /// The condition under which a client's connect event is repeated, from the narrowest to the widest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RepeatCondition {
-    /// Never, provided that the cluster learns of the event in time.
+    /// Do not repeat the event, provided that the cluster learns of it in time.
     Pending,
-    /// If a connection to another node began before this time, at which the connection to this node ended.
+    /// Repeat the event if a connection to another node began before the given time, which is when the connection to
+    /// this node ended.
     Overlap(Timestamp),
     /// If the client has any open connection.
     Late,
 }
 
 impl Mqtt {
-    /// Schedules a repeat of a client's connect event, for when the cluster has received this node's state of the client.
+    /// Schedules a repeat of a client's connect event. The repeat happens once the cluster has received this node's
+    /// state of the client.
     pub(crate) fn schedule_repeat(&self, client: &ClientId) {
         self.watch_state(client, RepeatCondition::Late);
     }
 
-    /// Watches the clients of events that the local log's coordinator has published.
+    /// Starts to watch the clients named in events that the local log's coordinator has published, in case those events
+    /// need a correction.
     pub(super) fn watch_states(&self, events: &[Event]) {
         let is_cut_off = !self.node.cluster.has_majority();
-        // A repeated connect is the result of a check, and must not cause another.
+        // Skip repeated connect events. They are the result of a check, and must not trigger another one.
         for event in (events.iter()).filter(|it| !it.is_repeated || it.reason.is_some()) {
-            // Another node cannot close a connection before the cluster knows it.
+            // A brief connection may have overlapped with one on another node, because that node cannot close a
+            // connection before the cluster has learned of it.
             let is_brief = event.time < event.connected_at.after(UPLOAD_TIME);
             let condition = match event.reason {
                 _ if is_cut_off || event.is_repeated => RepeatCondition::Late,
@@ -139,7 +144,7 @@ impl Mqtt {
             return Some(());
         }
 
-        // Under the coordinator's lock, so that the repeat cannot overtake a disconnect.
+        // Do this under the coordinator's lock, so that the repeated connect cannot be reordered with a disconnect.
         local.track(|tracker| {
             if let Some(mut event) = tracker.presence.connect_event(client).or(elsewhere) {
                 event.time = event.time.max(self.node.time());
@@ -151,7 +156,8 @@ impl Mqtt {
         Some(())
     }
 
-    /// Returns the connect of a client's open connection to another node, or `None` if the cluster does not reply.
+    /// Returns the connect event of a client's open connection to another node, if there is one. The outer `None` means
+    /// that the cluster did not reply.
     async fn connect_elsewhere(&self, client: &ClientId) -> Option<Option<Event>> {
         let index = partition_of(client);
         if !self.has_log(index) {

@@ -1,7 +1,8 @@
 //! Brings the cluster's copy of a session into the local log before a connect.
 //!
-//! An open QoS 2 message keeps the packet id that another node has issued. An isolated node can give that id to a different
-//! message, in a session of its own. So every such issuer must first hand over what it has, and the latest copy wins.
+//! An open QoS 2 message keeps the packet id that another node has issued for it. If that node was isolated, it may
+//! have given the same id to a different message in its own copy of the session. So every node that has issued such an
+//! id must first hand over its copy, and the latest copy wins.
 
 use std::sync::atomic::AtomicBool;
 
@@ -18,13 +19,13 @@ use crate::{Mqtt, unavailable};
 
 #[derive(Debug, Default)]
 pub(crate) struct SessionDownload {
-    /// The other nodes that have handed their copies over. Empty after a failure.
+    /// The other nodes that have handed over their copies of the session. Empty after a failure.
     consulted: Vec<NodeId>,
 }
 
 impl Mqtt {
-    /// Imports the cluster's copy of a session, and closes the session's connection on another node. A clean start imports
-    /// the copy too, so that the new session is dated after it.
+    /// Imports the cluster's copy of a session, and closes the session's connection if it is on another node. A clean
+    /// start imports the copy too, so that the new session gets a later timestamp than the copy.
     pub(crate) async fn download(
         &self,
         client: &ClientId,
@@ -90,8 +91,8 @@ impl Mqtt {
         Ok(download)
     }
 
-    /// Hands an earlier local session to the cluster instead of letting `copy` inherit it here, because only the cluster knows
-    /// whether that session has ended. Returns true after an upload.
+    /// If the local log has an earlier session of this client, uploads it to the cluster instead of merging it into
+    /// `copy` here. Only the cluster knows whether that session has ended. Returns true if it was uploaded.
     async fn give_up_predecessor(&self, client: &ClientId, copy: &SessionHeader) -> bool {
         let is_predecessor = |it: &SessionHeader| {
             copy.lacks_predecessor
@@ -108,7 +109,8 @@ impl Mqtt {
         false
     }
 
-    /// Imports the cluster's copy. Unless it `is_final`, its client may have continued with a node that is out of reach.
+    /// Imports the cluster's copy of a session. If `is_final` is false, the client may have continued the session on an
+    /// unreachable node.
     async fn import_download(&self, client: &ClientId, mut copy: StoredSession, is_final: bool) {
         let local = self.local_header(client);
         let is_own = |it: &SessionHeader| it.connection.owner.node == self.node.id();
@@ -117,7 +119,7 @@ impl Mqtt {
         }
 
         if !copy.header.is_tombstone() {
-            // The client id has passed to another user since this node last served it.
+            // Delete the local session if the client id has passed to another user since this node last served it.
             let is_stale = |it: &SessionHeader| {
                 it.user != copy.header.user && it.connected_at < copy.header.connected_at
             };
@@ -134,7 +136,8 @@ impl Mqtt {
         let _ = self.import_locally(client, copy).await;
     }
 
-    /// Gives up the ids of a resumed session's open messages, unless the download has consulted all their issuers.
+    /// Discards the packet ids of a resumed session's open messages, unless the download has consulted every node that
+    /// issued one of them.
     pub(crate) fn verify_packet_ids(
         &self,
         download: &SessionDownload,
@@ -164,7 +167,8 @@ impl Mqtt {
         copy.connection.owner.node == self.node.id() && local.is_some_and(covers)
     }
 
-    /// Returns the nodes that have issued the ids of the open QoS 2 messages. `None` is one that is not in the catalog.
+    /// Returns the nodes that issued the packet ids of the open QoS 2 messages. An entry is `None` for a node that is
+    /// not in the catalog.
     fn issuers(&self, progress: &SessionProgress) -> Vec<Option<NodeId>> {
         let catalog = self.node.catalog();
         let node_in = |slot| catalog.nodes().find(|it| it.slot == slot).map(|it| it.id);

@@ -18,7 +18,7 @@ pub(crate) struct UploadQueue {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct PendingUpload {
     changes: u64,
-    /// The session's last closed connection, if the cluster may count it as open.
+    /// The session's last closed connection, if the cluster may still consider it open.
     pub(super) closed: Option<ConnectionId>,
 }
 
@@ -49,7 +49,7 @@ impl UploadQueue {
         self.marked.lock().get(client).copied()
     }
 
-    /// Removes a mark, unless its session has changed again.
+    /// Removes a session's mark after an upload, unless the session has changed again since.
     pub(super) fn unmark(&self, client: &ClientId, uploaded: PendingUpload) {
         let mut marked = self.marked.lock();
         if marked.get(client) == Some(&uploaded) {
@@ -57,7 +57,8 @@ impl UploadQueue {
         }
     }
 
-    /// Leaves a session's end to the cluster. Deleting its copy could cancel a will that is being published.
+    /// Leaves it to the cluster to end a session, by forgetting the closed connection. Deleting the cluster's copy from
+    /// here could cancel a will that is being published.
     pub(super) fn forget_closed(&self, client: &ClientId) {
         if let Some(mark) = self.marked.lock().get_mut(client) {
             mark.closed = None;

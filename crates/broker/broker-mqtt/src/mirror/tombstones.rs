@@ -35,7 +35,7 @@ impl Mqtt {
         Ok(local.and_then(|it| it.tombstone_of(client)))
     }
 
-    /// Sends a tombstone to the cluster, unless it came from there.
+    /// Sends a tombstone to the cluster, unless the tombstone came from the cluster.
     pub(super) async fn upload_tombstone(
         &self,
         client: &ClientId,
@@ -48,7 +48,8 @@ impl Mqtt {
                 session: Box::new(tombstone.to_session()),
                 is_known: false,
             };
-            // This node closes its own connections when it ends their sessions.
+            // Evict only a connection on another node. This node closes its own connections when it ends their
+            // sessions.
             if let Reply::Occupied(ended) = self.call_once(index, request).await?
                 && ended.owner.node != self.node.id()
             {
@@ -62,7 +63,7 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Waits while the coordinator loads. Returns `None` if this node has no local log.
+    /// Returns the coordinator of the local log, waiting while it loads. Returns `None` if this node has no local log.
     pub(crate) async fn local_coordinator(
         &self,
         client: &ClientId,

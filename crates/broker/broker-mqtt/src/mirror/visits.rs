@@ -1,8 +1,9 @@
-//! Decides whether a node may trust the open QoS 2 publishes of a client that returns.
+//! Decides whether a node may trust its record of the open QoS 2 publishes of a client that reconnects.
 //!
-//! Between two connections the client may have completed such a publish at any other node, and may have reused its packet id for
-//! the same name and payload. Its resend then looks like a repeat of the first message. So the open publishes count only if all
-//! nodes confirm that the client has not visited them. Otherwise a resend is stored as a new message.
+//! Between two connections to this node, the client may have completed such a publish at another node, and then reused
+//! its packet id for a new message with the same name and payload. A resend of the new message would then look like a
+//! duplicate of the first. So the open publishes are trusted only if all nodes confirm that the client has not
+//! connected to them. Otherwise a resend is stored as a new message.
 
 use std::sync::atomic::AtomicBool;
 
@@ -18,7 +19,8 @@ use crate::registry::Eviction;
 use crate::{Mqtt, rpc, unavailable};
 
 impl Mqtt {
-    /// Forgets the open publishes of the local session that a client is about to resume, unless they are certain to be open.
+    /// Forgets the open publishes of the local session that a client is about to resume, unless it is certain that they
+    /// are still open.
     pub(crate) async fn verify_open_publishes(
         &self,
         client: &ClientId,
@@ -54,7 +56,7 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Makes all nodes hand a session over to the cluster, except `caller`.
+    /// Makes all nodes except `caller` hand their copies of a session over to the cluster.
     pub(crate) async fn gather(&self, client: &ClientId, caller: NodeId) -> Result<(), Outage> {
         let nodes = self.other_mqtt_nodes(caller);
         if let Some(down) = nodes.iter().find(|it| !self.node.is_up(**it)) {
@@ -94,7 +96,7 @@ impl Mqtt {
         }
     }
 
-    /// Returns false unless all other nodes have handed their copies of a session over.
+    /// Asks all other nodes to hand over their copies of a session. Returns true only if all of them have done so.
     async fn request_gathering(&self, client: &ClientId) -> bool {
         let catalog = self.node.catalog();
         let own = self.node.id();
@@ -106,7 +108,8 @@ impl Mqtt {
             return self.gather(client, own).await.is_ok();
         }
 
-        // Another hub may reach them all: edge nodes have no links to each other, and need a while to find a hub that has restarted.
+        // Ask another hub to gather the copies, because it may reach all nodes. Edge nodes have no links to each other,
+        // and need a while to reconnect to a hub that has restarted.
         let hub = catalog
             .hubs()
             .filter(|it| it.id != own && self.node.is_up(it.id))

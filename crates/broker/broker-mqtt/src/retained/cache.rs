@@ -1,6 +1,6 @@
-//! Keeps the retained messages that were read ahead, for all subscribers of the node.
+//! Caches the retained messages that were read ahead, for all subscribers of the node.
 //!
-//! They use only the idle part of the memory for deliveries, and are dropped when that is short.
+//! The cache uses only the idle part of the memory for deliveries, and is emptied when that memory is short.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -11,16 +11,17 @@ use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
 
-/// The time after which an unused cache is emptied, and after which unsent messages give way to others.
+/// The time after which an unused cache is emptied. It is also the time after which messages that were never sent may
+/// be evicted.
 const KEPT_FOR: Duration = Duration::from_secs(10);
-/// Less than this fraction (1/n) of the limit is not worth a pass over the cache, or over the log.
+/// The smallest fraction (1/n) of the cache's limit that justifies a pass over the cache or over the log.
 const WORTHWHILE_SHARE: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct RetainedCache {
     state: Arc<Mutex<CacheState>>,
     meter: MemoryMeter,
-    /// The meter's reading up to which the cache grows.
+    /// The cache grows only while the memory meter's usage is below this limit.
     limit: usize,
     /// Held while messages are read ahead, so that subscribers who arrive together share the read.
     pub(super) filling: tokio::sync::Mutex<()>,
@@ -31,7 +32,7 @@ struct CacheState {
     contents: CacheContents,
     /// The time of the last use. Set only while the task that empties an unused cache is running.
     used_at: Option<Instant>,
-    /// The messages that were looked up in vain since [`RetainedCache::has_missed`] returned true.
+    /// The number of cache misses since [`RetainedCache::has_missed`] last returned true.
     misses: usize,
 }
 
@@ -49,8 +50,8 @@ struct CachedMessage {
 }
 
 impl RetainedCache {
-    /// Creates a cache for a meter with this `capacity`. The limit stays below half of it, because subscribers get smaller
-    /// inboxes from there on.
+    /// Creates a cache for a meter with this `capacity`. The cache's limit is below half of the capacity, because
+    /// subscribers get smaller inboxes once the meter is half full.
     pub(crate) fn new(meter: MemoryMeter, capacity: usize) -> Self {
         Self {
             state: Arc::default(),
@@ -64,7 +65,8 @@ impl RetainedCache {
         let _dropped_without_the_lock = take(&mut self.state.lock().contents);
     }
 
-    /// Fills the empty slots whose messages are cached, and notes those as sent. Returns the number of slots that stay empty.
+    /// Fills the empty slots whose messages are cached, and marks those messages as sent. Returns the number of slots
+    /// that stay empty.
     pub(super) fn fill_slots(&self, slots: &mut [(Position, Option<Arc<SharedMessage>>)]) -> usize {
         let mut state = self.state.lock();
         self.note_use(&mut state);
@@ -84,7 +86,8 @@ impl RetainedCache {
         missing
     }
 
-    /// Counts misses, and returns true each time that they reach `threshold`.
+    /// Adds `count` cache misses. Returns true, and starts to count again, each time that the total reaches
+    /// `threshold`.
     pub(super) fn has_missed(&self, count: usize, threshold: usize) -> bool {
         let mut state = self.state.lock();
         state.misses += count;
@@ -96,8 +99,9 @@ impl RetainedCache {
         wanted.retain(|(position, _)| !state.contents.messages.contains_key(position));
     }
 
-    /// Evicts messages, and returns the number of bytes that may be read ahead, or `None` if they are too few. Recent
-    /// messages that have not been sent yet are kept, because two replays would otherwise evict each other's messages.
+    /// Evicts messages, and returns the number of bytes that may be read ahead. Returns `None` if that is too little to
+    /// be worthwhile. Keeps recent messages that have not been sent yet, because two replays would otherwise evict each
+    /// other's messages.
     pub(super) fn make_room(&self) -> Option<usize> {
         let room = || self.limit.saturating_sub(self.meter.used());
         let worthwhile = self.limit / WORTHWHILE_SHARE;
@@ -116,7 +120,7 @@ impl RetainedCache {
         Some(room()).filter(|it| *it >= worthwhile)
     }
 
-    /// Returns false if other deliveries have taken the room in the meantime.
+    /// Adds messages to the cache. Returns false if other deliveries have used up the room in the meantime.
     pub(super) fn extend(&self, messages: Vec<Arc<SharedMessage>>) -> bool {
         if self.meter.used() > self.limit + self.limit / WORTHWHILE_SHARE {
             return false;

@@ -1,7 +1,8 @@
 //! Reads the retained messages of a new subscription, a page at a time.
 //!
-//! Pages follow the order of names, in which the messages are scattered over the log. So a long replay first reads as many of them
-//! as the cache takes, in one pass. Many short replays make it read all of them.
+//! Pages are sorted by name, so the messages of a page are scattered over the log. A long replay therefore first reads
+//! as many of its messages as fit into the cache, in one pass over the log. After many short replays, all retained
+//! messages of the topic are read into the cache.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,20 +20,22 @@ use super::IndexFreshness;
 use crate::Mqtt;
 use crate::rights::Rights;
 
-/// The number of uncached messages from which a replay reads ahead. One that ends with fewer looks up each of them separately.
+/// A replay reads ahead once it has this many uncached messages. A replay that ends with fewer looks up each message
+/// separately.
 const LONG_FROM_MESSAGES: usize = 16;
-/// A lookup of one message costs as much as reading about this many in a pass.
+/// Looking up one message costs about as much as reading this many messages in a sequential pass.
 const LOOKUP_COST: usize = 64;
 /// The memory of a cached message besides the size of its record.
 const MESSAGE_OVERHEAD_BYTES: usize = 384;
-/// The longest wait for another replay's pass, whose topic may have lost its leader.
+/// The maximum wait for another replay to finish reading ahead. That read may be stuck because its topic has lost its
+/// leader.
 const FILLING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The positions and sizes of messages, and the number of all messages of their topic.
+/// A page of message positions and sizes, and the total number of retained messages in their topic.
 type Page = (RetainedPage<(Position, usize)>, usize);
 
 impl Mqtt {
-    /// Returns the next retained messages of a replay, with the name after which it continues.
+    /// Returns the next retained messages of a replay, and the name after which the replay continues.
     pub(crate) async fn replay(
         &self,
         rights: &Rights,
@@ -81,7 +84,7 @@ impl Mqtt {
         page.await
     }
 
-    /// Fills the empty slots from the log, unless their records are gone.
+    /// Fills the empty slots from the log. A slot stays empty if its record has been deleted.
     async fn look_up_slots(
         &self,
         tenant: &Tenant,
@@ -100,8 +103,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Caches all retained messages of the replay's topic. The client's rights are not checked here, but when a page selects the
-    /// positions.
+    /// Caches all retained messages of the replay's topic. The client's rights are not checked here; they are checked
+    /// when the positions for a page are selected.
     async fn cache_all(&self, replay: &RetainedReplay) -> Result<(), Refusal> {
         let Ok(filter) = "#".parse() else {
             return Ok(());

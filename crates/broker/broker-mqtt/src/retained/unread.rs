@@ -1,7 +1,8 @@
-//! Keeps a replayed value from overtaking its predecessors, which an older subscription must still get.
+//! Keeps a replayed retained value from overtaking earlier messages of the same name that an older subscription must
+//! still receive.
 //!
-//! They may wait behind an open transaction, or were published during the replay. The replay then leaves the value out, and the
-//! session gets it as a live message, in order.
+//! Those earlier messages may be waiting behind an open transaction, or may have been published during the replay. The
+//! replay then omits the value, and the session receives it in order, as a live message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +17,15 @@ use wire::Cursor;
 use crate::Mqtt;
 use crate::lookup::request;
 
-/// The time for which a new value waits for its message, which is stored after it.
+/// The time that a replay waits for a new value's message to appear in the main topic, which is written after the
+/// companion topic.
 const MESSAGE_DELAY: Duration = Duration::from_millis(100);
-/// Bounds the search for each page of a replay.
+/// The maximum number of records that are searched for each page of a replay.
 const SEARCHED_RECORDS_MAX: usize = 10_000;
 
 impl Mqtt {
-    /// Removes each value whose message lies after `cursor`, behind another retained message of its name.
+    /// Removes each value whose message lies after `cursor` and is preceded there by another retained message of the
+    /// same name.
     pub(crate) async fn drop_premature(
         &self,
         topic: &TopicName,

@@ -1,7 +1,8 @@
-//! The addresses that nodes advertise for their extra client ports, which are matched by position.
+//! The addresses that nodes advertise for their extra client ports. The ports of different nodes correspond to each
+//! other by their position in the list.
 //!
-//! They cannot change while a node runs, and clients are sent only to live nodes. So they are not stored: a node that has
-//! extra ports asks each other node once per incarnation.
+//! The addresses cannot change while a node runs, and clients are sent only to live nodes. So the addresses are not
+//! stored. A node that has extra ports asks each other node for them once per incarnation.
 
 use std::collections::HashMap;
 use std::sync::Arc;

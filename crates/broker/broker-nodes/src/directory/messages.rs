@@ -1,10 +1,10 @@
-//! The node names for this process's log lines and error messages, which are formatted without access to a broker.
+//! A process-wide table of node names for log lines and error messages, which are formatted without access to a broker.
 
 use model::NodeId;
 use parking_lot::RwLock;
 use sorted::SortedMap;
 
-/// Nothing is logged while this lock is held, so the log's formatter may take it.
+/// Nothing may be logged while this lock is held, because the log formatter takes it.
 static NAMES: RwLock<SortedMap<NodeId, String>> = RwLock::new(SortedMap::new());
 
 /// Adds names to the nodes that a message mentions, as in `node 2 (C) is down`. The names are those of the broker with

@@ -20,7 +20,7 @@ pub struct NodeNames {
 /// The interpretation of a digit string that is neither a node's plain decimal id nor a node's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeSyntax {
-    /// Never reads it as binary, so that a request cannot remove the wrong node.
+    /// The digits are never read as a binary id, so that a request cannot remove the wrong node.
     Strict,
     /// Tries decimal with leading zeros, then binary.
     Lenient,
@@ -60,8 +60,9 @@ impl NodeNames {
         SortedMap::from_iter(names.map(|(node, name)| (*node, name.clone())))
     }
 
-    /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that differs in
-    /// case. A number that matches no node is returned as an id, for the operation to handle.
+    /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that
+    /// differs in case. A number that matches no node is still returned as an id, and the caller handles the unknown
+    /// node.
     pub fn resolve(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let padded = text.parse().ok().filter(|_| is_digits).map(NodeId);
@@ -87,8 +88,8 @@ impl NodeNames {
         number.ok_or_else(|| self.unknown(text).into())
     }
 
-    /// Resolves like [`Self::resolve`], but refuses an id that the cluster never had. The id of a removed node passes, so
-    /// that a removal does not stop the readers that prefer that node.
+    /// Resolves like [`Self::resolve`], but refuses an id that the cluster never had. The id of a removed node is
+    /// accepted, so that removing a node does not break the readers that prefer it.
     pub fn resolve_known(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         let id = Some(self.resolve(text, syntax)?).filter(|id| self.is_taken(*id));
         id.ok_or_else(|| self.unknown(text).into())

@@ -15,7 +15,8 @@ pub struct NodeProfile {
     /// Increases with each change. Version 0 is the empty profile, which is neither stored nor sent.
     pub version: u64,
     pub name: Option<String>,
-    /// The subscribed topics, each with its id once it exists. Deleting that id ends the subscription.
+    /// The subscribed topics, each with the topic's id once the topic exists. Deleting the topic with that id ends the
+    /// subscription.
     pub subscriptions: SortedMap<TopicName, Option<TopicId>>,
     /// Subscriptions that this node accepted for other nodes and has not delivered yet.
     pub pending: SortedSet<(NodeId, TopicName)>,

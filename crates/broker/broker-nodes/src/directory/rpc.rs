@@ -11,7 +11,7 @@ use model::NodeId;
 
 use super::{NodeDirectory, NodeProfile};
 
-/// Covers a round trip and a write to `hark.db`.
+/// The timeout of a profile request. It covers a round trip and a write to `hark.db`.
 pub const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl RpcHandler for NodeDirectory {
 
     fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
         match request {
-            // The handler takes only the edge node's own profile.
+            // Allowed for edge nodes, because the handler accepts only the edge node's own profile.
             Request::Profiles { .. } | Request::Listeners => Ok(()),
         }
     }

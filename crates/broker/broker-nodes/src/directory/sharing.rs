@@ -1,8 +1,8 @@
 //! Sends profiles to the other nodes.
 //!
-//! A node sends its own profile to every node. It relays all profiles to its two successors in the ring of live hubs, which
-//! is how a new node learns of nodes that are down. It also returns each node's own profile to it, in case that node has lost
-//! its disk. Nothing is sent while nothing changes.
+//! A node sends its own profile to every node. It also relays all profiles to its two successors in the ring of live
+//! hubs, which is how a new node learns the profiles of nodes that are down. Finally, it sends each node's profile back
+//! to that node, in case the node has lost its disk. Nothing is sent while nothing changes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl NodeDirectory {
         calls.shutdown().await;
     }
 
-    /// Waits briefly until the reachable nodes have this node's profile, so that a client sees its change on any of them.
+    /// Waits briefly until the reachable nodes have this node's profile, so that a client sees its change whichever
+    /// node it asks next.
     pub async fn until_shared(&self) {
         let me = self.node.id();
         let version = self.own().version;

@@ -1,4 +1,5 @@
-//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot expire records. See [`ClockVotes`].
+//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot make records expire early. See
+//! [`ClockVotes`].
 
 mod jumps;
 mod votes;
@@ -18,12 +19,12 @@ use self::votes::{ClockVotes, millis};
 use super::{Watchdog, rpc};
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval at which an edge node asks a hub again.
+/// The interval at which an edge node compares its clock with a hub's.
 const EDGE_INTERVAL: Duration = Duration::from_secs(300);
 /// The comparison interval during the first [`STARTUP_PERIOD`] after startup, until all live nodes have responded.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
 const STARTUP_PERIOD: Duration = Duration::from_secs(60);
-/// The time after which an edge node that has started without its link trusts its own clock.
+/// The time after which an edge node that has started without a connection to a hub trusts its own clock.
 const EDGE_STARTUP_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of nodes queried. That is enough to outvote a wrong clock in a cluster of any size.
 const QUERIED_NODES_MAX: usize = 8;
@@ -42,7 +43,7 @@ struct ClockState {
     asked: Vec<NodeId>,
     /// The time of the last response from each node.
     answered: SortedMap<NodeId, Instant>,
-    /// The skew of this node's clock that was last logged, in milliseconds ahead.
+    /// The skew of this node's clock that was last logged, in milliseconds; positive if the clock is ahead.
     logged_skew: i64,
 }
 
@@ -99,8 +100,8 @@ impl Watchdog {
         }
     }
 
-    /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
-    /// been compared. Unlike [`ClockSkewMonitor::began`], it accepts a jump of the local clock that lasts.
+    /// Returns a lower and an upper bound on the current cluster time, or `None` if too few clocks have been compared.
+    /// Unlike [`ClockSkewMonitor::began`], it accepts a jump of the local clock once the jump has persisted.
     pub fn cluster_time(&self) -> Option<(Timestamp, Timestamp)> {
         let now = self.node.now();
         let wall = self.node.clock.wall();
@@ -114,7 +115,8 @@ impl Watchdog {
             let time = |began: i64| Timestamp::from_millis(began.saturating_add(elapsed));
             time(earliest).zip(time(latest))
         };
-        // A cluster can have a majority of its voters although most of its nodes are down.
+        // After the startup period, silent nodes may be ignored. Otherwise there might never be enough readings,
+        // because a cluster can have a majority of its voters while most of its nodes are down.
         let may_ignore_silent = if self.node.cluster.is_edge() {
             now >= Instant::ZERO.after(EDGE_STARTUP_PERIOD)
         } else {

@@ -5,7 +5,8 @@
 //! verifies it and fences the node, so that its partitions get new leaders. If the controller itself has failed, all
 //! nodes are notified, so that they elect a new controller first.
 //!
-//! A longer failure timeout delays only the report of a silent node, so the reporter's setting decides.
+//! A longer configured failure timeout delays only the reporting of a silent node. So the setting that counts is the
+//! one on the reporting node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +26,10 @@ const PING_TIMEOUT: Duration = Duration::from_millis(200);
 const VERIFY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Round trips added to a timeout, because a ping may need a new connection.
 const ROUND_TRIPS: u32 = 4;
-/// The slice in which a ping timeout is counted down.
+/// The step size in which a ping timeout is counted down.
 const STEP: Duration = Duration::from_millis(10);
-/// The initial delay between checks for an exited process, whose port may close shortly after its connections.
+/// The initial delay between checks for an exited process. The checks are repeated because a process's listening port
+/// may close shortly after its connections.
 const EXIT_CHECK_DELAY: Duration = Duration::from_millis(2);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -40,7 +42,7 @@ enum Failure {
 impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
     pub async fn check_alive(self: &Arc<Self>, node: NodeId) {
-        // A failure on an edge node's link says nothing about either end.
+        // Ignore a failure on an edge node's link. It does not show that the node at either end has failed.
         let is_edge_link = self.node.is_edge_link(node);
         let Some(incarnation) = self.unfenced(node).filter(|_| !is_edge_link) else {
             return;
@@ -48,7 +50,7 @@ impl Watchdog {
         let has_grace = !self.node.cluster.failure_grace().is_zero();
         match self.failure(node, PING_TIMEOUT).await {
             None => {}
-            // In a task, because the caller must keep watching the other nodes.
+            // Wait out the grace period in a separate task, because the caller must keep watching the other nodes.
             Some(Failure::Silent) if has_grace => {
                 let is_new = self.stalled.lock().insert(node);
                 if is_new {
@@ -59,7 +61,8 @@ impl Watchdog {
         }
     }
 
-    /// Reports a node that stays silent for the rest of the failure timeout, until it is fenced or responds.
+    /// Waits for the rest of the failure timeout. If the node is still silent, keeps reporting it until it is fenced or
+    /// responds.
     async fn report_after_grace(self: Arc<Self>, node: NodeId, incarnation: Incarnation) {
         let mut max_wait = PING_TIMEOUT + self.node.cluster.failure_grace();
         while self.is_silent(node, max_wait).await
@@ -95,8 +98,8 @@ impl Watchdog {
         }
     }
 
-    /// Repeats the fence of a node that still leads one of these partitions, although another replica is in sync. That
-    /// happens when a topic is placed just before the fence and created just after it.
+    /// Fences a node again if it still leads one of these partitions although another replica is in sync. That happens
+    /// when a topic's replicas are placed just before the node is fenced, and the topic is created just after.
     pub async fn replace_if_fenced(
         &self,
         leader: NodeId,

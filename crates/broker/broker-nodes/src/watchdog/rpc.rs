@@ -14,7 +14,7 @@ use super::Watchdog;
 
 /// A node that takes longer is skipped.
 pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
-/// A slower response would be too imprecise to use.
+/// The timeout of a query for another node's time. A slower response would be too imprecise to use.
 pub const TIME_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ pub(super) async fn report_exit(
     incarnation: Incarnation,
 ) {
     let request = Request::NodeExited { node, incarnation };
-    // Revision 0 keeps the receiver from waiting for a catalog whose controller may be gone. The caller repeats the
-    // report until it has an effect.
+    // Send revision 0, so that the receiver does not wait for a newer catalog from a controller that may be gone.
+    // Ignore errors, because the caller repeats the report until it has an effect.
     let _ = remote.request(to, 0, request, CALL_TIMEOUT).await;
 }

@@ -7,12 +7,14 @@ use model::Instant;
 
 /// The time for which writes may be pending without one finishing, in addition to the failure grace.
 const STALL_MAX: Duration = Duration::from_secs(2);
-/// The weight of time with progress. Shorter stalls add up if they take more than twice as long as the progress between them.
+/// The rate at which time with progress reduces the accumulated stall time. Short stalls therefore add up only if they
+/// last more than twice as long as the progress between them.
 const RELIEF: u32 = 2;
-/// The most that one check adds to a stall. A longer gap means that the process did not run.
+/// The most that one check adds to the stall time. A longer gap between checks means that the process itself did not
+/// run.
 const STEP_MAX: Duration = Duration::from_millis(500);
-/// The time for which a disk counts as slow after a stall has ended. It doubles with each relapse, because a node that
-/// has stepped aside writes little, and so its disk looks better than it is.
+/// The initial hold: the time for which a disk still counts as slow after a stall has ended. It doubles with each new
+/// stall, because a node that has given up its work writes little, which makes its disk look better than it is.
 const HOLD_MIN: Duration = Duration::from_secs(10);
 const HOLD_MAX: Duration = Duration::from_secs(160);
 
@@ -25,7 +27,7 @@ pub(super) struct SlowDiskDetector {
     /// The accumulated time without progress, minus [`RELIEF`] times the time with progress.
     strain: Duration,
     hold: Duration,
-    /// The end of the last hold, if there has been a stall.
+    /// The time until which the disk counts as slow after its last stall; `None` if it has never stalled.
     slow_until: Option<Instant>,
 }
 

@@ -1,8 +1,7 @@
-//! A clock that counts a node's run time and downtime across restarts, and that setting the wall clock cannot move.
+//! A clock that counts a node's run time and downtime across restarts. Setting the wall clock does not affect it.
 //!
 //! The monotonic clock measures run time, and the machine's uptime measures the downtime between two processes. Only
-//! after a reboot is the downtime a difference of wall-clock times, using the time that the cluster agrees
-//! on.
+//! after a reboot is the downtime computed from wall-clock times, and then from the time that the cluster agrees on.
 
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ pub struct RunTimeHistory {
     begun: RunTimePoint,
     /// The clocks as last saved by the previous run.
     last_reading: ClockReading,
-    /// Oldest first. A pause at `begun` is the downtime before the current run.
+    /// The pauses between runs, oldest first. A pause at `begun` is the downtime before the current run.
     pauses: Vec<Pause>,
 }
 

@@ -1,4 +1,4 @@
-//! A sparse time index of a log: each mark says that all records before an offset were stored by some moment.
+//! A sparse time index of a log. Each mark records that all records before an offset had been stored by a given moment.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use super::RunTimePoint;
 
 /// Marks are spaced by the retention time divided by this, which bounds how late records expire.
 const RETENTION_DIVISOR: i64 = 16;
-/// Without a retention time, marks are spaced by their age divided by this, in case one is configured later.
+/// If a log has no retention time, its marks are spaced by their age divided by this. Marks are kept in case a
+/// retention time is configured later.
 const AGE_DIVISOR: i64 = 4;
 /// Minimum spacing of marks in a log without a retention time.
 const SPACING_MIN_MS: i64 = 600_000;
@@ -34,12 +35,13 @@ pub struct AgeMark {
     pub at: RunTimePoint,
 }
 
-/// The target distance between marks, in milliseconds. Without a fixed one it depends on their age.
+/// The target distance between marks, in milliseconds. If no fixed distance is set, the distance depends on the marks'
+/// age.
 #[derive(Debug, Clone, Copy)]
 pub struct MarkSpacing {
     fixed: Option<i64>,
-    /// An age that the marks must resolve. Marks up to twice that old are spaced at least as closely as if it were the
-    /// retention time.
+    /// An age at which the marks must be precise. Marks up to twice that old are spaced at least as closely as if this
+    /// age were the retention time.
     resolved_age: Option<i64>,
 }
 
@@ -97,7 +99,7 @@ impl AgeMarks {
     pub fn merge(&mut self, others: impl IntoIterator<Item = AgeMark>) {
         let mut all = self.marks.clone();
         let end = self.end();
-        // The other node's log may be longer than the local one.
+        // Clamp the marks to the local end, because the other node's log may be longer than the local one.
         all.extend(others.into_iter().map(|mark| AgeMark {
             end: mark.end.min(end),
             ..mark

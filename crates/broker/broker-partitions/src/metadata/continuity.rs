@@ -1,5 +1,5 @@
-//! The table `continuity`: how the last boot ended, and when the node last suspected that its directory was outdated.
-//! The first boot of a release that knows the table creates it.
+//! The table `continuity`, which records how the last boot ended, and when the node last suspected that its directory
+//! was outdated. The table is created at the first boot of a release that supports it.
 
 use model::{LeaderEpoch, Timestamp};
 use replica::continuity::{Continuity, DirectoryState, SuspectBoot};
@@ -7,8 +7,8 @@ use rusqlite::{Row, params};
 
 use super::MetadataDb;
 
-/// `machine` identifies the boot of the operating system on which the node runs. It is empty if that is unknown, and NULL
-/// after a clean stop.
+/// `machine` identifies the boot of the operating system on which the node runs. It is empty if that boot is unknown,
+/// and NULL after a clean shutdown.
 const TABLE: &str = "
 CREATE TABLE IF NOT EXISTS continuity (
     one INTEGER PRIMARY KEY CHECK (one = 1),
@@ -20,7 +20,7 @@ CREATE TABLE IF NOT EXISTS continuity (
 ) STRICT;
 ";
 
-/// The facts about a boot that decide whether it trusts its directory.
+/// The facts about a boot that decide whether the node can trust its data directory.
 #[derive(Debug, Clone, Copy)]
 pub struct BootFacts {
     pub at: Timestamp,
@@ -28,12 +28,12 @@ pub struct BootFacts {
     pub machine: Option<[u8; 16]>,
     pub is_first: bool,
     pub is_copy: bool,
-    /// True if the node has had another data directory.
+    /// True if the node previously had a different data directory.
     pub has_lost_disk: bool,
 }
 
 impl MetadataDb {
-    /// Records that the node runs, and returns the continuity of its origin logs.
+    /// Records that the node is running, and returns the continuity of its origin logs.
     pub fn record_boot(&self, boot: &BootFacts) -> rusqlite::Result<Continuity> {
         let saved = self.saved_continuity()?;
         let machine = boot.machine.map(Vec::from);

@@ -1,5 +1,5 @@
-//! The table `copies`: the closed partitions that this node copies from their leaders. Such a log has only committed batches,
-//! unlike a replica that the catalog has moved away.
+//! The table `copies`: the closed partitions that this node copies from their leaders. Such a copy has only committed
+//! batches. In contrast, a former replica that the catalog has reassigned may also have uncommitted ones.
 
 use model::PartitionId;
 use rusqlite::params;

@@ -1,7 +1,7 @@
 //! The tables `profiles` and `awaited`. Both are created on first use, so that earlier releases still open the database.
 //!
-//! `awaited` repeats the subscriptions that wait for a topic or a node. Earlier releases read and change only that table, so
-//! those subscriptions survive an upgrade and a rollback.
+//! `awaited` duplicates those subscriptions in the profiles that wait for a topic or a node. Earlier releases read and
+//! change only `awaited`, so keeping it lets those subscriptions survive an upgrade and a rollback.
 
 use model::{NodeId, TopicName};
 use rusqlite::params;

@@ -1,4 +1,5 @@
-//! The table `replicated_ends`: the offset up to which another node has had each of this node's origin logs.
+//! The table `replicated_ends`: for each of this node's origin logs, the offset up to which it has been replicated to
+//! another node.
 
 use std::collections::HashMap;
 
@@ -7,7 +8,8 @@ use model::{Offset, PartitionId, PartitionIndex};
 use super::{MetadataDb, rows, save_offsets};
 
 impl MetadataDb {
-    /// Returns the ends of the logs with this index. The end is `None` for a log that is older than the table.
+    /// Returns the replicated ends of this node's origin logs, which have the partition index `own`. The end is `None`
+    /// for a log that is older than the table.
     pub fn replicated_ends(
         &self,
         own: PartitionIndex,

@@ -16,7 +16,8 @@ pub(super) const SELECT_TOPICS: &str = "SELECT id, name, partitions, created_ms,
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SavedAges {
-    /// An encoded [`RunTimeHistory`](crate::ages::RunTimeHistory); `None` on a new node or after an older release.
+    /// An encoded [`RunTimeHistory`](crate::ages::RunTimeHistory); `None` on a new node, or if an older release last
+    /// used the database.
     pub(crate) lifetime: Option<Vec<u8>>,
     /// Encoded [`AgeMarks`](crate::ages::AgeMarks).
     pub(crate) logs: HashMap<PartitionId, Vec<u8>>,

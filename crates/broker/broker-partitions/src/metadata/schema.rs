@@ -119,7 +119,7 @@ CREATE TABLE deleted_ids (
 const DISCARDED_TABLE: &str =
     "CREATE TABLE discarded (one INTEGER PRIMARY KEY, messages INTEGER NOT NULL) STRICT;";
 
-/// Optional like the above. They stay empty until the cluster's version rules out a rollback.
+/// Optional tables, like those in `OPTIONAL_TABLES`. They stay empty until the cluster's version rules out a rollback.
 const TRANSACTION_TABLES: &str = "
 CREATE TABLE transactions (
     topic BLOB NOT NULL CHECK (length(topic) = 16),

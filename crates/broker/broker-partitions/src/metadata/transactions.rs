@@ -108,8 +108,8 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     delete.execute(params![topic, index, 0, start.to_wire()])?;
     delete.execute(params![topic, index, saved_until.to_wire(), i64::MAX])?;
 
-    // Join the blocks in the compacted part into one without positions. Compaction removes records too, so positions would not
-    // make any count there exact.
+    // Merge the blocks in the compacted part of the log into one block without positions. Positions are useless there:
+    // compaction also removes records, so no count would be exact anyway.
     let mut joined = None;
     visit_blocks(database, id, start..saved.compacted, |block| {
         joined = joined

@@ -1,4 +1,4 @@
-//! Distinguishes a user from a deleted one of the same name, for a coordinator that has missed the deletion.
+//! Distinguishes a user from a deleted user of the same name, for a coordinator that has missed the deletion.
 //!
 //! A state record names its owner with a *stamp*: the user's name, a tab, and the time at which the account was created. The
 //! time is 0 if it is unknown, or if the user comes from a JWT. A replay assigns the state of an earlier account to
@@ -37,8 +37,8 @@ pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
     }
 }
 
-/// Returns true if a user was deleted and added again between two catalogs, or a name has passed between a stored user and
-/// an issuer.
+/// Returns true if a user name changed hands between two catalogs. Either a user was deleted and added again, or a name
+/// has passed between a stored user and a JWT issuer.
 pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
     if has_names_of_users(before, after) || has_names_of_users(after, before) {
         return true;

@@ -1,8 +1,9 @@
 //! Memory budgets for batches in flight, for responses to other nodes, and for the state that clients leave behind.
 //!
 //! Local appends and forwarded appends have separate budgets. Otherwise two nodes whose memory is full of batches for
-//! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
-//! Only one response for each peer's readers waits for memory at a time, so replication never queues behind all of them.
+//! each other would deadlock. Each peer may use only part of a budget, so an unresponsive peer cannot starve the
+//! others. Per peer, only one response for a reader waits for memory at a time, so replication never has to queue
+//! behind all such responses.
 
 use std::sync::Arc;
 
@@ -28,14 +29,16 @@ pub struct NodeBudget {
     local_bytes: usize,
     remote: PeerBudget,
     answers: PeerBudget,
-    /// One permit for each peer, which a response for a reader holds while it waits for `answers`.
+    /// One permit per peer. A response for one of that peer's readers holds the permit while it waits for memory from
+    /// `answers`.
     reader_queues: PeerSemaphores,
     pub(super) disk_reads: Arc<Semaphore>,
     /// Limits the scans of readers, with no more permits than `disk_reads` has. Readers queue here first, so that other disk
     /// work waits only for a read that is already running.
     scans: Arc<Semaphore>,
     scan_lines: TenantQueues,
-    /// One permit for each page that is being built, because a page holds the batches of several reads at once.
+    /// Limits the browse pages that are being built, with one permit each. A page needs its own limit because it holds
+    /// the batches of several reads at once.
     pub browses: Semaphore,
     lists: Arc<Semaphore>,
     list_bytes: usize,
@@ -121,7 +124,7 @@ impl NodeBudget {
         self.answers.take(to, bytes).await
     }
 
-    /// Waits for a reader's turn at the disk. Hold the permit until its read has ended.
+    /// Waits for a permit to scan the disk for a reader. Hold the permit until the read has ended.
     pub async fn begin_scan(&self) -> Option<OwnedSemaphorePermit> {
         let _first_of_tenant = self.scan_lines.enter(&current_tenant()).await;
         take(&self.scans, 1, 1).await
@@ -130,8 +133,8 @@ impl NodeBudget {
     /// Reserves memory for building a list. A list that exceeds the budget takes all of it, and so is built alone.
     pub async fn reserve_list(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let permit = take(&self.lists, bytes, self.list_bytes).await;
-        // Yield while holding the permit, so that further lists queue for it. Otherwise they would all be ready to run, ahead
-        // of other requests.
+        // Yield while holding the permit, so that further list requests queue for the permit. Otherwise they would all
+        // be runnable at once, and would be scheduled ahead of other requests.
         tokio::task::yield_now().await;
         permit
     }
@@ -166,7 +169,7 @@ impl PeerBudget {
     }
 
     async fn take(&self, node: NodeId, bytes: usize) -> Option<PeerPermit> {
-        // The per-peer permit comes first, so that waiting for a slow peer holds none of the shared budget.
+        // Take the per-peer permit first, so that a task waiting for a slow peer holds none of the shared budget.
         let of_node = self.per_node.take(node, bytes).await?;
         let of_all = take(&self.all, of_node.num_permits(), self.all_bytes).await?;
         Some(PeerPermit { of_node, of_all })
@@ -220,8 +223,9 @@ impl ResponseMemory {
         self.to.is_some() && self.taken.is_none()
     }
 
-    /// Reserves `bytes`, unless the response is local or already has a reservation. Call it before reading the data, and
-    /// while holding no other reservation: a holder then waits only for the peer, which rules out deadlock.
+    /// Reserves `bytes`, unless the response is local or already has a reservation. Call this before reading the data,
+    /// and while holding no other reservation. A task that holds a reservation then waits only for the peer, which
+    /// rules out deadlock.
     pub async fn take(&mut self, of: &NodeBudget, bytes: usize) {
         if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
             self.taken = if self.is_replication {

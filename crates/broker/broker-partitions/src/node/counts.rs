@@ -48,7 +48,8 @@ pub struct NodeCounters {
     active_topics: Mutex<Vec<Arc<TopicCounts>>>,
 }
 
-/// The transactions that this node has finished as their coordinator, or aborted in a log for lack of one.
+/// Counts of the transactions that this node has finished as their coordinator, or has aborted in a log because they
+/// had no coordinator.
 #[derive(Debug, Default)]
 pub struct TransactionCounts {
     pub committed: Counter,
@@ -56,7 +57,7 @@ pub struct TransactionCounts {
     pub orphaned: Counter,
 }
 
-/// Counts a reader as waiting until it is dropped.
+/// A guard that counts a reader as waiting until the guard is dropped.
 #[derive(Debug)]
 pub struct WaitingReader<'a>(&'a Counter);
 

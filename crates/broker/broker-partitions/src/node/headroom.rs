@@ -1,6 +1,7 @@
 //! Stops accepting users' records shortly before the disk is full.
 //!
-//! The rest of the disk is for commits, leases and acks. Consumers can then finish a backlog, so that it can be deleted.
+//! The remaining space, called the headroom, is reserved for commits, leases and acks. Consumers can then still finish
+//! a backlog, so that it can be deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -9,22 +10,23 @@ use broker_api::headroom_of;
 use seglog::{AppendError, DiskSpace, Store};
 use tokio::sync::Notify;
 
-/// Tracks the free space between two measurements, by the bytes that are appended.
+/// Estimates the free space between two measurements from the number of bytes appended.
 #[derive(Debug)]
 pub struct DiskHeadroom {
-    /// The total size of the batches that were admitted, and of those whose append has ended.
+    /// The total size of the batches that were admitted. `settled` is the total size of those whose append has
+    /// finished.
     admitted: AtomicU64,
     settled: AtomicU64,
     /// The value of `admitted` at which only the headroom is left.
     limit: AtomicU64,
     is_reached: AtomicBool,
-    /// The room before the limit at which the disk counts as nearly full.
+    /// The disk counts as nearly full when fewer than this many bytes remain before `limit`.
     margin: AtomicU64,
     /// Notified by each append within that margin.
     pub nearly_reached: Notify,
 }
 
-/// Counts a batch as in flight until it is dropped.
+/// A guard that counts a batch as in flight until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Admission(Arc<DiskHeadroom>, u64);
 
@@ -34,8 +36,8 @@ impl DiskHeadroom {
         self.is_reached.load(SeqCst)
     }
 
-    /// Returns the bytes to free if the disk is nearly full, or else 0. Freeing them leaves twice the margin, which lasts for a
-    /// while.
+    /// Returns the number of bytes to free if the disk is nearly full, and 0 otherwise. Freeing them leaves twice the
+    /// margin, so that the disk is not nearly full again right away.
     pub fn bytes_short_of_margin(&self) -> u64 {
         let room = self
             .limit
@@ -61,7 +63,8 @@ impl DiskHeadroom {
 
     /// Measures the disk. May block.
     pub fn measure(&self, store: &dyn Store) -> Option<DiskSpace> {
-        // In this order, a batch that moves between the two reads is counted twice rather than never.
+        // Read `settled` before the unflushed bytes. In this order, a batch that finishes between the two reads is
+        // counted twice instead of not at all.
         let settled = self.settled.load(SeqCst);
         let unflushed = store.unflushed_bytes();
         let space = store.space()?;

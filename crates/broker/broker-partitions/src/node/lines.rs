@@ -1,5 +1,5 @@
-//! Lets tenants take turns. Only the first task of each tenant waits for a shared resource, so a tenant with a thousand
-//! tasks delays the others no more than one with a single task.
+//! Fair queuing between tenants. Only the first task of each tenant waits for a shared resource. So a tenant with a
+//! thousand tasks delays the others no more than a tenant with a single task does.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,4 @@
-//! Measures the time for which the process did not run, by the lateness of a periodic timer.
+//! Measures how long the process was paused, from the lateness of a periodic timer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// The time after a tick from which the process counts as paused.
+/// The process counts as paused once this much time has passed since the last tick.
 const TOLERANCE: Duration = Duration::from_millis(400);
 
 /// Measures the pauses of this process. Each result includes a pause that has just ended, because other tasks may run before

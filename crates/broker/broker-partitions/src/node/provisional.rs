@@ -1,7 +1,8 @@
 //! This node's provisional topics, and the view of the catalog that includes them.
 //!
-//! Services read the catalog through [`ProvisionalTopics::view`], so they treat a provisional topic like any gossip topic, and
-//! one that has lost its name like a deleted topic. `adoption` resolves them.
+//! Services read the catalog through [`ProvisionalTopics::view`]. They therefore treat a provisional topic like any
+//! other gossip topic, and a provisional topic that has lost its name to another topic like a deleted one. `adoption`
+//! resolves provisional topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -115,7 +116,8 @@ impl ProvisionalEntry {
     fn apply_to(&self, view: &mut Catalog) {
         match self.stage {
             AdoptionStage::Open | AdoptionStage::Adopted => view.anticipate(&self.topic),
-            // Hide the merged topic even if a crash left the local catalog without its discard.
+            // Hide the merged topic even if, after a crash, the local catalog does not yet have the command that
+            // discards it.
             AdoptionStage::Merged => view.anticipate_discard(self.topic.id),
         }
     }

@@ -9,12 +9,14 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until};
 
-/// A transfer is limited to 1/N of the bytes allowed per second, so that other traffic does not wait long behind its pause.
+/// A transfer is limited to the bytes allowed per second divided by this. That keeps the rate limiter's pause after
+/// each transfer short, so other traffic does not wait long behind it.
 const TRANSFERS_PER_SECOND: u64 = 4;
 
 #[derive(Debug)]
 pub struct RebuildState {
-    /// The time at which this node first saw each node down. A restart begins the wait again.
+    /// The time at which this node first saw each node down. It is kept in memory only, so the wait starts over after a
+    /// restart.
     down_since: Mutex<SortedMap<NodeId, Instant>>,
     lost: Mutex<Arc<SortedSet<NodeId>>>,
     /// The time at which a node was last added to `lost`.
@@ -23,7 +25,7 @@ pub struct RebuildState {
     pub pacer: ByteRateLimiter,
 }
 
-/// The space on a disk for the replicas of a lost node.
+/// How much disk space is available for rebuilding the replicas of a lost node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RebuildSpace {
     Ample,
@@ -50,7 +52,7 @@ impl RebuildState {
         }
     }
 
-    /// Records the nodes that are down now, and counts those as lost that have been down for `delay`.
+    /// Records which nodes are down now. A node that has been down for `delay` counts as lost.
     pub fn observe(&self, down: &SortedSet<NodeId>, delay: Duration) {
         let mut since = self.down_since.lock();
         since.retain(|node, _| down.contains(node));
@@ -71,8 +73,8 @@ impl RebuildState {
         Arc::clone(&self.lost.lock())
     }
 
-    /// Returns the size limit of a transfer between nodes. The rebuild rate determines it while any node is lost; otherwise
-    /// there is none.
+    /// Returns the size limit of a transfer between nodes. While any node is lost, the limit is derived from the
+    /// rebuild rate. Otherwise there is no limit.
     pub fn transfer_bytes_max(&self) -> usize {
         if self.lost.lock().is_empty() {
             usize::MAX
@@ -102,7 +104,8 @@ impl ByteRateLimiter {
         usize::try_from(self.bytes_per_second / TRANSFERS_PER_SECOND).unwrap_or(usize::MAX)
     }
 
-    /// Waits for the time that these bytes take at the limited rate, starting when the waits of all earlier calls have ended.
+    /// Sleeps for the time that these bytes take at the limited rate. That time starts when the sleeps of all earlier
+    /// calls have ended.
     pub async fn charge(&self, bytes: usize) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let until = {

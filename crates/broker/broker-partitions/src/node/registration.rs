@@ -1,8 +1,8 @@
 //! Keeps a node from acknowledging writes until the cluster has registered its boot.
 //!
-//! A node that starts without a majority cannot know whether its data directory is still valid: it may be a copy, or
-//! the node may have been replaced. Its stored records were acknowledged, so it serves reads. New records could be
-//! discarded with the directory later, so it rejects writes.
+//! A node that starts without a majority cannot know whether its data directory is still valid: the directory may be a
+//! copy, or the node may have been replaced. The node still serves reads, because its stored records were acknowledged.
+//! It rejects writes, because new records could later be discarded together with the directory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,8 @@ pub struct RegistrationState {
     /// The identity of this boot, as recorded in `hark.db`.
     pub start: (StorageId, BootId),
     pub continuity: Continuity,
-    /// Stays true once set: if another process registers as this node, this one exits.
+    /// True once this boot is registered. It is never reset: if another process registers as this node, this process
+    /// exits.
     is_registered: AtomicBool,
     /// True while this node runs on a copied directory, and does not know yet whether the whole cluster runs on copies.
     pub is_copy_unchecked: AtomicBool,
@@ -45,8 +46,8 @@ impl RegistrationState {
         self.check().err().map(|why| why.to_string())
     }
 
-    /// Checks registration for writes that need no majority. Passes while registration is pending, and fails only if
-    /// another process has replaced this one.
+    /// Checks the registration for writes that need no majority. Succeeds while registration is pending, and fails only
+    /// if another process has replaced this one.
     pub fn check_not_replaced(&self) -> Result<(), RegistrationBlocker> {
         match self.cluster.waits_for() {
             Some(_) => Ok(()),

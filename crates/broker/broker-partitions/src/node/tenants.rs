@@ -16,7 +16,7 @@ use crate::revision::RevisionCounter;
 
 /// The header that names the tenant of a state record. Release 0.3.0 ignores it.
 pub const TENANT_HEADER: &[u8] = b"hark-user";
-/// The number of tenants below which unused ones are kept. They remember how much of their rates they have used.
+/// Unused tenants are kept while there are fewer tenants than this, because they hold the state of their rate limits.
 const KEPT_MIN: usize = 1024;
 
 tokio::task_local! {
@@ -41,8 +41,8 @@ struct Table {
     prune_at: usize,
 }
 
-/// Runs a request so that the groups, queues and transactional ids that it creates count towards `tenant`. Calls to their
-/// coordinators on other nodes carry its name.
+/// Runs a request so that the groups, queues and transactional ids that it creates are charged to `tenant`. Calls to
+/// coordinators on other nodes carry the tenant's name.
 pub fn on_behalf_of<F: Future>(tenant: Tenant, request: F) -> TaskLocalFuture<Tenant, F> {
     CURRENT.scope(tenant, request)
 }
@@ -51,7 +51,7 @@ pub fn current_tenant() -> Tenant {
     CURRENT.try_with(Tenant::clone).unwrap_or_default()
 }
 
-/// Returns a pool as a budget, of which any request may take `open` bytes.
+/// Converts a memory pool to a quota budget. `open` is the number of bytes that any request may take.
 pub fn budget_of(pool: &FairPool, open: usize) -> Budget {
     Budget::new(pool.capacity(), pool.used()).with_open(open)
 }
@@ -80,7 +80,7 @@ impl Tenants {
         })
     }
 
-    /// Returns the tenant that [`with_tenant`] has named in a record.
+    /// Returns the tenant that [`with_tenant`] has stored in a record's header.
     pub fn of_record(&self, record: &Record) -> Tenant {
         let header = record.headers.iter().find(|it| it.name == TENANT_HEADER);
         let name = header.and_then(|it| str::from_utf8(it.value.as_deref()?).ok());

@@ -69,7 +69,8 @@ impl Partitions {
         self.len.fetch_max(count, Ordering::AcqRel);
     }
 
-    /// Allocates at least `count` partitions, and returns how many the chunks up to there hold.
+    /// Allocates room for at least `count` partitions. Returns the total capacity of the chunks up to the one that
+    /// holds the last of them.
     fn reserve(&self, count: usize, make: &dyn Fn(PartitionIndex) -> Partition) -> usize {
         let mut chunk = &self.chunks;
         let mut capacity = self.chunks.partitions.len();

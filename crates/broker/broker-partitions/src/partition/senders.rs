@@ -19,7 +19,8 @@ pub struct ForwardingIds(Mutex<SortedMap<ProducerId, IdState>>);
 #[derive(Debug)]
 struct IdState {
     next: Sequence,
-    /// The number of batches without an outcome. Limited, because a leader deduplicates only the last few.
+    /// The number of batches that are still waiting for their outcome. It is limited because a leader deduplicates only
+    /// a producer's last few batches.
     in_flight: usize,
 }
 
@@ -87,7 +88,7 @@ impl ProducerIdLease<'_> {
 impl Drop for ProducerIdLease<'_> {
     fn drop(&mut self) {
         let mut senders = self.senders.0.lock();
-        // A lost batch leaves a sequence gap, so the leader would reject all later batches of this id.
+        // Retire the id. A lost batch leaves a sequence gap, so the leader would reject all later batches with this id.
         if !self.is_placed {
             senders.remove(&self.id);
         } else if let Some(sender) = senders.get_mut(&self.id) {

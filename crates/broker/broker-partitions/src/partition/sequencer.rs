@@ -25,7 +25,7 @@ pub struct BatchReorderer {
 }
 
 impl BatchReorderer {
-    /// Waits until the producer's earlier batches have passed, or until the timeout.
+    /// Waits until the producer's earlier batches have been accepted, or until the timeout.
     pub async fn wait(&self, header: &BatchHeader) {
         let Some(producer) = header.producer.filter(|it| self.is_early(*it)) else {
             return;

@@ -58,7 +58,7 @@ impl Replica {
 
             self.check_admitted(&log, &batch.header())?;
             let bytes_max = self.context.bytes_max.load(Ordering::Relaxed);
-            // An empty log accepts a batch under any limit.
+            // An empty log accepts a batch however low its size limit is.
             if self.bytes() >= bytes_max && self.start() < log.next {
                 return Err(PublishError::TopicFull { bytes_max });
             }
@@ -89,8 +89,8 @@ impl Replica {
         }
     }
 
-    /// Appends a batch to a coordinator's log. Fails unless the leader epoch is still the one in which the coordinator loaded
-    /// the log, and the batch would get the offset `at`, if that is given.
+    /// Appends a batch to a coordinator's log. Fails if the leader epoch has changed since the coordinator loaded the
+    /// log. If `at` is given, also fails unless the batch would get that offset.
     pub fn append_state(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -185,8 +185,8 @@ impl Replica {
         accepted.inspect_err(|_| self.roll_back_transactions(base))
     }
 
-    /// Checks a batch against the disk headroom. A transaction marker may use the headroom, because its open transaction would
-    /// otherwise keep retention from freeing space.
+    /// Checks a batch against the disk headroom. A transaction marker may use the headroom. Otherwise its transaction
+    /// would stay open, and keep retention from freeing space.
     pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
         match &self.context.headroom {
             Some(headroom) if Marker::read(batch).is_none() => {

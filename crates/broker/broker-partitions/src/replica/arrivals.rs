@@ -10,7 +10,7 @@ const MARKS_MAX: usize = 32;
 /// The shortest time between two marks.
 const RESOLUTION: Duration = Duration::from_millis(100);
 
-/// The end offsets that a log has had since this node became its leader. The marks grow sparser with their age.
+/// The history of a log's end offset since this node became its leader. Older marks are spaced further apart.
 #[derive(Debug)]
 pub(super) struct ArrivalTimes {
     /// Oldest first. The first mark is from the time of the election.
@@ -28,9 +28,9 @@ struct Mark {
 /// The end that a log had at an earlier time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HistoricalEnd {
-    /// This offset or, if many records arrived around that time, a somewhat higher one.
+    /// The log ended at this offset. If many records arrived around that time, the true end may be somewhat higher.
     AtLeast(Offset),
-    /// The time precedes this leader's election, at which the log ended here.
+    /// The time precedes this leader's election. The offset is the log's end at that election, and so an upper bound.
     AtMost(Offset),
 }
 

@@ -18,12 +18,14 @@ impl Replica {
         self.log.lock().producers.table().is_next(producer)
     }
 
-    /// Lets a producer continue with this batch, although earlier ones are missing. Those are accepted too if they still arrive.
+    /// Lets a producer continue with this batch although earlier batches are missing. The missing batches are still
+    /// accepted if they arrive later.
     pub fn skip_to(&self, producer: Producer) {
         self.log.lock().producers.skip_to(producer);
     }
 
-    /// Returns the sequence numbers that each producer has committed since the topic's change, as far as they are known.
+    /// Returns the runs of sequence numbers that each producer has committed since the topic's last change of mode or
+    /// partitions, as far as they are known.
     pub fn sequence_runs(&self) -> Vec<SequenceRun> {
         self.log.lock().producers.table().runs(self.end()).collect()
     }
@@ -53,8 +55,9 @@ impl Replica {
         Some((log.producers.table().encode(end), end))
     }
 
-    /// Forgets idle producers if memory is short. Returns true if a new snapshot is worth its cost: either the saved one
-    /// contains forgotten producers, or a restart would replay more bytes than a new snapshot takes.
+    /// Forgets idle producers if memory is short. Returns true if a new snapshot is worth its cost. That is the case if
+    /// the saved snapshot contains forgotten producers, or if a restart would replay more bytes than a new snapshot
+    /// takes.
     pub fn sweep_producers(&self, now: Instant) -> bool {
         let producers = &mut self.log.lock().producers;
         let unsaved = self.snapshot.unsaved_bytes.load(Ordering::Relaxed);
@@ -62,8 +65,8 @@ impl Replica {
     }
 }
 
-/// Checks a batch against the producer table, and returns the original if it is a retry. An origin log allows sequence
-/// gaps, because the producer may have used another node.
+/// Checks a batch against the producer table. If the batch is a retry, returns the original batch's entry. An origin
+/// log allows sequence gaps, because the producer may have used another node.
 pub(super) fn check_producer(
     log: &Log,
     batch: &Batch,

@@ -1,4 +1,4 @@
-//! Lets the leader of an idle partition do no work for it.
+//! Avoids periodic work on the leader of an idle partition.
 //!
 //! A follower that is fully caught up *sleeps*: its fetch session stops checking the partition, and the session's fetches count
 //! as its heartbeats. A partition whose followers all sleep is *settled*, and its ISR is not checked. Any change to the
@@ -17,13 +17,13 @@ use tokio::sync::Notify;
 use super::Replica;
 use super::outcome::AppendOutcomes;
 
-/// The part of a follower's fetch session that its sleeping replicas share.
+/// The state that all sleeping replicas of a follower's fetch session share.
 #[derive(Debug)]
 pub struct SessionSignal {
     pub follower: NodeId,
     last_fetch: AtomicU64,
     is_closed: AtomicBool,
-    /// The session indexes of the replicas that were woken.
+    /// The indexes, within the session, of the replicas that were woken.
     woken: Mutex<Vec<usize>>,
     pub wake: Notify,
 }
@@ -41,13 +41,13 @@ pub struct SleepingReplica {
     pub leader_start: Offset,
 }
 
-/// The partitions whose in-sync sets need a check again.
+/// The partitions that are no longer settled, so that their in-sync sets must be checked again.
 #[derive(Debug, Default)]
 pub struct UnsettledPartitions(Mutex<SortedSet<PartitionId>>);
 
 #[derive(Debug, Default)]
 pub(super) struct IdleState {
-    /// The sleeping followers, each with the time of its latest fetch that was reported to the state machine.
+    /// The sleeping followers. Each has the time of the last of its fetches that was reported to the state machine.
     sleepers: Vec<(SleepingReplica, Instant)>,
     is_settled: bool,
 }
@@ -93,7 +93,8 @@ impl UnsettledPartitions {
 }
 
 impl Replica {
-    /// Puts a follower to sleep, unless it lacks anything. The caller has just reported its position.
+    /// Puts a follower to sleep if it is fully caught up, and returns whether it did so. The caller must have just
+    /// reported the follower's position.
     pub fn sleep(&self, sleeper: SleepingReplica) -> bool {
         let mut outcomes = self.outcomes.lock();
         let has_all = outcomes.replica.leads()
@@ -142,7 +143,7 @@ impl Replica {
 }
 
 impl AppendOutcomes {
-    /// Passes the latest fetch of each sleeper's session to the state machine.
+    /// Reports the latest fetch of each sleeping follower's session to the state machine, as a heartbeat.
     pub(super) fn count_heartbeats(&mut self) {
         self.idle.sleepers.retain_mut(|(sleeper, known)| {
             let session = &sleeper.session;

@@ -1,8 +1,9 @@
 //! Deduplication by message id.
 //!
-//! A published record with an id gets a [marked](marker) batch of its own. Every replica adds the marked batches of its
-//! log to its [`MessageIdTable`], so a new leader already knows the ids. `hark.db` holds the offset from which a
-//! restart rebuilds the table, and the ids of the messages that are deleted within their window.
+//! A published record with an id is stored in a [marked](marker) batch of its own. Every replica adds the marked
+//! batches of its log to its [`MessageIdTable`], so a new leader already knows the ids. `hark.db` holds the offset from
+//! which a restart rebuilds the table. It also holds the ids of messages that were deleted while still within their
+//! deduplication window.
 
 pub mod marker;
 mod table;

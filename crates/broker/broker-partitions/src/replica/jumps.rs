@@ -14,7 +14,8 @@ use wire::{Batch, CompactedRange, EpochStart};
 
 use super::{AppendOutcome, Log, Replica, deposed};
 
-/// The time at which the cluster last started from copies of its data directories. All replicas of a node share it.
+/// The time of the cluster's last rollback, when it was started from backups of its data directories. All replicas of a
+/// node share this value.
 #[derive(Debug, Default)]
 pub struct RollbackTime(AtomicI64);
 
@@ -59,8 +60,8 @@ impl Replica {
         stored.map_err(|error| PublishError::from_append(error, self.id))
     }
 
-    /// Jumps over the offsets that the log may have assigned between a backup of its directory and the restore. A reader
-    /// that holds one of them then continues with the first new record.
+    /// Jumps over the offsets that the log may have assigned after its data directory was backed up and before it was
+    /// restored. A reader positioned at one of those offsets then continues with the first new record.
     pub(super) fn skip_rolled_back(
         self: &Arc<Self>,
         log: &mut Log,
@@ -74,13 +75,14 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns true if the log may have assigned offsets after its end before the cluster was rolled back.
+    /// Returns true if the log may have assigned offsets beyond its current end, which were lost when the cluster was
+    /// rolled back.
     pub fn is_rolled_back(&self) -> bool {
         self.due_jump(self.end()).is_some()
     }
 
-    /// Returns the time of the rollback and the first safe offset after it, unless a log that ends at `end` has already reached
-    /// that offset.
+    /// Returns the time of the rollback and the first offset that is safe to assign after it. Returns `None` if there
+    /// was no rollback, or if a log that ends at `end` has already reached that offset.
     fn due_jump(&self, end: Offset) -> Option<(Timestamp, Offset)> {
         let (rollback, created) = self.context.rollback.as_deref()?;
         let at = rollback.since(*created)?;
@@ -120,7 +122,8 @@ pub(super) fn marker_of(start: EpochStart, now: Timestamp) -> Result<Batch, Publ
     marker.ok_or(PublishError::Stopped(StoreFailure::EpochStart))
 }
 
-/// Returns the control batches that take a log from `end` to `to`: a jump as far as possible, and then a gap.
+/// Returns the control batches that advance a log's end from `end` to `to`: a jump marker that covers as much of the
+/// distance as possible, and then a gap for the rest.
 pub fn fill_hole(mut end: Offset, to: Offset) -> Result<Vec<Batch>, PublishError> {
     let mut batches = Vec::new();
     // The marker of a jump takes an offset itself.

@@ -1,7 +1,7 @@
 //! Tracks appended batches until they are committed or lost, and sends their receipts.
 //!
-//! The store reports local writes in order on its own thread, and followers report theirs through fetches. A failed
-//! write is only recorded here; the next holder of `log` rolls it back.
+//! The store reports completed local writes in order, on its own thread. Followers report their writes through fetches.
+//! A failed write is only recorded here; the next caller that takes the `log` lock rolls it back.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,7 +21,7 @@ use super::idle::IdleState;
 use super::unsynced::UnsyncedBatches;
 use super::{Log, Replica};
 
-/// The cause for batches that were uncommitted when leadership moved.
+/// The error cause reported for batches that were still uncommitted when leadership moved.
 pub(super) const MOVED: &Outage = &Outage::LeaderChanged;
 
 pub type AppendOutcome = Result<Receipt, PublishError>;
@@ -30,12 +30,12 @@ pub type AppendOutcome = Result<Receipt, PublishError>;
 pub(super) struct AppendOutcomes {
     pub(super) replica: replica::Replica,
     pub(super) idle: IdleState,
-    /// `None` until the first batch is offered, which keeps unused replicas small.
+    /// `None` until the first unsynced batch is offered to followers, which keeps unused replicas small.
     pub(super) unsynced: Option<Box<UnsyncedBatches>>,
     /// The attempt and first offset of failed writes that are not rolled back yet.
     lost_from: Option<(u64, Offset)>,
-    /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
-    /// and offset are the key.
+    /// Retries of batches whose local write is still in flight, keyed by the attempt and offset of the original batch.
+    /// Each retry gets the same outcome as its original.
     retries: SortedMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
     /// Locally durable batches that are not committed yet, in offset order.
     waiting: VecDeque<PendingBatch>,
@@ -271,7 +271,7 @@ impl Replica {
         DueOutcomes(waiting.map(|waiting| (waiting, unknown())).collect())
     }
 
-    /// Records a follower's report of the offsets that it has on disk, unless that concerns another epoch.
+    /// Records a follower's report of the offsets that it has on disk. Ignores a report for another leader epoch.
     pub fn follower_synced(
         &self,
         node: NodeId,
@@ -351,14 +351,14 @@ impl Replica {
         Some(receiver)
     }
 
-    /// Locks the log state, after rolling it back over failed writes.
+    /// Locks the log state, and first rolls back any failed writes.
     pub(super) fn lock_log(&self) -> MutexGuard<'_, Log> {
         let mut log = self.log.lock();
         self.apply_losses(&mut log);
         log
     }
 
-    /// Rolls the log state back over failed writes. Returns the current attempt.
+    /// Rolls back failed writes in the log state. Returns the current attempt.
     pub(super) fn apply_losses(&self, log: &mut Log) -> u64 {
         let lost = self.outcomes.lock().lost_from.take();
         if let Some((attempt, from)) = lost

@@ -1,7 +1,7 @@
 //! A cache of partly read batches.
 //!
-//! Without it, a reader that takes ten records at a time from a batch of thousands would read, verify and decompress
-//! the whole batch on every poll. The node caches the remainders of recently read batches, up to
+//! Without this cache, a reader that takes ten records at a time from a batch of thousands would read, verify and
+//! decompress the whole batch on every poll. The node caches the remainders of recently read batches, up to
 //! [`PARTIAL_BATCH_CACHE_BYTES_MAX`].
 
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub struct NodeBatchCache {
     clock: u64,
 }
 
-/// A batch's records from the start of the last read, so that a repeated read also hits the cache.
+/// The records of a batch from the offset at which the last read started, so that repeating that read also hits the
+/// cache.
 #[derive(Debug, Clone)]
 pub struct PartialBatch {
     pub records: Records,

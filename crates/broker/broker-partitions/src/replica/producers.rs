@@ -8,8 +8,8 @@
 //! - Any other batch must start where the producer's last one ended. Sequence numbers wrap after 2³¹ − 1.
 //! - A newer epoch starts at 0 and fences all older epochs.
 //!
-//! Uncommitted batches are recorded too, and rolled back if they fail. The last five *committed* batches are kept in
-//! addition, so that a rollback cannot lose their entries.
+//! Uncommitted batches are recorded too, and rolled back if they fail. The last five *committed* batches are kept as
+//! well, so that a rollback never leaves the table without them.
 
 mod budget;
 mod codec;
@@ -44,7 +44,7 @@ enum Coverage {
     Log,
     /// The table came from the leader and covers all batches before this offset, even those not yet replicated.
     FromLeader(Offset),
-    /// Incomplete, because batches were deleted before they were recorded.
+    /// The table is incomplete, because batches were deleted from the log before it recorded them.
     Lacking,
 }
 
@@ -53,8 +53,8 @@ struct Entry {
     id: ProducerId,
     epoch: ProducerEpoch,
     next: Sequence,
-    /// The first sequence number recorded since the table was loaded, the epoch began, or the producer left a gap. Kept only if
-    /// the topic has a predecessor.
+    /// The first sequence number recorded since the most recent of these events: the table was loaded, the producer
+    /// epoch began, or the producer left a sequence gap. Kept only if the topic has a predecessor.
     first: Option<Sequence>,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
     batches: SmallVec<[RememberedBatch; 1]>,
@@ -84,7 +84,7 @@ pub(crate) enum Verdict {
     Duplicate(RememberedBatch),
     /// A newer epoch is known.
     Fenced,
-    /// The batch leaves a gap, or is older than the remembered batches.
+    /// The batch leaves a gap in the sequence numbers, or is older than the remembered batches.
     OutOfOrder {
         expected: Sequence,
         given: Sequence,
@@ -105,8 +105,8 @@ impl ProducerTable {
         self
     }
 
-    /// Returns true if a follower must fetch the leader's table before it replicates up to `up_to`. A follower that
-    /// `catches_up` may miss batches that were deleted or compacted.
+    /// Returns true if a follower must fetch the leader's producer table before it replicates up to `up_to`.
+    /// `catches_up` is true for a follower that is catching up, which may miss batches that were deleted or compacted.
     pub(crate) fn is_lacking(&self, up_to: Offset, catches_up: bool) -> bool {
         match self.reach {
             Coverage::Log => catches_up,
@@ -139,7 +139,7 @@ impl ProducerTable {
         entry.is_some_and(|it| (it.epoch, it.next) == (producer.epoch, producer.base_sequence))
     }
 
-    /// Returns true if a batch precedes the one that was [marked](Self::mark_first) for its producer.
+    /// Returns true if a batch precedes the batch that was [marked](Self::mark_first) as its producer's first.
     pub(crate) fn is_before_first(&self, producer: Producer) -> bool {
         let entry = self
             .get(producer.id)
@@ -176,14 +176,14 @@ impl ProducerTable {
         })
     }
 
-    /// Marks a recorded batch as its producer's first, unless there is one.
+    /// Marks a recorded batch as its producer's first, unless another batch is already marked.
     pub(crate) fn mark_first(&mut self, producer: Producer) {
         if let Some(entry) = self.get_mut(producer.id) {
             entry.first.get_or_insert(producer.base_sequence);
         }
     }
 
-    /// Lets a producer continue with this batch, which leaves a gap.
+    /// Accepts a gap in a producer's sequence numbers, so that the producer can continue with this batch.
     pub(crate) fn skip_to(&mut self, producer: Producer) {
         let leaves_gap = |it: &&mut Entry| {
             it.epoch == producer.epoch && producer.base_sequence.is_after(it.next)
@@ -264,15 +264,15 @@ impl ProducerTable {
         self.entries.insert(at, entry);
     }
 
-    /// Forgets all but the `count` producers that wrote last.
+    /// Keeps the `count` producers that wrote most recently, and evicts all others.
     fn keep_latest(&mut self, count: usize) {
         if let Some(start) = self.start_of_latest(count) {
             self.forget_before(start);
         }
     }
 
-    /// Returns the offset from which at most `count` producers have written, or `None` if the table has at most `count`
-    /// producers.
+    /// Returns the lowest offset at or after which no more than `count` producers have written. Returns `None` if the
+    /// table has no more than `count` producers.
     fn start_of_latest(&self, count: usize) -> Option<Offset> {
         let last_surplus = self.entries.len().checked_sub(count + 1)?;
         let mut offsets = Vec::from_iter(self.entries.iter().map(Entry::last_offset));
@@ -328,7 +328,8 @@ impl Entry {
             self.first = None;
         }
         let next = producer.base_sequence.wrapping_add(header.record_count);
-        // A batch that later ones overtook does not move the sequence back.
+        // A batch that arrives after batches with higher sequence numbers must not rewind the next expected sequence
+        // number.
         if self.batches.is_empty() || !self.next.is_after(next) {
             self.next = next;
         }
@@ -341,7 +342,8 @@ impl Entry {
         self.forget_old(committed_end);
     }
 
-    /// Drops the oldest batches while enough later ones are committed.
+    /// Drops the oldest committed batches, keeping the last `PRODUCER_BATCHES_REMEMBERED` committed ones and all
+    /// uncommitted ones.
     fn forget_old(&mut self, committed_end: Offset) {
         let committed = self
             .batches

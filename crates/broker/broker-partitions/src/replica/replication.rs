@@ -102,7 +102,8 @@ impl Replica {
         });
     }
 
-    /// Commits the durable part of a log that is copied from a leader which has committed all of it.
+    /// Commits the durable part of the log. For use when the log is copied from a leader that has already committed all
+    /// of it.
     pub fn commit_copied(&self) {
         self.heard_committed(self.leader_epoch(), self.synced_end());
     }
@@ -170,7 +171,8 @@ impl Replica {
 
     /// Truncates the log at `end`. Fails if that would drop committed records.
     ///
-    /// Does nothing once `leader_epoch` has ended: the next leader may have those records, and may count on this copy of them.
+    /// Does nothing once `leader_epoch` has ended, because the next leader may have the records after `end`, and may
+    /// rely on this replica to keep them.
     pub fn truncate_before(
         &self,
         store: &dyn Store,
@@ -199,7 +201,7 @@ impl Replica {
             // Commit the new end now. The next write would do that too, but there may never be one.
             self.update(|machine| machine.synced(start));
         }
-        // The markers of the transactions that were open may lie in the part that this replica skips.
+        // The markers that end the open transactions may lie in the offsets that this replica skips.
         if self.has_transactions() {
             self.end_at(store, start)
         } else {
@@ -207,7 +209,7 @@ impl Replica {
         }
     }
 
-    /// Deletes the records before `start`, unless they are gone. May block.
+    /// Deletes the records before `start`, unless they are already deleted. May block.
     pub fn delete_before(&self, store: &dyn Store, start: Offset) -> Result<(), StoreError> {
         if self.start() < start {
             let bounds = store.delete_before(self.id, start)?;
@@ -240,8 +242,8 @@ impl Replica {
         log.next = bounds.end;
         log.last_epoch = None;
         if bounds.start == bounds.end {
-            // The table may hold batches that only this replica had. Without it, producers may continue at any sequence
-            // number.
+            // The producer table may hold batches that only this replica had, so discard it. Producers may then
+            // continue at any sequence number.
             log.producers.replace(|_| ProducerTable::lacking());
             log.ids.roll_back(Offset::ZERO);
         } else {
@@ -275,8 +277,8 @@ impl Replica {
     /// Installs the producer table of the leader of `epoch`, which has committed the offsets before `committed`. With `None`,
     /// keeps the local table and treats it as complete.
     ///
-    /// Leaves out the uncommitted batches that this log lacks. The next leader may give their offsets to other batches, and a retry
-    /// would then be acknowledged without being stored.
+    /// Uncommitted batches that this log lacks are removed from the table. The next leader may assign their offsets to
+    /// other batches, and a retry would then be acknowledged without being stored.
     pub fn learn_producers(
         &self,
         epoch: LeaderEpoch,
@@ -318,7 +320,7 @@ impl Replica {
         compare(&StoredHistory::of(self, store)?, tip)
     }
 
-    /// Returns true if no in-sync replica retains records before `start`.
+    /// Returns true if all in-sync replicas have deleted their records before `start`.
     pub fn is_deleted_before(&self, start: Offset) -> bool {
         !self.is_replicated() || self.query(|machine| machine.is_deleted_before(start))
     }
@@ -332,7 +334,7 @@ impl Replica {
         self.query(|machine| machine.follower_ends().collect())
     }
 
-    /// Returns the time for which this node has led with an unchanged ISR.
+    /// Returns how long this node has been the leader with an unchanged ISR.
     pub fn steady_for(&self, now: Instant) -> Duration {
         self.outcomes.lock().replica.steady_for(now)
     }
@@ -424,7 +426,7 @@ impl EpochHistory for StoredHistory<'_> {
             if header.leader_epoch <= epoch {
                 low = header.next_offset();
             } else {
-                // In the unused offsets before a jump, the batch lies beyond `half`.
+                // If `half` is among the unused offsets before a jump, the batch that was read starts after `half`.
                 high = header.base_offset.clamp(low, half);
             }
         }

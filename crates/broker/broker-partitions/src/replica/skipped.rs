@@ -1,4 +1,5 @@
-//! The offsets of a log that have no message because of a jump: the offsets that it skips, and that of its marker.
+//! The offsets of a log that hold no message because of a jump: the skipped offsets, and the offset of the jump marker
+//! itself.
 
 use std::ops::Range;
 
@@ -25,7 +26,8 @@ impl SkippedOffsets {
             }
             let first = batch_at(store, log, base).ok().flatten();
             let range = first.as_ref().and_then(range_of);
-            // A large epoch overflows into the offset blocks after its own, which then have no marker.
+            // An epoch with many records spills over into the following offset blocks, which then do not start with a
+            // marker.
             end = range.as_ref().map_or(base, |range| range.start.min(base));
             ranges.extend(range);
         }
@@ -62,8 +64,8 @@ impl SkippedOffsets {
     }
 }
 
-/// Returns the end that a log had before its first jump past `limit`, or `end` if it has no such jump. `skipped` has the
-/// offsets that each jump has left out.
+/// Returns the end that a log had before its first jump past `limit`, or `end` if it has no such jump. `skipped` lists
+/// the offset range that each jump has skipped.
 pub fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
     first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
 }

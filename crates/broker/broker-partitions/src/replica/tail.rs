@@ -78,7 +78,8 @@ impl DecodedBatch {
         }
     }
 
-    /// Returns the memory of the decompressed records. Zero for an uncompressed batch, whose records point into it.
+    /// Returns the memory that the decompressed records use. Zero for an uncompressed batch, whose records point into
+    /// the batch's own buffer.
     pub fn bytes_beside(&self, records: &Records) -> usize {
         match self.batch.header().compression {
             Compression::None => 0,
@@ -87,7 +88,7 @@ impl DecodedBatch {
     }
 }
 
-/// Returns the limit of each of a node's caches of batches.
+/// Returns the size limit that applies to each of a node's batch caches.
 pub fn cache_bytes_max() -> usize {
     TAIL_CACHE_BYTES_MAX.min(expanded().bytes_max() / 16)
 }
@@ -158,7 +159,8 @@ impl TailCache {
         let size = batch.bytes().len();
         let mut run = self.run.lock();
         if !run.ends_before(batch.header().base_offset) {
-            // Another node led in between, and its batches were not cached.
+            // The batch does not continue the cached ones: another node was the leader in between, and its batches were
+            // not cached.
             *run = Run::default();
         }
         while run.bytes + size > TAIL_CACHE_BYTES_PER_PARTITION_MAX && run.drop_first() {}

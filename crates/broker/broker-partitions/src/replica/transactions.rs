@@ -4,7 +4,8 @@
 //! offset of the oldest transaction whose marker is not committed, or else the high watermark. The leader also
 //! [admits](admission) transactions, and appends their [markers](marking).
 //!
-//! A replica that has never had a transaction has none of this state, and pays one atomic load for a read or an append.
+//! A replica that has never had a transaction has none of this state. Its only overhead is one atomic load per read or
+//! append.
 
 mod admission;
 mod compaction;

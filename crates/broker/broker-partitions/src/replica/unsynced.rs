@@ -4,7 +4,7 @@
 //! epoch, so the leader must not give those offsets to other records in the same epoch. Such an epoch is *spent*: the
 //! replica accepts no appends until the catalog has begun a new one. After a restart, every earlier epoch is spent.
 //!
-//! Internal topics do not take part, so that they never need the catalog to accept a write.
+//! Internal topics do not offer unsynced batches, so that they can accept writes without waiting for the catalog.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,8 @@ use super::Replica;
 use super::outcome::AppendOutcomes;
 use crate::revision::RevisionCounter;
 
-/// The value of the first usable epoch for a replica from an earlier boot, until the catalog is known to be current.
+/// The placeholder for the first usable epoch of a replica from an earlier boot. It is replaced once the catalog is
+/// known to be current.
 const UNKNOWN: u32 = u32::MAX;
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -40,7 +41,8 @@ pub(super) struct UnsyncedBatches {
 pub struct EpochBumpQueue {
     replicas: Mutex<Vec<Weak<Replica>>>,
     pub added: Notify,
-    /// True while the catalog does not begin new epochs, so that publishers need not wait for them.
+    /// True while attempts to begin new leader epochs in the catalog are failing. Publishers then do not wait for a new
+    /// epoch.
     pub is_stalled: AtomicBool,
     /// Counts the attempts to begin new epochs.
     pub attempts: RevisionCounter,
@@ -59,7 +61,8 @@ impl Replica {
         unsynced.unwrap_or_default().max(self.synced_end())
     }
 
-    /// Extends a follower's batches, which end at `next`, with unsynced ones. Only a first batch may exceed `bytes_max`.
+    /// Appends unsynced batches to the `batches` for a follower, which end at `next`. Stays within `bytes_max`, except
+    /// that the first batch may exceed it.
     pub fn add_unsynced(&self, batches: &mut Vec<Batch>, mut next: Offset, bytes_max: usize) {
         let mut bytes = super::bytes_of(batches);
         let mut outcomes = self.outcomes.lock();
@@ -100,14 +103,16 @@ impl Replica {
         }
     }
 
-    /// Marks a replica that an earlier boot has had open.
+    /// Marks a replica as opened by an earlier boot of this node. If it may offer unsynced batches, all its epochs
+    /// count as spent until `bound_inherited_epochs` is called.
     pub fn inherit(self: &Arc<Self>) {
         if self.may_offer_unsynced() {
             self.spend_before(UNKNOWN);
         }
     }
 
-    /// Limits the epochs that an earlier boot may have used. `current` is from a catalog that lists this boot.
+    /// Sets the first usable epoch to one that no earlier boot can have spent. `current` must come from a catalog that
+    /// lists this boot.
     pub fn bound_inherited_epochs(&self, current: &PartitionState) {
         let never_had_followers = current.replicas.len() == 1 && current.epoch == 0;
         let first = if never_had_followers {
@@ -164,8 +169,8 @@ impl Replica {
         was_sent
     }
 
-    /// Returns true if a follower's log ends with a batch that it got from this leader, which may not be durable here yet.
-    /// The follower must not truncate it, because it may have confirmed it already.
+    /// Returns true if a follower's log ends with a batch that this leader has sent it, even if the batch is not
+    /// durable here yet. The follower must not truncate that batch, because it may already have acknowledged it.
     pub(super) fn has_sent(&self, outcomes: &AppendOutcomes, tip: LogEnd) -> bool {
         tip.epoch == Some(self.leader_epoch())
             && self.start() < tip.end

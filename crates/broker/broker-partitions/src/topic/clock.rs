@@ -1,8 +1,8 @@
 //! The timestamps that a node gives to the records of a gossip topic. Across origin logs, they decide a key's newest value.
 //!
-//! A hybrid logical clock absorbs a skew of up to [`CLOCK_SKEW_MAX`], so that a reply sorts after the message that it answers.
-//! A record from further in the future must not advance the clock of the whole topic. Only the next record *of its key* is
-//! dated after it.
+//! A hybrid logical clock absorbs a skew of up to [`CLOCK_SKEW_MAX`], so that a reply sorts after the message that it
+//! answers. A record dated further in the future must not advance the clock of the whole topic. Instead, only the next
+//! record *with the same key* gets a later timestamp.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,27 +20,27 @@ use crate::replica::Replica;
 
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(1);
-/// The size of an entry of [`FutureKeys`], with the unused part of its table.
+/// The memory per entry of [`FutureKeys`], including its share of the hash table's spare capacity.
 const KEY_BYTES: usize = 40;
 
 #[derive(Debug, Default)]
 pub struct TopicClock {
-    /// The time that follows all stored records, in milliseconds.
+    /// The earliest timestamp that orders a new record after all stored records, in milliseconds.
     latest: AtomicI64,
     /// Like `latest`, but only for the records that were at most [`CLOCK_SKEW_MAX`] in the future when they arrived.
     plausible: AtomicI64,
-    /// False while `latest` ignores the records from before this boot.
+    /// False until `latest` also covers the records that were stored before this boot.
     is_recovered: AtomicBool,
     pub future_keys: Arc<tokio::sync::Mutex<Option<FutureKeys>>>,
 }
 
-/// The keys of the stored records that are not older than this node's time.
+/// The keys of the stored records whose timestamps are at or after this node's current time.
 #[derive(Debug)]
 pub struct FutureKeys {
     /// The newest timestamp of each key, by its hash.
     times: HashMap<u64, Timestamp>,
     hasher: RandomState,
-    /// The newest timestamp that `times` had no room for. It counts for every key.
+    /// The newest timestamp that did not fit in `times`. It applies to every key.
     overflow: Timestamp,
     /// The offset up to which each log was searched, and the time of the last search.
     searched: SortedMap<PartitionIndex, Offset>,
@@ -66,12 +66,13 @@ impl TopicClock {
     /// Returns the timestamp for a new record.
     pub fn time_of_next(&self, now: Timestamp) -> Timestamp {
         let plausible = Timestamp::from_millis(self.plausible.load(SeqCst));
-        // The node's clock may have been set back since.
+        // The node's clock may have been set back since `plausible` was recorded.
         let plausible = plausible.filter(|it| *it <= now.after(CLOCK_SKEW_MAX));
         plausible.map_or(now, |it| it.max(now))
     }
 
-    /// Returns false if a new record with this timestamp supersedes all stored ones.
+    /// Returns true if a stored record may have a timestamp later than `time`. If false, a new record with this
+    /// timestamp supersedes all stored ones.
     pub fn may_have_later(&self, time: Timestamp) -> bool {
         !self.is_recovered.load(SeqCst) || self.latest.load(SeqCst) > time.as_millis()
     }
@@ -114,7 +115,7 @@ impl FutureKeys {
     /// Adds the keys of the records that are new since the last search. Skips what it cannot read. Blocks on the disk.
     pub fn search(&mut self, store: &dyn Store, logs: &[Arc<Replica>], now: Timestamp) {
         if now.after(CLOCK_SKEW_MAX) < self.searched_at {
-            // The clock was set back, so records that earlier searches have passed may now lie in the future.
+            // The clock was set back, so records that earlier searches have skipped may now be dated in the future.
             self.searched.clear();
         }
         self.searched_at = now;

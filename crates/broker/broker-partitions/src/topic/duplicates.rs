@@ -1,7 +1,8 @@
 //! Detects batches that are stored in two origin logs of a gossip topic.
 //!
-//! A publisher that gets no response retries on another node, although the first node may have the batch or accept it
-//! later. Origin logs have one writer and are append-only, so both copies stay. Each node pairs them, and readers get one.
+//! A publisher that gets no response retries on another node, although the first node may have stored the batch or may
+//! accept it later. Origin logs have one writer and are append-only, so both copies remain. Each node records the two
+//! copies as a pair, and readers get only one of them.
 //!
 //! This module finds the copies of an idempotent producer's batches, and [`ids`] those of messages with an id.
 
@@ -31,9 +32,10 @@ const PRODUCERS_MAX: usize = 10_000;
 /// The number of batches that can be paired before they are on disk.
 const RECENT_MAX: usize = 64;
 const PAIRS_MAX: usize = 50_000;
-/// A producer that changes its node starts a new run. Beyond this number, older runs are joined.
+/// The maximum number of runs per producer. A producer starts a new run whenever it switches to another node. Beyond
+/// this limit, older runs are merged.
 const RUNS_PER_PRODUCER_MAX: usize = 8;
-/// The approximate memory of the entries, in chunks that are half full.
+/// The approximate memory per entry, assuming that the chunks which hold the entries are half full.
 const PRODUCER_BYTES: usize = 192;
 const PAIR_BYTES: usize = 192;
 /// The number of possible copies that a replay collects for one search.
@@ -46,7 +48,7 @@ pub type CopyLocation = (PartitionIndex, Offset);
 #[derive(Debug, Default)]
 pub struct DuplicateTracker {
     known: Mutex<DuplicateTable>,
-    /// Lets readers skip the lock in the usual case.
+    /// True if any pair of duplicates is known. Usually none is, and readers then skip the lock.
     has_pairs: AtomicBool,
     is_changed: AtomicBool,
 }
@@ -70,7 +72,8 @@ struct BatchIdentity {
     record_count: u32,
 }
 
-/// A range of one producer's sequence numbers that one log has stored. If runs were joined, the log may have only some of them.
+/// A range of one producer's sequence numbers that one log has stored. If the run was merged from several runs, the log
+/// may have only some of these sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     log: PartitionIndex,
@@ -125,7 +128,8 @@ impl DuplicateTable {
         }
     }
 
-    /// Evicts the oldest producers before another is added. Ids increase over time, so they are the first.
+    /// Evicts the oldest producers before another is added. Producer ids increase over time, so the oldest producers
+    /// sort first.
     fn make_room(&mut self) {
         if self.runs.len() >= PRODUCERS_MAX || self.is_short(|it| it.room() == 0) {
             self.runs.pop_first();
@@ -143,11 +147,11 @@ impl DuplicateTable {
     }
 }
 
-/// Joins the oldest run that has a later run in the same log with that later run. If there is no such run, drops the oldest
-/// one.
+/// Finds the oldest run that is followed by another run in the same log, and merges the two. If no log has two runs,
+/// drops the oldest run.
 ///
-/// Behind a load balancer, a producer has a run for each batch. Runs are joined rather than dropped, because a node that
-/// catches up on one log after the other must still find the copies among them.
+/// Behind a load balancer, each batch of a producer starts a new run. Runs are merged rather than dropped, because a
+/// node that catches up on the logs one at a time must still find the duplicates in those runs.
 fn join_oldest(runs: &mut Vec<Run>) {
     let has_next = |at: &usize| {
         let mut later = runs.iter().skip(*at).map(|run| run.log);
@@ -161,7 +165,7 @@ fn join_oldest(runs: &mut Vec<Run>) {
 }
 
 impl DuplicateTracker {
-    /// Makes the table count towards a budget, and evict producers when that is used up.
+    /// Charges the table to a memory budget. The table evicts producers when the budget is exhausted.
     #[must_use]
     pub fn within(mut self, memory: PoolShare) -> Self {
         let known = self.known.get_mut();
@@ -177,8 +181,8 @@ impl DuplicateTracker {
         others
     }
 
-    /// Records the place of a batch, and pairs it with the recent copies in other logs. Those may still be on their way to the
-    /// disk, where a search would miss them.
+    /// Records the location of a batch, and pairs it with its recent copies in other logs. Those copies may not be on
+    /// disk yet, so a search of the disk would miss them.
     pub fn pair_recent(&self, log: PartitionIndex, batch: &BatchHeader) {
         let Some(identity) = BatchIdentity::of(batch) else {
             return;
@@ -241,7 +245,8 @@ impl DuplicateTracker {
         replayed
     }
 
-    /// Searches for batches of the log `id`, each in the other log that may have it, and records the pairs. May block.
+    /// Searches other logs for copies of batches of the log `id`, and records the pairs. Each batch is looked up in the
+    /// log that may have a copy of it. May block.
     pub fn find_and_pair(
         &self,
         store: &dyn Store,

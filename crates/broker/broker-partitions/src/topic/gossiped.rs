@@ -28,13 +28,13 @@ pub struct GossipTopic {
 #[derive(Debug, Default)]
 pub struct GossipState {
     pub(super) is_signed: bool,
-    /// The index of this node's origin log plus one while that is open for writing, or else 0.
+    /// The index of this node's origin log plus one, or 0 if that log is not open for writing.
     own: AtomicU32,
     pub duplicates: Arc<DuplicateTracker>,
-    /// Held from the lookup of message ids in the other logs until one log has taken the messages. So the later of two copies
-    /// always finds the earlier one.
+    /// Held from the lookup of message ids in the other logs until the messages are appended to a log. This ensures
+    /// that the lookup for the later of two copies finds the earlier one.
     pub id_lookup: tokio::sync::Mutex<()>,
-    /// Like `id_lookup`, for the search of the disk for older ids.
+    /// Like `id_lookup`, but held while the disk is searched for older ids.
     pub id_search: tokio::sync::Mutex<()>,
     pub demand: ImplicitSubscription,
     /// True if the topic has an assigned replica on another node.
@@ -50,7 +50,8 @@ pub struct GossipState {
 pub struct Holder {
     pub node: NodeId,
     pub incarnation: Incarnation,
-    /// The position of that period's start in the order of this node's observations. 0 if the period began with the topic.
+    /// A logical timestamp of the start of the hub's uninterrupted period, in the order in which this node observed
+    /// such starts. 0 if the hub has stored the topic since its creation.
     pub generation: u64,
 }
 
@@ -59,7 +60,8 @@ pub struct Holder {
 pub struct OwnLogProgress {
     /// The records before this offset have been on another node's disk, or have been counted as discarded.
     pub replicated_end: Offset,
-    /// The value of `replicated_end` in `hark.db`. It outlasts a log that a drained node gives up.
+    /// The value of `replicated_end` that is saved in `hark.db`. It is kept even after a drained node has given up its
+    /// log.
     pub saved_end: Offset,
 }
 
@@ -138,7 +140,7 @@ impl GossipTopic {
         logs.map(|log| (log.id.index, log.synced_end())).collect()
     }
 
-    /// Returns the durable end offset of a log, which is zero if this node has none of it.
+    /// Returns the durable end offset of a log, or zero if this node has no records of that log.
     pub fn synced_end(&self, log: PartitionIndex) -> Offset {
         self.replica(log).map_or(Offset::ZERO, |it| it.synced_end())
     }
@@ -180,7 +182,7 @@ impl GossipTopic {
     }
 }
 
-/// Returns the node that writes an origin log, unless it was removed.
+/// Returns the node that writes an origin log, or `None` if that node was removed.
 pub fn origin_of(catalog: &Catalog, log: PartitionIndex) -> Option<NodeId> {
     let origin = catalog.nodes().find(|node| node.slot.0 == log.0);
     origin.map(|node| node.id)

@@ -68,7 +68,8 @@ pub fn last_of(
     }
 }
 
-/// Returns the last record that readers get before `before`, which is an offset without such a record.
+/// Returns the last record before `before` that is visible to readers. `before` is an offset that holds no visible
+/// record.
 fn last_before(
     store: &dyn Store,
     topic: &Topic,
@@ -98,8 +99,8 @@ pub fn look_back(
     let mut records = FIRST_RECORDS;
     let mut bytes = 0;
 
-    // Unless the search begins at the log's end, a key index has supplied the offset, so try the record just before `before`
-    // first.
+    // If `before` is not the log's end, it comes from a key index, so the record just before it probably matches. Try
+    // that record first.
     if start < before && before <= end {
         let found = record_before(store, topic, replica, key, before)?;
         if found.is_some() {
@@ -221,7 +222,7 @@ pub fn find_time(
 ) -> Result<Offset, FetchError> {
     let failed = |error| read_failed(error, topic, replica);
     let Some(base) = store.find_time(replica.id, time).map_err(failed)? else {
-        // An open transaction may still get a record at this time.
+        // An open transaction may still commit a record with this timestamp.
         return Ok(replica.stable_end());
     };
     let base = base.max(replica.start());

@@ -49,7 +49,7 @@ impl Topic {
         matches!(self.kind, ModeState::Led)
     }
 
-    /// Returns true if partitions appear as nodes join. Readers read such a partition from its start.
+    /// Returns true if the topic gains partitions as nodes join. Readers read a new partition from its start.
     pub const fn gains_partitions(&self) -> bool {
         matches!(self.kind, ModeState::Gossip(_))
     }

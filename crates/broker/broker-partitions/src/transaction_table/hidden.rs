@@ -38,7 +38,8 @@ pub struct HiddenRunBlock {
     pub first: Offset,
     pub end: Offset,
     pub count: u64,
-    /// A list with each run's distance to `end` and its length. Empty if the offsets count as evenly spread.
+    /// The encoded runs, each as its distance from `end` and its length. Empty if the positions were discarded; the
+    /// hidden offsets are then assumed to be evenly spread.
     pub runs: Vec<u8>,
 }
 
@@ -64,7 +65,8 @@ impl HiddenOffsets {
         }
     }
 
-    /// Gives up the positions of the oldest runs, if a replay of a long log has formed too many blocks.
+    /// Discards the positions of the oldest runs and keeps only their count, if the replay of a long log has formed too
+    /// many blocks.
     pub(super) fn limit_unsaved(&mut self) {
         if self.unsaved.len() > REPLAYED_BLOCKS_MAX {
             let older = self.unsaved.drain(..REPLAYED_BLOCKS_MAX / 2);
@@ -82,8 +84,9 @@ impl HiddenOffsets {
         self.unsaved.shrink_to_fit();
     }
 
-    /// Returns ranges of hidden offsets whose total length is exact from each offset in `saved` on. The offsets in `saved`
-    /// ascend, and each comes with the number of hidden offsets that the saved blocks have at or after it.
+    /// Returns ranges that approximate the hidden offsets. Counting from any offset in `saved`, their total length is
+    /// exact. `saved` is sorted by offset, and pairs each offset with the number of hidden offsets that the saved
+    /// blocks have at or after it.
     pub(crate) fn ranges(&self, saved: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
         let ends = self.unsaved.iter().map(|it| it.end);
         let mut end = ends.fold(self.saved.end, Offset::max);

@@ -20,7 +20,8 @@ use super::{AbortedRange, DamagedRange, HiddenRunBlock, OpenTransactionState, Tr
 use crate::log_reader::{BatchVisibility, LogReader};
 
 const VERSION: u8 = 1;
-/// The number of markers that a replay keeps ready to be rolled back. A deeper truncation replays the log again.
+/// The number of markers that can still be rolled back after a replay. A truncation that removes more markers replays
+/// the log again.
 const UNSETTLED_MAX: usize = 1 << 14;
 
 /// The changes of a table since its last snapshot.
@@ -120,9 +121,11 @@ impl TransactionTable {
     }
 }
 
-/// Continues a snapshot to the end of the log, or replays the whole log if the snapshot does not fit it. Blocks on the disk.
+/// Rebuilds the table by replaying the log from a snapshot to its end. Replays the whole log if the snapshot lies
+/// outside the log's bounds. Blocks on the disk.
 ///
-/// Damage holds readers back until the next replay, unless it `is_beyond_repair`.
+/// Damaged records block committed reads until the next replay. If `is_beyond_repair` is set, the damage is skipped
+/// instead.
 pub fn replay(
     store: &dyn StoreReader,
     id: PartitionId,
@@ -149,7 +152,7 @@ pub fn replay(
                 table.settle_oldest();
             }
             Err(ReadError::Damaged { at, .. }) if is_beyond_repair => {
-                // The markers that are known must take effect first, to keep the ranges in order.
+                // Apply the markers before the damage first, so that the aborted ranges stay in order.
                 table.settle(at);
                 uncertain.extend(table.open.keys().copied());
             }

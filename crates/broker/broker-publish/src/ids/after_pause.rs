@@ -1,4 +1,4 @@
-//! Looks up message ids on other nodes if they arrive just after this node was paused.
+//! Looks up message ids on other nodes, for publishes that arrive just after this node has resumed from a pause.
 //!
 //! A request that sat in a socket buffer during the pause was probably retried on another node, and its publisher has sent
 //! further messages since. A second copy would get the current time as its timestamp, and so replace the later values of its
@@ -20,13 +20,15 @@ use crate::PublishService;
 use crate::batches::with_id;
 use crate::rpc::{Request, Response};
 
-/// The period after a pause during which a node queries the others. By its end, the node has read all buffered requests.
+/// The period after a pause during which a node looks up message ids on the other nodes. By the end of this period, the
+/// node has read all buffered requests.
 const QUERY_PERIOD: Duration = Duration::from_secs(2);
 /// The timeout of a query. It includes the time to reconnect, which a node must do after a long pause.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl PublishService {
-    /// Adds the receipts of the records that another replica of a gossip topic has, if this node has just resumed.
+    /// If this node has just resumed from a pause, adds the receipts of the records that another replica of a gossip
+    /// topic already has.
     pub(super) async fn find_ids_after_pause(
         &self,
         topic: &Arc<Topic>,

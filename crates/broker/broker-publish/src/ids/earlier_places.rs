@@ -20,11 +20,13 @@ use crate::PublishService;
 use crate::batches::with_id;
 use crate::check::AppendOptions;
 
-/// The period after a change during which the predecessor is queried. It allows for partitions that close late.
+/// The period after a change of mode or partition count during which the predecessor is queried. It allows for
+/// partitions that close late.
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 
 impl PublishService {
-    /// Adds the receipts of duplicates whose key or id mapped to another partition before partitions were added in place.
+    /// Adds the receipts of duplicates that are stored in another partition, because their key or id mapped to that
+    /// partition before partitions were added in place.
     pub(super) async fn find_ids_before_growth(
         &self,
         topic: &Topic,
@@ -36,7 +38,8 @@ impl PublishService {
         }
         let mut counts = SortedSet::from_iter(topic.former_counts(self.node.now(), LOOKUP_PERIOD));
         if topic.opened.elapsed() < LOOKUP_PERIOD {
-            // The node may have been down when the partitions were added.
+            // This node may have been down when the partitions were added, and missed the change. So check the initial
+            // partition count too.
             counts.extend(self.node.catalog().initial_partitions(topic.id));
         }
 
@@ -102,7 +105,8 @@ impl PublishService {
         Ok(found)
     }
 
-    /// Asks a closed topic for the records that are not `found` yet. Unless `is_required`, skips unavailable partitions.
+    /// Looks up the records that are not `found` yet in a closed topic. Skips unavailable partitions, unless
+    /// `is_required` is set.
     async fn ask_for_ids(
         &self,
         link: &Arc<Topic>,

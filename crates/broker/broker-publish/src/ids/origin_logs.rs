@@ -1,4 +1,4 @@
-//! Looks for a message id in all origin logs that this node has of a gossip topic.
+//! Looks up a message id in the local replicas of all origin logs of a gossip topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::retries::ReceiptLookup;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PublishService {
-    /// Returns the outcome of a batch that `own` must not take, because another log has its id. The caller holds the topic's
-    /// `id_lookup` lock until it has appended the batch.
+    /// If another origin log already has the batch's message id, returns the batch's outcome, and the batch must not be
+    /// appended to `own`. The caller holds the topic's `id_lookup` lock until it has appended the batch.
     pub(crate) async fn find_id_elsewhere(
         &self,
         topic: &Topic,
@@ -45,7 +45,8 @@ impl PublishService {
         }
     }
 
-    /// Looks in the logs of a closed topic. A late message does not count, because it is republished under its id.
+    /// Looks up a message id in the origin logs of a closed topic. Ignores a late message (one after its log's final
+    /// offset), because it will be republished under the same id.
     pub(crate) async fn find_id_in_logs(
         &self,
         topic: &GossipTopic,
@@ -58,8 +59,9 @@ impl PublishService {
         self.find_id_in(logs.collect(), message).await
     }
 
-    /// Returns the message's receipt from the first log that has it. Nodes that were disconnected from each other may have
-    /// accepted different messages under the same id, so one log's rejection counts only if no log has this message.
+    /// Returns the message's receipt from the first log that has it. Nodes that were disconnected from each other may
+    /// have accepted different messages under the same id. So if one log rejects the id as reused, that error is
+    /// returned only if no other log has this message.
     async fn find_id_in(&self, logs: Vec<Arc<Replica>>, message: Fingerprint) -> ReceiptLookup {
         let mut refusal = None;
         for log in logs {

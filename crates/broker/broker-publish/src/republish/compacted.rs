@@ -1,8 +1,8 @@
-//! Republishes to a compacted topic only the newest value of each key, and only if the topic has no newer one. Within one log,
-//! a later record wins regardless of its timestamp, so republishing any other record would bring back a value that a client has
-//! replaced.
+//! Republishes records to a compacted topic. Only the newest value of each key is republished, and only if the topic
+//! has no newer value. Within one log, a later record wins regardless of its timestamp, so republishing any other
+//! record would bring back a value that a client has replaced.
 //!
-//! A repeated attempt finds the values of the earlier one in the topic, and leaves them out too.
+//! A repeated attempt finds the values that the earlier attempt has republished in the topic, and skips those too.
 
 use std::sync::Arc;
 use std::time::Duration;

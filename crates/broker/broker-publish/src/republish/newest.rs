@@ -1,4 +1,5 @@
-//! The values that a node may republish to a compacted topic, compared with those that the topic has.
+//! The candidate values for republishing to a compacted topic, and their comparison with the values that the topic
+//! already has.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -108,7 +109,8 @@ impl<'a> NewestRecords<'a> {
         }
     }
 
-    /// Returns true if a local record is to be republished. Removes its key if it is the candidate.
+    /// Returns true if a local record must be republished. If the record is its key's candidate, also removes that
+    /// candidate.
     pub(super) fn take(&mut self, delivered: &Delivered) -> bool {
         let version = RecordVersion::of(0, delivered);
         let is_candidate = |key: &KeyHash| {
@@ -120,7 +122,7 @@ impl<'a> NewestRecords<'a> {
         taken.is_some_and(|it| it.beaten_in.is_empty())
     }
 
-    /// Continues with the keys that did not fit. Returns false if there are none.
+    /// Starts the next pass, for the keys that did not fit in memory. Returns false if there are none.
     pub(super) fn begin_next_pass(&mut self) -> bool {
         let Some(next) = self.hashes.end().checked_add(1) else {
             return false;

@@ -1,8 +1,9 @@
-//! Republishes messages under their ids, so that the target stores one copy if their publishers have repeated them elsewhere.
+//! Republishes messages with their ids, so that the target stores only one copy if a publisher has retried a message on
+//! another node.
 //!
-//! Only the last messages of a log are republished in this way. They include every message that a failing node has left without
-//! a response. The earlier messages are republished with sequence numbers, which make it safe to repeat a long republishing. A
-//! message id gives that guarantee for only five minutes.
+//! Only the last messages of a log are republished in this way. They include every message that a failing node may have
+//! stored without responding to its publisher. The earlier messages are republished with sequence numbers, which
+//! deduplicate a repeated attempt however long it takes. A message id deduplicates for only five minutes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -124,7 +125,8 @@ impl PublishService {
         appended.await.map(drop)
     }
 
-    /// Returns the offsets of the messages whose duplicates the target stored so long ago that it has forgotten their ids.
+    /// Returns the offsets of the messages that the target already has, but stored so long ago that it no longer
+    /// remembers their ids.
     pub(super) async fn forgotten_repeats(
         &self,
         messages: &[LateMessage],
@@ -203,7 +205,7 @@ impl LateMessage {
     }
 }
 
-/// Removes the message that a stored record repeats, and returns its offset.
+/// Finds the message in `wanted` of which `stored` is a duplicate, removes it, and returns its offset.
 fn remove_original(
     wanted: &mut SortedMap<Fingerprint, Vec<&LateMessage>>,
     stored: &Record,
@@ -216,7 +218,8 @@ fn remove_original(
     Some(uses.remove(at).offset)
 }
 
-/// Returns false if two equal messages are so far apart that they are separate uses of their id.
+/// Returns true if two equal messages with these timestamps may be duplicates. Messages that are further apart are
+/// separate uses of the same id.
 fn may_be_repeat(a: Timestamp, b: Timestamp) -> bool {
     a.max(b) <= a.min(b).after(ID_WINDOW)
 }

@@ -1,7 +1,7 @@
-//! Completes a change of mode or partitions without the nodes that should close the predecessor's partitions. Runs on the
-//! controller.
+//! Completes a change of mode or partition count when the nodes that should close the predecessor's partitions are
+//! absent. Runs on the controller.
 //!
-//! An absent node may have assigned offsets to unreplicated records, so the successor jumps over them.
+//! An absent node may have assigned offsets to unreplicated records, so the successor jumps over those offsets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::{PROPOSE_TIMEOUT, TopicSwitcher};
 
 /// The time to wait for a node that is down. It is shorter than the time for which the successor holds back publishes.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that a node which seems to be up has to close its partition. Long enough for a failover.
+/// The timeout for closing a partition on a node that appears to be up. It is long enough for a failover.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl TopicSwitcher {
@@ -74,7 +74,8 @@ impl TopicSwitcher {
                 partition: index,
                 leader_epoch: LeaderEpoch(0),
                 end,
-                // Most removed nodes never wrote to the topic, and their partitions must not jump at every change.
+                // Most removed nodes never wrote to the topic. Treat their empty logs as proven, so that the offsets of
+                // their partitions do not jump at every change.
                 is_proven: end == Offset::ZERO && origin_of(&catalog, index).is_none(),
             });
         }
@@ -82,9 +83,9 @@ impl TopicSwitcher {
         self.record_ends(topic, ends).await;
     }
 
-    /// Starts the partitions of leader-mode successors that are waiting for a predecessor's partition without a leader. The
-    /// predecessor's partition stays open, because it may have acknowledged records. Gossip successors are skipped, because an
-    /// origin log chooses its own start.
+    /// Starts the partitions of leader-mode successors that are blocked because the predecessor's partition has no
+    /// leader. The predecessor's partition stays open, because it may have acknowledged records. Gossip successors are
+    /// skipped, because an origin log chooses its own start.
     async fn start_without_leaders(
         &self,
         topic: &Topic,

@@ -1,8 +1,8 @@
 //! Republishes late messages: those that a node accepted for a gossip topic, but that lie after the final offset of its log.
 //!
-//! A message is late if the log was closed without its node, or if the log jumped after the change, to offsets that the
-//! successor may use. The node republishes such messages to the successor and truncates the old log. Producer ids and
-//! sequence numbers derive from the log, so a repeat after a crash is deduplicated.
+//! A message is late in two cases: its log was closed while its node was absent, or its log jumped after the change of
+//! mode, to offsets that the successor may use. The node republishes such messages to the successor and truncates the
+//! old log. Producer ids and sequence numbers derive from the log, so a repeat after a crash is deduplicated.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ use super::{SwitchBlocker, TopicSwitcher};
 use crate::PublishService;
 
 impl PublishService {
-    /// Returns true if this node may still have to republish messages to a topic. It cannot tell until its logs are closed.
+    /// Returns true if this node may still have to republish messages to a topic. That is not known for certain until
+    /// its logs are closed.
     pub fn may_have_late_messages(&self, topic: &Topic) -> bool {
         let Some(own) = self.node.own_slot() else {
             return false;
@@ -75,7 +76,8 @@ impl TopicSwitcher {
         awaited
     }
 
-    /// Republishes a closed log's records after `end`, or drops them once their origin has done that.
+    /// Republishes a closed log's records after `end`. If their origin node has already republished them, only drops
+    /// them.
     async fn settle(
         &self,
         topic: &GossipTopic,
@@ -112,7 +114,8 @@ impl TopicSwitcher {
             _ => true,
         };
 
-        // Replicas of a removed node may differ in length, and then in their last batch. They must not share a producer id.
+        // Replicas of a removed node's log may differ in length, and then republish different last batches. So each
+        // length needs its own producer id.
         let seed = log.synced_end().get();
         let settled = if must_republish {
             self.move_after(topic, log, end, seed).await

@@ -1,5 +1,5 @@
-//! Follows a topic from a head. Each response has the newest records and skips the rest, so its cost does not depend
-//! on the topic's rate.
+//! Follows a topic from a head, which holds the topic's end offsets at an earlier request. Each response has the newest
+//! records and skips the rest, so its cost does not depend on the topic's publish rate.
 
 use std::future::pending;
 use std::pin::pin;
@@ -28,7 +28,7 @@ use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
 /// The interval at which a waiting request looks for records that do not wake it: those in a predecessor, in a new
 /// origin log, or in a partition that was unavailable.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum time between two surveys, in case the wait fails at once.
+/// The minimum interval between two surveys. It prevents a busy loop if the wait for records fails immediately.
 const SURVEY_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 impl ReadService {
@@ -88,7 +88,7 @@ impl ReadService {
         (head(current, generations), surveys)
     }
 
-    /// Returns true if a generation is still open, or if its origin logs may still be on their way to this node.
+    /// Returns true if a generation is still open, or if its origin logs may not be fully replicated to this node yet.
     fn may_receive_records(&self, topic: &Arc<Topic>) -> bool {
         let is_closed = self
             .topics

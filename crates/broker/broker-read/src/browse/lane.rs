@@ -1,4 +1,4 @@
-//! One partition's part in a page: the offsets that are unread, and the records that wait for their turn.
+//! The state of one partition while a page is built: its unread offsets, and the records that are queued for the merge.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,14 +10,15 @@ use super::window::{Window, WindowEntry};
 
 /// The factor by which a window grows after each read.
 const GROWTH: u64 = 4;
-/// The bytes of records that a window aims for.
+/// The target size of a window's records, in bytes.
 const WINDOW_BYTES: u64 = 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct PartitionBuffer {
     pub(super) index: PartitionIndex,
     is_forward: bool,
-    /// The offsets beyond the queue. The end at which reading continues is never in a hole.
+    /// The offsets that have not been read into the queue yet. The bound at which reading continues never lies in a
+    /// hole.
     unread: Range<Offset>,
     holes: Vec<Range<Offset>>,
     /// Matches and gaps, in reading order.
@@ -37,7 +38,8 @@ pub(super) struct PartitionBuffer {
 #[derive(Debug)]
 struct QueuedEntry {
     entry: WindowEntry,
-    /// The number of records that the page passes with this entry: itself, and the non-matching ones after it.
+    /// The number of records that the page advances past when it takes this entry: the entry itself, and the
+    /// non-matching records after it.
     records: u64,
 }
 
@@ -92,8 +94,8 @@ impl PartitionBuffer {
         }
     }
 
-    /// Returns the lane's rank in the merge, where the lowest goes first. A lane whose timestamp is unknown precedes all
-    /// others.
+    /// Returns the lane's rank in the merge. The lane with the lowest rank goes first. A lane whose timestamp is
+    /// unknown precedes all others.
     pub(super) fn rank(&self) -> i64 {
         match self.position().time.map(Timestamp::as_millis) {
             None => i64::MIN,
@@ -106,7 +108,7 @@ impl PartitionBuffer {
         self.floor = Some((from, time));
     }
 
-    /// Returns the offsets to read next. The first window has `first` of them.
+    /// Returns the offsets to read next. `first` is the size of the first window.
     pub(super) fn next_window(&self, first: u64) -> Range<Offset> {
         let Range { start, end } = self.unread.clone();
         let size = self.window.unwrap_or(first);
@@ -119,13 +121,13 @@ impl PartitionBuffer {
         from.max(floor)..end
     }
 
-    /// Queues the matches of a window, and lets the next window have up to `window_max` records. Returns the number of
-    /// records before the first match, which the page passes at once.
+    /// Queues the matching records of a window, and sizes the next window for at most `window_max` records. Returns the
+    /// number of non-matching records that precede all queued entries, which the page skips immediately.
     pub(super) fn receive(&mut self, mut window: Window, window_max: u64) -> u64 {
         let size = window.offsets.end.since(window.offsets.start);
         let records = window.entries.len() as u64;
 
-        // Scaling by the share of offsets that have records crosses the holes of a compacted log quickly.
+        // Scale the window by the ratio of offsets to records, so that it crosses the holes of a compacted log quickly.
         let by_bytes = WINDOW_BYTES.saturating_mul(size) / (window.bytes as u64).max(1);
         let by_records = window_max.saturating_mul(size) / records.max(1);
         let next = size.saturating_mul(GROWTH).min(by_bytes).min(by_records);
@@ -156,14 +158,15 @@ impl PartitionBuffer {
         passed
     }
 
-    /// Takes the next entry, with the number of records that the page passes with it.
+    /// Removes and returns the next entry, with the number of records that the page advances past by taking it.
     pub(super) fn pop(&mut self) -> Option<(WindowEntry, u64)> {
         let QueuedEntry { entry, records } = self.queue.pop_front()?;
         self.bytes -= entry.bytes();
         Some((entry, records))
     }
 
-    /// Drops the queue to free its memory. The lane keeps its rank, and reads the entries again when it is their turn.
+    /// Drops the queue to free its memory. The lane keeps its rank, and reads the entries again when the merge reaches
+    /// them.
     pub(super) fn rewind(&mut self) {
         let position = self.position();
         if self.is_forward {
@@ -176,7 +179,7 @@ impl PartitionBuffer {
         self.bytes = 0;
     }
 
-    /// Returns the number of offsets that the page has not passed, without those in holes.
+    /// Returns the number of offsets that the page has not reached yet, excluding holes.
     pub(super) fn remaining(&mut self) -> u64 {
         self.rewind();
         let Range { start, end } = self.unread;

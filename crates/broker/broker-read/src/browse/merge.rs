@@ -1,4 +1,5 @@
-//! Merges the lanes of one generation into a page, by timestamp. Only the lanes whose turn is near are read.
+//! Merges the lanes of one generation into a page, by timestamp. Only the lanes near the front of the merge order are
+//! read.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::ReadService;
 /// The limits of one request's search, after which it starts no further read.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
 const SEARCH_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The time limit of a page without a search, which only very large batches or slow leaders reach.
+/// The time limit of a page without a search. It is reached only with very large batches or slow leaders.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
@@ -52,7 +53,7 @@ pub(super) struct Page<'a> {
 
 struct PartitionMerger<'a> {
     lanes: &'a mut [PartitionBuffer],
-    /// The rank and slot of each lane that has more to give.
+    /// The rank and slot of each lane that has entries or unread offsets left.
     order: SortedSet<(i64, usize)>,
     /// The memory that all queues hold.
     bytes: usize,
@@ -145,7 +146,7 @@ impl ReadService {
         Some(())
     }
 
-    /// Reads a window for the first lane, and for the following ones that have nothing queued either.
+    /// Reads a window for the first lane in the merge order, and for the following lanes whose queues are empty too.
     async fn read_lanes(
         &self,
         page: &mut Page<'_>,

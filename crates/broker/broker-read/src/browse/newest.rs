@@ -14,7 +14,7 @@ use wire::cursor::{BrowseCursor, BrowseKind, Cursor};
 
 use crate::ReadService;
 
-/// The time after which a search by key settles for the matches that it has found.
+/// The timeout of a search by key, after which it uses the matches found so far.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl ReadService {
@@ -55,7 +55,8 @@ impl ReadService {
         mut request: BrowseRequest,
     ) -> Result<Option<Cursor>, FetchError> {
         let until = Instant::now() + SEARCH_TIME_MAX;
-        // The first page's head, moved back to the records found. `None` once a predecessor is involved.
+        // The start cursor: the first page's head, rewound to the records found so far. `None` once a predecessor is
+        // involved.
         let mut start = None;
         loop {
             let page = self.page(&request).await?;

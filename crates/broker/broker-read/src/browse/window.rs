@@ -22,7 +22,7 @@ use wire::cursor::BrowseKind;
 use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
 
 const READ_BYTES: usize = 512 * 1024;
-/// The bytes of records after which a window that is still incomplete is made smaller.
+/// The size limit of a window's records. A window that reaches it before it is complete is shortened.
 const WINDOW_BYTES_MAX: usize = 2 * 1024 * 1024;
 const SHRINK_FACTOR: u64 = 4;
 
@@ -65,7 +65,8 @@ impl ReadService {
                 return Ok(window);
             }
             if window.offsets.end == offsets.end {
-                // Going backwards, deleted records are simply the end of the partition.
+                // When reading backwards, deleted records only mean that the partition is exhausted, so do not report
+                // them as a gap.
                 let is_deleted =
                     |it: &WindowEntry| matches!(it.content, EntryContent::Gap(GapReason::Deleted));
                 window.entries.retain(|it| !is_deleted(it));
@@ -78,7 +79,7 @@ impl ReadService {
         }
     }
 
-    /// Reads from the start of `offsets` until their end or a limit. Always passes at least one offset.
+    /// Reads from the start of `offsets` until their end or a limit. Always advances by at least one offset.
     async fn read_prefix(
         &self,
         request: &BrowseRequest,

@@ -41,7 +41,8 @@ impl Bounds {
         }
     }
 
-    /// Returns the offset at which a reader of these logs has to wait: the end of the first one that it cannot finish yet.
+    /// Returns the offset at which a reader of these logs has to wait: the readable end of the first log that it cannot
+    /// finish yet.
     pub(super) fn first_unfinished_end(
         &self,
         logs: &[ChainLog],
@@ -107,7 +108,7 @@ impl Bounds {
 }
 
 impl ReadService {
-    /// Adds the logs that `bounds` lacks, with one call for each remote link and leader.
+    /// Fetches the bounds of the logs that are missing from `bounds`, with one call for each remote link and leader.
     pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut Bounds) {
         let mut remote: SortedMap<TopicId, (&Arc<Topic>, SortedSet<_>)> = SortedMap::new();
         for log in logs {

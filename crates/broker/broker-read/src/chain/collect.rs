@@ -31,7 +31,7 @@ pub(super) struct ResponseLimits {
 pub(super) struct ResponseSize {
     limits: ResponseLimits,
     bytes: AtomicUsize,
-    /// The bytes that were read from the store but did not fit their partition's limit.
+    /// The bytes that were read from the store but discarded, because they exceeded their partition's limit.
     discarded: AtomicUsize,
     is_full: AtomicBool,
     is_due: AtomicBool,
@@ -40,7 +40,7 @@ pub(super) struct ResponseSize {
 #[derive(Debug)]
 pub(super) struct Collector {
     size: Arc<ResponseSize>,
-    /// The smaller of the request's limit and the current share.
+    /// The smaller of the request's byte limit and the response's current share of the node's memory.
     max_bytes: usize,
     /// One for each of the scan's positions.
     pub(super) slots: Vec<PartitionSlot>,
@@ -104,17 +104,17 @@ impl ResponseSize {
         false
     }
 
-    /// Ends a response that has used seven eighths of the share of memory that the node allows it. A read for the remainder
-    /// would seldom fit, and would waste the batches that were read ahead. If the request's own limit is the tighter one, the
-    /// response is filled completely, as in Kafka.
+    /// Ends a response once it has used seven eighths of its share of the node's memory. Another read would seldom fit
+    /// in the remainder, and would waste the batches that were read ahead. Exception: if the request's own limit is the
+    /// tighter one, the response is filled completely, as in Kafka.
     fn end_near_share(&self, share: usize) {
         if share < self.limits.max_bytes && self.bytes.load(Relaxed) > share - share / 8 {
             self.is_full.store(true, Relaxed);
         }
     }
 
-    /// Counts a batch that was read but did not fit, and ends the response once those add up to `max_bytes`. Otherwise a
-    /// request with small limits would load one batch of each partition.
+    /// Counts a batch that was read but did not fit, and ends the response once such batches add up to `max_bytes`.
+    /// Otherwise a request with small limits would load one batch of each partition.
     fn discard(&self, size: usize, max_bytes: usize) {
         if self.discarded.fetch_add(size, Relaxed) + size >= max_bytes {
             self.is_full.store(true, Relaxed);
@@ -209,7 +209,7 @@ impl ScanOutput for Collector {
         }
     }
 
-    /// Never called: an exact read sees missing records as errors.
+    /// Never called, because an exact read reports missing records as errors, not as gaps.
     fn gap(&mut self, _span: &mut ScanRange<'_>, _to: Offset, _reason: GapReason) {}
 
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError> {

@@ -1,7 +1,7 @@
 //! Runs the read loop on the links of one request.
 //!
 //! The first pass visits the links in the order of the request, so the first partition that has records always gets a
-//! batch. If that finds too little, all links wait together.
+//! batch. If that pass finds too little data, the read waits on all links concurrently.
 
 use std::future::Pending;
 use std::ops::Range;
@@ -110,7 +110,7 @@ impl LinkRead {
             let error = slot.error.or(outage);
 
             LinkPart {
-                // Batches come first; the next read meets the error again.
+                // Deliver the batches and drop the error. The next read hits the error again.
                 error: error.filter(|_| slot.batches.is_empty()),
                 batches: slot.batches,
                 next,
@@ -122,7 +122,7 @@ impl LinkRead {
 }
 
 impl ReadService {
-    /// Reads what the links have now, until the response is full.
+    /// Reads the batches that the links have available now, until the response is full.
     pub(super) async fn read_links(&self, links: &mut [LinkRead], size: &ResponseSize) {
         let runs = links.chunk_by_mut(|a, b| a.is_forwarded && b.is_forwarded);
         let steps: Vec<_> = runs

@@ -140,7 +140,7 @@ impl ReadService {
         if let Some(found) = self.first_at(log, offsets.clone(), largest).await? {
             return Ok(Some(found));
         }
-        // The largest timestamp in the index is not that of a readable record.
+        // The largest timestamp in the index belongs to no readable record, so scan all batches.
         let mut rest = offsets;
         let mut found = None::<FoundOffset>;
         while !rest.is_empty() {
@@ -181,7 +181,8 @@ impl ReadService {
         Ok(time(low))
     }
 
-    /// Returns the offset before which no record reaches `time`, or `None` if no record in `offsets` does.
+    /// Returns an offset such that all earlier records have timestamps before `time`. Returns `None` if all records in
+    /// `offsets` are before `time`.
     async fn indexed(
         &self,
         log: &ChainLog,

@@ -51,7 +51,7 @@ impl PartitionReader {
         earlier.unwrap_or_default()
     }
 
-    /// Begins a round: finds the log to read, and moves the position over the unused offsets before it.
+    /// Begins a round: finds the log to read, and advances the position past the unused offsets before that log.
     pub(super) fn locate(&mut self) {
         let located = self.chain.logs(self.requested.partition).and_then(|logs| {
             self.logs = logs;
@@ -90,7 +90,8 @@ impl PartitionReader {
         Ok(found)
     }
 
-    /// Moves the position if the round has found no batches, but the next one may. Returns true if it did.
+    /// Advances the position if this round has found no batches, but the next round may find some at the new position.
+    /// Returns true if the position has changed.
     pub(super) fn move_on(&mut self) -> bool {
         let Some(log) = self.log().filter(|_| self.part.batches.is_empty()) else {
             return false;
@@ -121,7 +122,7 @@ impl PartitionReader {
         matches!(self.part.error, Some(FetchError::OutOfRange { wanted, end, .. }) if wanted > end)
     }
 
-    /// Returns the log whose bounds the response needs, unless its end is final.
+    /// Returns the partition's last log, if the response needs its bounds. Returns `None` if that log's end is final.
     pub(super) fn last_open_log(&self) -> Option<&ChainLog> {
         let has_bounds = matches!(self.part.error, None | Some(FetchError::OutOfRange { .. }));
         let last = self.logs.last();
@@ -144,7 +145,7 @@ impl PartitionReader {
         };
         let watermarks = self.logs.last().and_then(watermarks_of);
 
-        // A transaction that is open in a predecessor holds back the later links too.
+        // A transaction that is open in a predecessor also blocks committed reads of the later links.
         let held_from = self
             .log()
             .filter(|it| it.span.is_final())
@@ -155,7 +156,8 @@ impl PartitionReader {
         let LinkPart { batches, next, .. } = self.part;
         match self.part.error {
             None => {
-                // The replica of an origin log may be behind a position that its reader reached on another node.
+                // The local replica of an origin log may end before a position that the reader has reached on another
+                // node.
                 let visible = end?.max(next);
                 let (end, stable_end) = match watermarks {
                     Some(it) if bounds.isolation == Isolation::Committed => {
@@ -197,7 +199,7 @@ fn final_end(log: &ChainLog) -> Option<Offset> {
     })
 }
 
-/// Moves a position to the start of an origin log if no record ever lay between them.
+/// Advances a position to the start of an origin log if the offsets in between never held a record.
 fn over_unused(log: &ChainLog, position: Offset) -> Offset {
     let replica = log.topic.replica(log.index);
     let Some(replica) = replica.filter(|it| position < it.start()) else {

@@ -1,8 +1,9 @@
-//! Handles a snapshot reader that has moved here from a node with more records of a gossip topic than this node has.
+//! Handles a snapshot reader of a gossip topic that has failed over to this node, from a node that has more of the
+//! topic's records.
 //!
-//! This node cannot tell whether a record is superseded by one that it lacks. It waits as long as the missing records keep
-//! arriving. If they stop, it responds with what it has, and moves the cursor back so that the reader reads those offsets again
-//! later.
+//! This node cannot tell whether a record is superseded by a record that it has not received yet. So it waits for as
+//! long as the missing records keep arriving. If they stop arriving, it responds with the records that it has, and
+//! rewinds the cursor so that the reader reads the missing offsets again later.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ReadService {
-    /// Returns the cursor under which to filter the records that were polled at `from`, or `None` if this node is still
-    /// catching up at `until`.
+    /// Waits for the records that this node lacks. Returns the cursor to use for filtering the records that were polled
+    /// at `from`, or `None` if this node is still catching up at `until`.
     pub(super) async fn catch_up(
         &self,
         mut from: Cursor,
@@ -71,7 +72,7 @@ impl ReadService {
     }
 }
 
-/// Returns the origin logs that end before a cursor on this node, with their ends.
+/// Returns the origin logs whose local replica ends before the cursor's position, with their end offsets.
 fn short_logs(catalog: &Catalog, link: &Topic, cursor: &Cursor) -> Vec<(PartitionIndex, Offset)> {
     if cursor.topic() != link.id {
         return Vec::new();

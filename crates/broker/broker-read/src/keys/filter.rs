@@ -1,8 +1,9 @@
 //! Filters the records for a snapshot reader, so that the last record that it gets for each key is the key's current value.
 //!
-//! A record that arrives after a newer one from another log is left out. However, such a record may have replaced the key's
-//! value in its own log while having an earlier timestamp. The key's value is then in another log, at an offset that the reader
-//! has passed, so that value is delivered again in place of the record.
+//! A record is omitted if it arrives after a newer record of its key from another log. There is one exception: a record
+//! with an earlier timestamp may have replaced the key's value within its own log. The key's current value is then in
+//! another log, at an offset that the reader has already passed, so that value is delivered again in place of the
+//! record.
 
 use std::sync::Arc;
 
@@ -20,12 +21,12 @@ use super::hashed::{HashedKeys, LastRecord};
 use super::{IndexFreshness, IndexState};
 use crate::{ReadService, detached};
 
-/// Decides on the records of one read, in their order.
+/// Decides for each record of one read, in order, whether the reader gets it.
 struct RecordFilter<'a> {
     index: &'a IndexState<HashedKeys>,
     link: &'a Topic,
     generation: usize,
-    /// The snapshot's end, while superseded records are left out.
+    /// The snapshot's end. Set only while superseded records are being skipped.
     end: Option<&'a Cursor>,
     /// The reader's position after the records so far.
     passed: Cursor,
@@ -92,7 +93,8 @@ impl ReadService {
         Ok(true)
     }
 
-    /// Replaces the records at these indexes with their keys' values. Ends the response early once those exceed `bytes_max`.
+    /// Replaces the records at these indexes with the current values of their keys. Ends the response early once those
+    /// values exceed `bytes_max`.
     async fn repeat_values(
         &self,
         link: &Arc<Topic>,
@@ -111,7 +113,8 @@ impl ReadService {
                 );
                 break;
             }
-            // If the value has been removed, keep this record: either it is the best one left, or a later one follows.
+            // If the record with the key's value has been removed, keep this record: either it is the newest one left,
+            // or a later one follows.
             if let Some(replaced) = polled.records.get_mut(at)
                 && let Some(key) = &replaced.record.key
                 && let Some(found) = self.record_at(link, key, value).await?
@@ -142,8 +145,8 @@ impl RecordFilter<'_> {
             return deliver_unless(is_skipping);
         }
 
-        // The reader has already had the value. It needs the value again if an earlier record of this log may have superseded
-        // it since.
+        // The reader has already received the key's current value. Send it again if an earlier record of this log may
+        // have overwritten it at the reader since then.
         let is_backdated = own_last.is_some_and(|it| it.version == own && it.is_backdated);
         let may_be_backdated = !is_skipping && self.index.may_lack_earlier(self.link.id, own);
         if (is_backdated || may_be_backdated) && self.sent.insert((value.partition, value.offset)) {

@@ -1,6 +1,8 @@
-//! A table from the hash of each key to its last record in each log, in about 36 bytes for each, whatever the key's length.
+//! A table that maps the hash of each key to its last record in each log. An entry takes about 36 bytes, regardless of
+//! the key's length.
 //!
-//! It is a cache: without memory for all keys it answers for those that it has, and callers read the log for the others.
+//! The table is a cache. If not all keys fit in memory, it answers lookups for the keys that it has, and callers read
+//! the log for the other keys.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::ops::Range;
@@ -26,12 +28,12 @@ const BUCKET_BYTES: usize = 96;
 const TABLE_BYTES: usize = 1024;
 /// A table is built again after this time, which drops the keys that retention or compaction has removed.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Like [`AGE_MAX`], for a table that cannot answer for all keys.
+/// Like [`AGE_MAX`], for a table that does not cover all keys.
 const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct HashedKeys {
-    /// Each is sorted by hash. The entries of a key are all of one generation.
+    /// The buckets, each sorted by hash. All entries of a key belong to the same generation.
     buckets: SortedMap<u16, Vec<Entry>>,
     /// Uses a secret key, so that publishers cannot cause collisions.
     hasher: RandomState,
@@ -43,7 +45,8 @@ pub(crate) struct HashedKeys {
 /// An index's knowledge of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyLookup {
-    /// Its last record in each log of the latest link that has it. Some may have been deleted since.
+    /// The key's last record in each log of the latest link that has the key. Some of these records may have been
+    /// deleted since.
     In(TopicId, Vec<RecordVersion>),
     Absent,
     /// Only the log can tell.
@@ -54,16 +57,17 @@ pub(crate) enum KeyLookup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LastRecord {
     pub(super) version: RecordVersion,
-    /// True if the key's timestamps have gone back in this log.
+    /// True if a record of this key has followed one with a later timestamp in this log.
     pub(super) is_backdated: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Coverage {
     Complete,
-    /// A key was left out for lack of memory. No further key is added, because its newest record may have been left out too.
+    /// A key was omitted for lack of memory. No further keys are added, because the newest record of such a key may
+    /// have been omitted too.
     Partial,
-    /// Some records were damaged, and any key may have its newest one among them.
+    /// Some records were damaged, and the newest record of any key may be among them.
     Unreliable,
 }
 

@@ -1,6 +1,7 @@
-//! Keeps a table of a topic's keys, and brings it to the topic's end whenever a client needs it.
+//! Maintains a table of a topic's keys, and updates it to the topic's end whenever a client needs it.
 //!
-//! The client's node reads the topic like any reader, so leaders need to know nothing of the index. An idle index costs no work.
+//! The client's node reads the topic like any other reader, so leaders need no support for the index. An idle index
+//! costs no work.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::{ReadService, UnorderedCursor};
 const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
 
-/// The newest record of each key. Each log arrives in order, but the logs in any order; see [`RecordVersion`].
+/// A table of the newest record of each key. The records of each log arrive in order, but different logs may arrive in
+/// any order; see [`RecordVersion`].
 pub trait KeyTable: Send {
     /// Prepares an update. Returns false if the table must be built again.
     fn prepare(&mut self, node: &Node) -> bool;
@@ -47,7 +49,7 @@ pub struct IndexedRead<'a> {
 /// The records that an index must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexFreshness {
-    /// All that were stored before the call, which may need a call to another node.
+    /// All records that were stored before the lookup. This may need a call to another node.
     Current,
     /// The records that were stored before the latest `Current` lookup.
     Known,
@@ -60,7 +62,7 @@ pub struct KeyIndex<T> {
     requests: AtomicU64,
 }
 
-/// A table, and the position up to which it describes its topic.
+/// A key table, and the position up to which it has indexed its topic.
 #[derive(Debug)]
 pub struct IndexState<T> {
     table: T,
@@ -73,7 +75,7 @@ pub(super) struct IndexProgress {
     /// The id of the indexed topic, because another topic may take over its name.
     topic: TopicId,
     pub(super) cursor: UnorderedCursor,
-    /// True if the last update had to stop in a predecessor, whose last records are out of reach.
+    /// True if the last update had to stop in a predecessor, because that predecessor's last records are unreachable.
     pub(super) is_in_predecessor: bool,
     /// The topic's end at the time when the index last skipped offsets that compaction may have removed. The records that
     /// replaced the removed ones lie before this cursor.
@@ -93,7 +95,8 @@ impl<T: KeyTable> KeyIndex<T> {
         }
     }
 
-    /// Updates the table as far as `freshness` requires, and locks it. A call that fails or is cancelled keeps what it has read.
+    /// Updates the table as far as `freshness` requires, and locks it. If the call fails or is cancelled, the table
+    /// keeps the records read so far.
     pub async fn lock(
         &self,
         read: &ReadService,

@@ -1,14 +1,14 @@
 //! Reads the newest record of each key, and then all later records.
 //!
-//! The cursor carries the topic's end at the start of the read. Below that end, a poll leaves out the records that the index
-//! knows to be superseded. So any node can continue the read, and none keeps state for a reader.
+//! The cursor carries the end that the topic had when the read started. Below that end, a poll omits the records that
+//! the index knows to be superseded. So any node can continue the read, and no node keeps state for a reader.
 //!
 //! A record may be left out because a record that was published during the read supersedes it. So the snapshot is complete only
 //! at a second end, which is taken when the reader has passed the first.
 //!
-//! In a gossip topic, a record can arrive after a newer one of its key from another origin log. So the [filter](super::filter)
-//! stays active after the snapshot. In leader mode it then has nothing to do, but the cursor stays marked in case the mode
-//! changes later.
+//! In a gossip topic, a record can arrive after a newer record of its key from another origin log. So the
+//! [filter](super::filter) stays active after the snapshot. In leader mode the filter has no effect after the snapshot,
+//! but the cursor stays marked in case the mode changes later.
 
 use std::time::Duration;
 
@@ -42,8 +42,8 @@ impl ReadService {
         })
     }
 
-    /// Polls all partitions at a cursor with a snapshot. If a response has records of the snapshot, its cursor still includes
-    /// the snapshot, so that a client can move the cursor back.
+    /// Polls all partitions at a cursor that has a snapshot. If a response contains records of the snapshot, its cursor
+    /// still carries the snapshot, so that a client can rewind the cursor.
     pub(crate) async fn poll_snapshot(
         &self,
         request: ReadRequest,
@@ -118,7 +118,7 @@ impl ReadService {
             }
 
             cursor = polled.cursor;
-            // The first step has brought the index past the snapshot's end.
+            // The first step has already updated the index past the snapshot's end.
             freshness = IndexFreshness::Known;
             max_records = next_scan_step(max_records);
         }
@@ -141,7 +141,7 @@ impl ReadService {
         Ok(true)
     }
 
-    /// Returns the snapshot under which a reader continues at this cursor.
+    /// Returns the phase of the snapshot in which a reader continues at this cursor.
     async fn snapshot_at(
         &self,
         request: &ReadRequest,

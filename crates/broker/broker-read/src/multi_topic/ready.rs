@@ -43,7 +43,7 @@ pub struct ReadyTopics {
     pub outages: UnavailablePartitions,
 }
 
-/// The positions to watch, by the node that has them.
+/// The positions to watch, grouped by the node that serves them.
 #[derive(Default)]
 struct Plan<'a> {
     local: Vec<(&'a TopicPositions, Vec<(PartitionIndex, Offset)>)>,

@@ -1,4 +1,5 @@
-//! The bookkeeping of reads from several topics: shares of the response, retries and unavailable partitions.
+//! The bookkeeping for reads from several topics: each topic's share of the response, retries, and unavailable
+//! partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +19,8 @@ use crate::decode::detached;
 
 /// A topic's share is at least 1/N of a response. With smaller shares, many batches would be read for one record each.
 const SHARES_MAX: usize = 16;
-/// Once a response has records, further topics are read only until the round has taken as long as this many slow leaders would
-/// delay it.
+/// Limits the duration of a round that already has records. No further topic is read once the round has taken as long
+/// as this many waits for a slow leader.
 const SLOW_READS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -29,17 +30,17 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct ReadRound {
     pub found: Vec<TopicRecords>,
-    /// The indexes of the lanes to read, the next one last.
+    /// The indexes of the lanes to read, in reverse order: the last entry is read next.
     due: Vec<usize>,
-    /// The limits and the totals, as records and bytes.
+    /// The limits and the totals so far, each as `(records, bytes)`.
     limits: (usize, usize),
     size: (usize, usize),
-    /// The number of topics in `found` whose records have been copied.
+    /// The number of topics in `found` whose records have been copied, so that they no longer pin decompression memory.
     detached: usize,
     ends: Instant,
 }
 
-/// The topics that looked ready but returned no records. They are left out for a while, so that the read does not spin.
+/// The topics that looked ready but returned no records. They are skipped for a while, to avoid a busy loop.
 #[derive(Debug, Default)]
 pub struct TopicBackoff {
     paused: SortedSet<TopicId>,
@@ -63,7 +64,7 @@ impl ReadRound {
         let due = lanes.iter().enumerate().filter(is_ready);
         let mut due: Vec<usize> = due.map(|(at, _)| at).collect();
         if let Some(lane) = due.first().and_then(|at| lanes.get(*at)) {
-            // Vary the first topic, because the response may be full before the last.
+            // Vary the first topic, because the response may be full before the last topic is read.
             let first = lane.topic.first_to_read(due.len());
             due.rotate_left(first);
         }
@@ -135,7 +136,7 @@ impl TopicBackoff {
         }
     }
 
-    /// Ends a pause that is over. Returns the end of one that continues.
+    /// Clears the pause if it has expired. Otherwise returns the time at which it expires.
     pub(super) fn resume_at(&mut self) -> Option<Instant> {
         if self.until.take_if(|at| *at <= Instant::now()).is_some() {
             (self.paused, self.outages) = Default::default();

@@ -1,7 +1,7 @@
 //! One reader's `Watch` calls, one to each leader of its topics.
 //!
-//! Each leader is first asked for an immediate response, so that the fastest one does not fill every response. A reader that
-//! can join the long polls of other readers defers that first call until a topic is ready.
+//! Each leader is first asked for an immediate response, so that the fastest leader does not fill every response. If a
+//! reader can join the long polls of other readers, it defers that first call until a topic is ready.
 
 use std::time::Duration;
 
@@ -100,8 +100,8 @@ impl<'a> LeaderWatches<'a> {
         }
     }
 
-    /// Reports the leaders that have not responded. A joined long poll does not show whether its leader is up, so cluster
-    /// membership decides that.
+    /// Reports the leaders that have not responded. For a leader whose long poll was only joined, silence does not show
+    /// whether it is up, so cluster membership is consulted instead.
     pub(super) fn report_silent(&self, found: &mut ReadyTopics) {
         for node in &self.silent {
             self.report(*node, &Outage::LeaderTimeout, found);

@@ -13,8 +13,8 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::ReadService;
 
-/// The maximum number of partitions without a commit that one listing of groups names individually. For the remaining groups,
-/// such partitions are summed up.
+/// The maximum number of partitions without a commit that one listing of groups reports individually. Once it is
+/// reached, the remaining groups report only a total for such partitions.
 const UNCOMMITTED_MAX: usize = 50_000;
 
 /// A topic with the offset range of each partition, or the reason why that is unknown.
@@ -25,7 +25,7 @@ pub struct TopicExtents {
 }
 
 impl ReadService {
-    /// Returns the topics whose extents [`Self::add_lags`] needs, in its order.
+    /// Returns the topics whose extents [`Self::add_lags`] needs, in the order in which it needs them.
     pub fn topics_to_measure(&self, groups: &[GroupDescription]) -> Vec<Arc<Topic>> {
         let names = SortedSet::from_iter(groups.iter().flat_map(GroupDescription::topics));
         let current = names.iter().filter_map(|name| self.topics.by_name(name));
@@ -34,7 +34,7 @@ impl ReadService {
             .collect()
     }
 
-    /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
+    /// Returns the link (the topic or one of its predecessors) that holds the next unread record of a commit with lag.
     pub fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
         let current = self.topics.by_name(&commit.topic)?;
         let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
@@ -74,7 +74,7 @@ impl ReadService {
                     continue;
                 }
 
-                // A group does not read the predecessors before the first one in which it has a commit.
+                // A group does not read the predecessors that precede the oldest link in which it has a commit.
                 let begun = links.get(first..).unwrap_or_default();
                 let unread = unread
                     .entry((name, first))
@@ -94,8 +94,8 @@ impl ReadService {
         }
     }
 
-    /// Fetches exact counts for the logs in which so many transactions follow a commit that its lag would otherwise be an
-    /// estimate.
+    /// Fetches exact record counts for the logs whose lag would otherwise be an estimate. That happens if many
+    /// transactions follow the commit.
     async fn count_from_commits(&self, extents: &mut TopicExtents, groups: &[GroupDescription]) {
         let TopicExtents { topic, partitions } = extents;
         let is_summary = |log: &LogExtent| !log.is_exact_from(log.extent.start.saturating_add(1));
@@ -148,7 +148,7 @@ impl ReadService {
 
     /// Returns the start and the lag of each partition that has records in these links.
     fn unread(&self, name: &TopicName, links: &[&TopicExtents]) -> Vec<GroupCommit> {
-        // Going back in time, each link that has records moves the start of its partition.
+        // Visit the links from newest to oldest, so that the oldest link with records determines the partition's start.
         let mut uncommitted = SortedMap::new();
         for link in links.iter().rev() {
             for (index, log) in &link.partitions {
@@ -200,7 +200,7 @@ impl ReadService {
                 None => {}
             }
         }
-        // A position after a jump of the offsets does not show that anything was written.
+        // A position that lies after an offset jump does not prove that any record was written.
         let may_have_read = |link: &Topic| {
             let span = self.topics.span(link, index);
             !link.needs_leaders() && span.raise(Offset::ZERO) < from && from <= span.limit()

@@ -1,4 +1,4 @@
-//! Moves a queue to one offset in each partition, whichever links those lie in.
+//! Moves a queue to a target offset in each partition. The targets may lie in different links.
 
 use broker_api::ReadStart;
 use broker_api::error::FetchError;
@@ -11,7 +11,7 @@ use wire::Cursor;
 
 use crate::ReadService;
 
-/// The offsets that a reader can have in a topic now.
+/// The range of offsets at which a reader can currently be positioned in a topic.
 #[derive(Debug)]
 pub struct ChainBounds<'a> {
     chain: &'a Chain,

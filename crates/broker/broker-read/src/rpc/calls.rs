@@ -74,7 +74,7 @@ pub fn extents(
     Box::pin(describe(remote, topic, partitions, request, read))
 }
 
-/// Returns the offsets that a read can get of each partition, and its watermarks if a transaction is open.
+/// Returns the readable offsets of each partition, and its watermarks if a transaction is open.
 pub(crate) async fn visible_offsets(
     remote: &RpcClient,
     topic: TopicId,
@@ -94,7 +94,7 @@ pub(crate) async fn visible_offsets(
     logs.map(|(index, log)| (index, log.map(visible))).collect()
 }
 
-/// Returns true if any log may hold a transaction.
+/// Returns true if any log may contain a transaction.
 pub(crate) fn has_transactions(remote: &RpcClient) -> bool {
     remote.cluster.catalog().version() >= VERSION_OF_TRANSACTIONS
 }
@@ -197,7 +197,7 @@ pub(crate) fn resolve<'a>(
     })
 }
 
-/// Returns the last record of each leader of these partitions.
+/// Returns one record per leader: the last record among the given partitions that it leads.
 pub(crate) async fn last(
     remote: &RpcClient,
     topic: TopicId,

@@ -12,7 +12,7 @@ impl<O> Scan<O> {
         positions.any(|(_, at)| time_of_past_end(*at).is_some())
     }
 
-    /// Takes over the offsets to which the leaders have resolved the placeholders.
+    /// Replaces the placeholders with the offsets that the leaders' responses resolve them to.
     pub(super) fn resolve_from_fetched(&mut self) {
         for (index, next) in &mut self.positions {
             let Some(part) = self.fetched.get(index).filter(|_| is_unresolved(*next)) else {

@@ -1,4 +1,4 @@
-//! Runs equal calls once (single flight). A call is cancelled when its last caller leaves.
+//! Coalesces identical calls into one (single flight). A call is cancelled when its last caller stops waiting.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,9 +29,9 @@ struct InFlightCall<K: Ord, V> {
 impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> InFlightCalls<K, V> {
     /// Returns the result of `call` or of an equal one.
     ///
-    /// A long poll joins another one that ends no later. A caller without a `wait` needs a result that is newer than its
-    /// request. So it joins only a call that has not been sent yet, and such a call is sent after the one in flight has
-    /// completed.
+    /// A long poll joins another long poll that ends no later than it does. A caller without a `wait` needs a result
+    /// that is newer than its request, so it joins only a call that has not been sent yet. Such a call is sent once the
+    /// call in flight has completed.
     pub(super) fn join(
         &self,
         key: K,
@@ -73,7 +73,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> InFlightC
             }
         };
 
-        // Dropping the last reference to a flight takes the lock.
+        // Release the lock first, because dropping the last reference to a flight takes the same lock.
         drop(table);
         async move { flight.result.clone().await }
     }

@@ -1,6 +1,7 @@
 //! The newest batches that this node has fetched from leaders.
 //!
-//! Committed batches do not change within a leader epoch. Compaction may remove some, so all of them expire soon.
+//! Committed batches do not change within a leader epoch. However, compaction may remove some, so all cached batches
+//! expire after a short time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub(super) struct LogKey {
     pub(super) index: PartitionIndex,
     pub(super) epoch: LeaderEpoch,
     pub(super) isolation: Isolation,
-    /// True for the batches of readers that decode records, which the leader may have rebuilt with fewer of them.
+    /// True for batches that were fetched for readers that decode records. The leader may have trimmed such batches to
+    /// fewer records.
     pub(super) may_be_trimmed: bool,
 }
 
@@ -54,7 +56,8 @@ impl RecentBatches {
         found
     }
 
-    /// Keeps the response to a fetch from `from`. A backlog is left out, because it would only evict the newest batches.
+    /// Caches the response to a fetch from `from`. Batches of a backlog are not cached, because they would only evict
+    /// the newest batches.
     pub(super) fn add(&mut self, log: LogKey, mut from: Offset, part: &FetchedPartition) {
         let batches = part.batches.as_deref().unwrap_or_default();
         let Some(first) = batches.first() else {

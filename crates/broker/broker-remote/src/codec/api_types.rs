@@ -80,7 +80,7 @@ coded! { RpcFormat:
     struct Lag { node, records, time }
     enum AdoptionStage { 0 => Open, 1 => Adopted, 2 => Merged }
 
-    // The node that serves the client fills in the skipped fields.
+    // `unavailable` is not encoded. The node that serves the client fills it in.
     struct PollResponse { records, gaps, cursor; unavailable: Vec::new() }
     struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
     struct GroupCommit { topic, partition, offset, lag; end: None, reason: None, is_held: false }

@@ -83,7 +83,7 @@ impl Coded<RpcFormat> for Arc<[PartitionId]> {
     }
 }
 
-/// Takes no bytes, so it must not be the whole item of a list.
+/// Encoded as zero bytes, so it must not be the item type of a list.
 impl Coded<RpcFormat> for () {
     fn write(&self, _: &mut Writer) {}
 

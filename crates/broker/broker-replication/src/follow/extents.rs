@@ -58,8 +58,8 @@ impl Replication {
         }
     }
 
-    /// Repairs the damaged end of a replica. If no other replica has the records, truncates the log before them, but
-    /// only outside the ISR: an in-sync replica could be elected leader.
+    /// Repairs the damaged end of a replica. If no other replica has the damaged records, truncates the log before
+    /// them. A replica in the ISR is never truncated in this way, because it could be elected leader.
     async fn repair_end(&self, replica: Arc<Replica>, at: Offset) -> Result<(), String> {
         if self.repair(replica.id, at).await {
             return Ok(());

@@ -10,8 +10,9 @@ use crate::Replication;
 use crate::message::ReplicaUpdate;
 
 impl Replication {
-    /// Waits for the time that a response takes at the rebuild rate. Only the backlog from before the session is throttled, so
-    /// that a partition that is written faster than that rate still catches up. `backlogs` remembers where each backlog ends.
+    /// Sleeps for as long as a response would take to transfer at the rebuild rate. Only the backlog that existed
+    /// before the session is throttled, so that a partition that is written faster than that rate still catches up.
+    /// `backlogs` holds the end offset of each backlog.
     pub(super) async fn pace_rebuild(
         &self,
         replicas: &[FollowerReplica],

@@ -1,7 +1,7 @@
 //! Runs a task for each leader and kind of session, and keeps its list of replicas current.
 //!
-//! The replicas of a new topic join the running session, and those of a deleted one stay in it for a while. Any other change
-//! starts a new session, which lists all replicas.
+//! The replicas of a new topic are added to the running session, and the replicas of a deleted topic stay in it for a
+//! while. Any other change starts a new session, which lists all replicas again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +20,12 @@ use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
 use crate::Replication;
 use crate::message::SessionKind;
 
-/// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
+/// The minimum interval between two listings of all replicas is this duration times the number of replicas. It is a few
+/// times the cost of listing one replica.
 const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
-/// The time for which a session keeps the replicas of a deleted topic, per replica in the session.
+/// A session keeps the replicas of a deleted topic for this duration times the number of replicas in the session.
 const DELETED_KEPT_PER_REPLICA: Duration = Duration::from_millis(1);
-/// A shorter interval is skipped, because it is below the timer's resolution.
+/// A listing interval shorter than this is not waited for, because it is below the timer's resolution.
 const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
 type Source = (NodeId, SessionKind);
@@ -77,7 +78,7 @@ impl Replication {
                 () = stopped.changed() => return tasks.shutdown().await,
                 changed = changes.changed() => changed,
                 Some(Ok(source)) = tasks.join_next() => {
-                    // The source may have got new replicas while its task ended.
+                    // The source may have gained replicas while its task was ending.
                     running.remove(&source);
                     None
                 }
@@ -104,7 +105,8 @@ impl Replication {
                 .values()
                 .for_each(|it| list.extend(writable(it, is_full)));
             if list.all().is_empty() || !self.node.can_write_state() {
-                // Stop fetching, so as to leave the ISR: a node that cannot write must not be elected leader.
+                // Stop fetching, so that the leader removes this node from the ISR. A node that cannot write must not
+                // be elected leader.
                 sleep(FULL_RETRY_INTERVAL).await;
                 continue;
             }
@@ -227,7 +229,8 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)>
     })
 }
 
-/// Returns the replicas of a topic if they can be appended to. A disk that is full has room only for the internal topics.
+/// Returns `replicas` if they can be appended to, and otherwise an empty slice. A full disk has room only for the
+/// internal topics.
 fn writable(replicas: &[FollowerReplica], is_full: bool) -> &[FollowerReplica] {
     if is_full && !replicas.iter().all(|it| it.replica.is_internal()) {
         &[]

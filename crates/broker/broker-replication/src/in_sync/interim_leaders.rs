@@ -12,9 +12,9 @@ use sorted::Order as _;
 pub(super) struct InterimLeaders(HashMap<TopicId, Vec<usize>>);
 
 impl InterimLeaders {
-    /// Chooses a partition's leader among the in-sync replicas that are not excluded. The preferred leader wins.
-    /// Otherwise the choice depends only on this partition's rank and ISR, so changes to other partitions do not move
-    /// it.
+    /// Chooses a partition's leader among the in-sync replicas that are not excluded. Chooses the preferred leader if
+    /// it is among them. Otherwise the choice depends only on this partition's rank and ISR, so changes to other
+    /// partitions do not affect it.
     pub(super) fn leader(
         &mut self,
         catalog: &Catalog,

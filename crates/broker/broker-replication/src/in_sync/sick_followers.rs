@@ -1,4 +1,5 @@
-//! Keeps followers that report a bad disk out of the ISR, so that publishes need not wait until they lag.
+//! Removes followers that report an unhealthy disk from the ISR, so that publishes need not wait until those followers
+//! are removed for lagging.
 
 use broker_api::StoreCondition;
 use broker_nodes::watchdog::Watchdog;
@@ -40,8 +41,9 @@ impl UnhealthyFollowers {
         self.unable_to_write.is_empty() && self.in_headroom.is_empty() && self.slow.is_empty()
     }
 
-    /// Returns the nodes that must not be in a partition's ISR. A slow disk may have recovered already, so its node stays in
-    /// the ISR if the partition needs it in order to commit or to have a second replica.
+    /// Returns the nodes that must not be in a partition's ISR. Exception: a node with a slow disk stays in the ISR if
+    /// the partition needs it in order to commit or to have a second replica, because the disk may have recovered
+    /// already.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> SortedSet<NodeId> {
         let unable = if replica.is_internal() {
             self.unable_to_write.clone()

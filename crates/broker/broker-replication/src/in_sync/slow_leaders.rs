@@ -1,7 +1,7 @@
 //! Lets the controller replace a leader whose disk hangs.
 //!
-//! Such a leader normally transfers its partitions itself. It cannot after an election, because Raft then waits for its
-//! disk.
+//! Such a leader normally transfers its partitions itself. After a Raft election it cannot do so, because Raft on that
+//! node then waits for the hanging disk.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use super::change;
 use super::interim_leaders::InterimLeaders;
 use crate::Replication;
 
-/// The interval between checks. A node must be slow in two of them, so it has this long to give up its leaderships
-/// voluntarily.
+/// The interval between checks. A node is replaced only if it is slow in two consecutive checks, so it has this long to
+/// give up its leaderships voluntarily.
 const CHECK_INTERVAL: Duration = Duration::from_millis(750);
 
-/// The nodes that should have stepped aside at the last check.
+/// The nodes that were too slow to lead at the last check.
 #[derive(Debug, Default)]
 pub(super) struct SlowLeaders {
     checked: Instant,

@@ -13,14 +13,15 @@ use wire::{Batch, BatchBuilder, CompactedRange};
 use crate::Replication;
 
 const READ_BYTES: usize = 1 << 20;
-/// The limit on the replacements for one part, which are held in memory.
+/// The maximum size of the replacement batches for one part of a log. They are held in memory.
 const PATCH_BYTES_MAX: usize = 64 << 20;
 
 /// The batches that replace each damaged range, by its first offset.
 type Patches = SortedMap<Offset, Vec<Batch>>;
 
 impl Replication {
-    /// Rewrites the finished part that contains `at`, with the records of another replica in its damaged ranges.
+    /// Rewrites the finished part of the log that contains `at`, and fills its damaged ranges with the records of
+    /// another replica.
     pub(super) async fn rewrite_damaged_part(
         &self,
         others: &[NodeId],
@@ -130,7 +131,8 @@ fn holes_in(
     Ok(holes)
 }
 
-/// Returns the batches of a part that begins at `first`: a gap for its deleted records, then those in `retained`.
+/// Returns the batches of a log part that begins at `first`: a gap for its deleted records, followed by the batches in
+/// `retained`.
 fn patched(
     store: &dyn Store,
     id: PartitionId,

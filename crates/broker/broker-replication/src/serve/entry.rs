@@ -78,7 +78,7 @@ impl SessionReplica {
         replica.is_some_and(|replica| replica.start() > self.last_sent.0)
     }
 
-    /// Returns the next batches, or `None` if that needs the store.
+    /// Returns the next batches from memory, or `None` if they must be read from the store.
     pub(super) fn kept_in_memory(&self, bytes_max: usize) -> Option<Vec<Batch>> {
         let replica = self.replica.as_ref().filter(|_| self.fits)?;
         let end = self.asked.extent.end;
@@ -137,7 +137,7 @@ impl SessionReplica {
     }
 
     pub(super) fn part(&mut self, place: usize, next: FollowerAction) -> Option<ReplicaUpdate> {
-        // Checked after the read: batches of a later epoch may not continue the follower's log.
+        // Check the epoch after the read, because batches of a later epoch may not continue the follower's log.
         let epoch = self.asked.partition.epoch;
         let replica = self
             .replica

@@ -29,8 +29,8 @@ pub(crate) struct Followers(Mutex<Sessions>);
 
 #[derive(Debug, Default)]
 struct Sessions {
-    /// The latest session for each key. If it was reported as silent, the entry also has the time of its last fetch before
-    /// that.
+    /// The latest session for each key. If the session was reported as silent, the entry also holds the time of its
+    /// last fetch before that report.
     latest: SortedMap<SessionKey, (Arc<FetchSession>, Option<Instant>)>,
     has_replaced: bool,
 }
@@ -110,7 +110,8 @@ impl Followers {
         Some(follower)
     }
 
-    /// Adds replicas to a session, unless an earlier attempt has. Returns false if the session is unknown.
+    /// Adds replicas to a session, unless an earlier attempt has already added them. Returns false if the session is
+    /// unknown.
     pub(crate) fn extend(
         &self,
         key: SessionKey,
@@ -213,7 +214,8 @@ impl SessionReplicas {
         });
     }
 
-    /// Returns the session indexes of the replicas that have updates, rotated for fairness. Puts those without any to sleep.
+    /// Returns the session indexes of the replicas that have updates, rotated for fairness. Puts the replicas without
+    /// updates to sleep.
     fn with_updates(&mut self) -> Vec<usize> {
         let mut updates = Vec::new();
         self.awake.retain(|place| {
@@ -289,7 +291,7 @@ impl SessionReplicas {
         self.bulk.iter().copied().collect()
     }
 
-    /// Returns replicas to the small lane. With `ends`, the follower stops its bulk fetches.
+    /// Moves replicas from the bulk lane back to the small lane. `ends` is true if the follower stops its bulk fetches.
     pub(super) fn leave_bulk(&mut self, places: &[usize], ends: bool) {
         self.fetches_bulk &= !ends;
         if !self.bulk.is_empty() {

@@ -14,7 +14,7 @@ use super::{Chain, LinkLog};
 pub struct ChainCommits<'a> {
     chain: &'a Chain,
     commits: &'a SortedMap<PartitionId, Offset>,
-    /// The position of the oldest link in which the group has a commit.
+    /// The index, within the chain, of the oldest link in which the group has a commit.
     first_link: Option<usize>,
 }
 
@@ -55,14 +55,16 @@ impl Chain {
 }
 
 impl ChainCommits<'_> {
-    /// Returns the oldest log with a commit that the group has not finished, and the offset at which it continues.
+    /// Returns the oldest log in which the group has a commit and that it has not finished, and the offset at which the
+    /// group continues.
     pub fn position(&self, index: PartitionIndex) -> Option<(PartitionId, Offset)> {
         let mut found = None;
         let mut previous_end = Offset::ZERO;
         for LinkLog { link, span, .. } in self.chain.logs_in(index) {
             let id = link.partition_id(index);
             if let Some(&commit) = self.commits.get(&id) {
-                // Other members commit offset 0 for "nothing read". That must not send the reader back to the first link.
+                // Other members commit offset 0 to mean "nothing read". Such a commit must not send the reader back to
+                // the first link.
                 found = Some((id, span.raise(commit).max(previous_end)));
                 if !span.is_finished_at(commit) {
                     break;
@@ -73,8 +75,8 @@ impl ChainCommits<'_> {
         found
     }
 
-    /// Returns the end offsets of the partitions that exist only in links before the group's first one. The group will never
-    /// read those partitions.
+    /// Returns the end offsets of the partitions that exist only in links before the one in which the group began. The
+    /// group will never read those partitions.
     pub fn ends_of_passed(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         (0..self.chain.partitions())
             .map(PartitionIndex)
@@ -84,8 +86,8 @@ impl ChainCommits<'_> {
             })
     }
 
-    /// Returns the start of a partition that was added after the group's oldest commit. Without it, a client that starts at
-    /// the end by default would skip the partition's first records.
+    /// Returns the start offset of a partition that was added after the group's oldest commit. Without this offset, a
+    /// client that starts at the end by default would skip the partition's first records.
     pub fn start_of_added(&self, index: PartitionIndex) -> Option<Offset> {
         let oldest = self.chain.logs_in(index).next()?;
         (self.first_link? < oldest.place).then(|| oldest.span.raise(Offset::ZERO))
@@ -110,7 +112,8 @@ impl ChainCommits<'_> {
                 .filter(|log| log.place >= first_link)
                 .map(|log| (log.link.partition_id(index), log.span));
 
-            // The position lies in the log of the new commit, or else in the latest one with a commit.
+            // The group's position lies in the log of the new commit or, without a new commit, in the latest log that
+            // has a commit. Delete the commits in later logs.
             for (id, _) in logs.by_ref() {
                 let has_commit = self.commits.contains_key(&id);
                 if new.map_or(has_commit, |new| *new == id) {
@@ -120,7 +123,8 @@ impl ChainCommits<'_> {
             }
 
             for (id, span) in logs {
-                // Without a new commit, an unfinished log before the position is the result of a reset, and stays so.
+                // If there is no new commit, an unfinished log before the group's position is the result of a reset, so
+                // leave its commit unchanged.
                 let is_due = match self.commits.get(&id) {
                     Some(commit) => new.is_some() && !span.is_finished_at(*commit),
                     None => true,

@@ -8,8 +8,8 @@ use super::LogLine;
 
 const NAMED_MAX: usize = 5;
 
-/// The changes in one catalog update: all changes to partitions that have a replica on this node, and the changes of
-/// leader in the users' other partitions.
+/// The partition changes to log for one catalog update: all changes to the partitions that have a replica on this node,
+/// and the leader changes of all other partitions of user topics.
 pub(super) struct PartitionChanges<'a> {
     catalog: &'a Catalog,
     me: NodeId,

@@ -109,8 +109,9 @@ fn step(
     }
 
     let down = state.replicas.iter().filter(|id| !is_up(id)).count();
-    // While a replica is catching up, allow no extra replicas for those that are down, because they could block appends. The
-    // cap rises anyway once that replica joins the ISR.
+    // While a replica is catching up, do not add extra replicas to replace those that are down, because the extra
+    // replicas could block appends. The cap on the replica count rises anyway once the catching-up replica joins the
+    // ISR.
     let is_copying = state
         .replicas
         .iter()

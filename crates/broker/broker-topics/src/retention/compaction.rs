@@ -2,8 +2,8 @@
 //!
 //! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
 //! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
-//! committed records supersede others, because they cannot be truncated. A pass ends before the oldest open
-//! transaction. Offsets never change.
+//! committed records supersede others, because uncommitted ones may still be truncated. A pass ends before the oldest
+//! open transaction. Offsets never change.
 
 mod aborted;
 mod offset_map;
@@ -31,7 +31,8 @@ pub use self::predecessor::SuccessorKeys;
 use self::survivors::{CompactedBatches, ExpiryOffsets, RecordFilter};
 use super::Retention;
 
-/// The retention of tombstones, unless the topic asks for more. A replica that is down for longer may miss the deletion.
+/// The minimum retention time of tombstones. A topic may set a longer one. A replica that is down for longer than that
+/// may miss the deletion.
 const TOMBSTONE_RETENTION_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
 const DIRTY_RATIO_DEFAULT: f64 = 0.33;
@@ -68,7 +69,7 @@ impl Retention {
             for log in topic.replicas() {
                 let state = state.entry(log.id).or_default();
                 let _compacting = self.compacting.lock().await;
-                // A replica that has moved away meanwhile needs no warning.
+                // Do not warn if the replica has been moved to another node in the meantime.
                 if let Err(why) = self.compact(topic, &log, state).await
                     && topic.replica(log.id.index).is_some()
                 {
@@ -175,11 +176,12 @@ impl Retention {
         Ok(parts)
     }
 
-    /// Rewrites the parts that lose records, oldest first, so that a tombstone is never removed before the records that
-    /// it deletes. Merges small adjacent parts.
+    /// Rewrites the parts that have records to remove, oldest first, so that a tombstone is never removed before the
+    /// records that it deletes. Merges small adjacent parts.
     ///
-    /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
-    /// Tombstones are therefore kept. Aborted records are always removed.
+    /// On a full disk, each part is rewritten separately to save space, and parts whose rewrite does not fit stay
+    /// unchanged. Tombstones are then kept, because an unchanged part may still hold the records that they delete.
+    /// Aborted records are always removed.
     async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
         let mut run = MergeRun::default();

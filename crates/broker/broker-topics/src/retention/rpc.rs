@@ -1,4 +1,4 @@
-//! The messages of retention: the ages of replicated records, and the ids of deleted ones.
+//! The RPC messages for retention: the ages of replicated records, and the message ids of deleted records.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! The digest and the receipts that a coordinator keeps for repeats of a request.
+//! The request digest and the receipts that a coordinator keeps, so that it can answer retries of a request.
 //!
-//! Receipts are a version byte (2), a count and, for each message, partition, offset, timestamp, leader epoch and copies, in
-//! the encoding of [`wire::codec`] with varints. A list with the nodes of each follows, which version 1 lacks.
+//! Encoded receipts start with a version byte (2) and a count. For each message follow its partition, offset,
+//! timestamp, leader epoch and copies, in the encoding of [`wire::codec`] with varints. Last comes a list with the
+//! nodes of each message, which version 1 does not have.
 
 use broker_api::{Receipt, TransactInput, TransactRequest};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};

@@ -111,8 +111,8 @@ impl Admin {
         let is_opening =
             |it: &Partition| it.replica().is_none() && it.agreed().is_led_by(self.node.id());
         if topic.known_partitions().any(is_opening) {
-            // Like the other leaders, this node first applies the catalog. After a failure, the partition is reported as
-            // not responding.
+            // Apply the catalog first, as remote leaders do before they respond. If that fails, the partition is
+            // reported as not responding.
             let revision = self.node.catalog().revision();
             let _ = self.topics.catch_up(revision, Destination::Node).await;
         }
@@ -148,7 +148,8 @@ impl Admin {
 
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
-            // A drained node gives up its log. An edge node that is offline does not count as a missing replica.
+            // A drained node gives up its origin log, so only an active writer counts as a replica. An edge node that
+            // is offline does not count as a missing replica.
             let writer = leader
                 .and_then(|id| catalog.node(id))
                 .filter(|it| it.state == catalog::NodeState::Active);

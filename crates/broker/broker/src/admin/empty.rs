@@ -1,7 +1,8 @@
 //! Deletes all records of a topic, in either mode.
 //!
-//! A leader deletes the records of its partition, and its followers do the same. An origin log has no such authority, so the
-//! catalog gets its end offset, and each node trims its own replica when it learns of it.
+//! In leader mode, each leader deletes the records of its partition, and its followers do the same. An origin log has
+//! no leader to coordinate that. Its end offset is recorded in the catalog instead, and each node trims its own replica
+//! when it applies that change.
 
 use std::sync::Arc;
 
@@ -58,7 +59,7 @@ impl Admin {
         Ok(emptied)
     }
 
-    /// Makes the nodes that respond apply a deletion now. The others do when they learn of it.
+    /// Asks all nodes to apply a deletion now. Nodes that do not respond apply it when they see it in the catalog.
     pub(super) async fn trim_everywhere(&self, topic: &Topic) {
         self.note_deletion(topic).await;
         let id = topic.id;
@@ -93,7 +94,8 @@ impl Admin {
             .await
     }
 
-    /// Counts the records before `ends` as deleted, and those that an open transaction holds back after `ends` as kept.
+    /// Counts the records before `ends` as deleted. If a log has an open transaction, counts its records after `ends`
+    /// as kept.
     async fn count_led(
         &self,
         link: &Topic,
@@ -111,7 +113,7 @@ impl Admin {
         }
     }
 
-    /// Returns the highest end of each origin log that a reachable node has.
+    /// Returns the highest end offset of each origin log among the replicas on reachable nodes.
     async fn origin_ends(
         &self,
         chain: &Chain,
@@ -127,7 +129,8 @@ impl Admin {
         for (logs, _) in join_all(asked).await.into_iter().flatten() {
             raise(&mut ends, logs.iter().map(|it| (it.index, it.extent.end)));
         }
-        // Late messages above the final offset move to the successor, where the same offsets name other records.
+        // Late messages above the final offset move to the successor, where the same offsets refer to other records. So
+        // do not delete beyond the final offset.
         if chain.succession(link).is_some() {
             let last = |(index, _): (PartitionIndex, _)| {
                 let span = self.topics.span(link, index);
@@ -138,7 +141,8 @@ impl Admin {
         ends
     }
 
-    /// Has the catalog raise the offsets before which every node deletes its replicas of these origin logs.
+    /// Raises the start offsets of these origin logs in the catalog. Every node deletes the records before those
+    /// offsets from its replicas.
     pub(super) async fn record_origin_starts(
         &self,
         topic: &Topic,

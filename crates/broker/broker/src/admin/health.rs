@@ -16,7 +16,8 @@ use tokio::time::timeout;
 
 use super::Admin;
 
-/// Below the five seconds that `hark ready` and the Kubernetes probe wait for an answer.
+/// The timeout of the sync check. It is below the five seconds that `hark ready` and the Kubernetes probe wait for a
+/// response.
 const SYNC_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A snapshot of the catalog and of the live nodes.
@@ -60,7 +61,7 @@ impl Admin {
         Err(obstacle)
     }
 
-    /// Counts this node's replicas in leader mode that are outside their ISR, even if their leader is down.
+    /// Counts this node's leader-mode replicas that are outside their ISR, including those whose leader is down.
     fn partitions_behind(&self) -> usize {
         let me = self.node.id();
         let catalog = self.node.catalog();
@@ -124,7 +125,8 @@ impl HealthCheck<'_> {
                 .count()
     }
 
-    /// Counts the partitions of user topics that `find` returns. One that spans several predecessors counts once.
+    /// Counts the partitions of user topics that `find` returns. A partition that spans several predecessors counts
+    /// once.
     fn count(&self, find: impl Fn(&catalog::Topic) -> Vec<usize>) -> usize {
         let current = self
             .catalog
@@ -141,7 +143,7 @@ impl HealthCheck<'_> {
         ids.filter_map(|id| self.catalog.topic_by_id(id))
     }
 
-    /// Returns true if this is a gossip topic with an assigned replica that is not in sync, and has no substitute that is.
+    /// Returns true if a gossip topic has an assigned replica that is out of sync and has no in-sync substitute.
     fn lacks_a_replica(&self, id: TopicId) -> bool {
         self.topics.gossip_by_id(id).is_some_and(|topic| {
             let nodes = self.topics.replicas_and_substitutes(&topic).into_iter();

@@ -1,6 +1,7 @@
 //! Remembers the last 15 minutes of this node's traffic and of its groups' progress, in memory.
 //!
-//! All nodes end their steps at the same times of day, so that the samples of a step can be added up.
+//! All nodes end their sampling steps at the same wall-clock times, so that the samples of one step can be summed
+//! across nodes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ const STEP_MS: i64 = HISTORY_STEP.as_millis() as i64;
 /// Measuring lags needs calls to other nodes, so groups are sampled only in every third step.
 const STEPS_PER_GROUP_SAMPLE: i64 = 3;
 const GROUP_BYTES_MAX: usize = 1 << 20;
-/// Beyond this many samples, of 56 bytes each, no further topic or group gets a history.
+/// The maximum number of samples, of 56 bytes each. Once it is reached, no further topic or group gets a history.
 const SAMPLES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
@@ -86,7 +87,7 @@ impl Admin {
         loop {
             let now = self.node.time().as_millis();
             let wait = Duration::from_millis((STEP_MS - now.rem_euclid(STEP_MS)).unsigned_abs());
-            // A clock that stands still must not make this loop spin.
+            // Sleep for a minimum time, so that this loop does not spin if the clock has stopped.
             sleep(wait.max(HISTORY_STEP / 5)).await;
             let time = step_before(self.node.time().after(HISTORY_STEP / 10));
             self.sample_traffic(time, &mut before);

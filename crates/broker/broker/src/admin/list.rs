@@ -10,7 +10,8 @@ use tokio::time::timeout;
 
 use super::Admin;
 
-/// A page is served from the local catalog if a refresh takes longer, as during an election.
+/// The timeout of a catalog refresh. If the refresh takes longer, as during an election, the page is served from the
+/// local catalog.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(150);
 const CONCURRENT_TOPICS_MAX: usize = 64;
 

@@ -62,8 +62,8 @@ impl Admin {
         self.node.registration.check()?;
         let catalog = self.node.cluster.fresh().await;
         let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
-        // Try the command on a copy of the catalog first, so that an invalid one does not raise the cluster version. That would
-        // prevent a rollback to the previous release.
+        // Try the command on a copy of the catalog first, so that an invalid command does not raise the cluster
+        // version. Raising the version would prevent a rollback to the previous release.
         let command = Command::ConfineNode { id, changes };
         let mut tried = Catalog::clone(&catalog);
         tried.apply(&command).map_err(|refusal| match refusal {

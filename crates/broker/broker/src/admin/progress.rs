@@ -1,4 +1,4 @@
-//! Reports how many records each node lacks of each log of a topic.
+//! Reports, for each log of a topic, how many records each node is missing.
 //!
 //! Every node that should hold the topic is asked for its replicas. A node that does not respond is judged by its last
 //! known end offsets: from an earlier report, from gossip, or from its leaders.
@@ -21,7 +21,8 @@ use tokio::time::timeout;
 use super::Admin;
 use super::rpc::{self, FollowerEnd, NodeReplicas};
 
-/// The timeout for writers that only the first round of responses revealed.
+/// The timeout of the second round of queries, which asks the writers that were discovered from the first round's
+/// responses.
 const SECOND_ROUND_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The results of asking nodes for their replicas of one topic.
@@ -228,8 +229,9 @@ impl ReplicaReports {
         (logs.collect(), nodes.collect())
     }
 
-    /// Returns the replica of each log that the others are compared with: that of a leader that responded, or else the
-    /// longest. Responses are not simultaneous, so a follower may seem to be ahead of its leader.
+    /// Returns the reference replica of each log, with which the other replicas are compared. That is the leader's
+    /// replica if the leader has responded, and otherwise the longest one. The leader is preferred because responses
+    /// are not simultaneous, so a follower may seem to be ahead of its leader.
     fn fullest_replicas(
         &self,
         layout: &ReplicaLayout,

@@ -172,7 +172,8 @@ impl RpcHandler for Admin {
 }
 
 impl Admin {
-    /// Returns the response of each other hub. Edge nodes are not asked, because an open console would keep their links busy.
+    /// Returns the response of each other hub. Edge nodes are not asked, because an open web console would keep their
+    /// uplinks busy.
     pub(super) async fn ask_hubs(
         &self,
         request: Request,

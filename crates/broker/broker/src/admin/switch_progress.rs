@@ -1,4 +1,4 @@
-//! Reports how far a topic's latest change of mode or partition count has come.
+//! Reports the progress of a topic's latest change of mode or partition count.
 
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ impl Admin {
     }
 }
 
-/// Returns the nodes that the open partitions of a predecessor wait for.
+/// Returns the nodes that still have to close partitions of a predecessor.
 fn closing_nodes(
     catalog: &Catalog,
     predecessor: &catalog::Topic,
@@ -114,8 +114,8 @@ fn closing_nodes(
     nodes
 }
 
-/// Returns how many records from before a topic's latest change a group has not committed, or `None` if a leader did not
-/// respond.
+/// Returns the number of records from before a topic's latest change that a group has not committed yet, or `None` if a
+/// leader did not respond.
 fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
     let of_topic = group
         .positions()
@@ -126,7 +126,7 @@ fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
         let unread = earlier.map(|log| log.span.limit().since(log.span.raise(position.offset)));
         match unread.sum() {
             0 => Some(0),
-            // The offsets include those of jumps and of deleted records.
+            // `offsets` also counts the offsets of jumps and of deleted records, so it is only an upper bound.
             offsets => position.lag.map(|lag| lag.min(offsets)),
         }
     };

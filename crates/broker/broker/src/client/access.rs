@@ -26,7 +26,7 @@ impl<'a> Client {
         }))
     }
 
-    /// Changes a user. Users may change their own password, if they are logged in with it.
+    /// Changes a user. Users may change their own password, provided that they logged in with that password.
     #[inline]
     pub fn change_user(
         &'a self,
@@ -94,8 +94,8 @@ impl<'a> Client {
         }))
     }
 
-    /// Creates a token, which has the rights of its user. Users may create their own with a password, or with a certificate
-    /// that outlives the token.
+    /// Creates a token, which has the rights of its user. Users may create tokens for themselves if they logged in with
+    /// a password, or with a certificate that outlives the token.
     #[inline]
     pub fn add_token(
         &'a self,
@@ -124,7 +124,7 @@ impl<'a> Client {
         }))
     }
 
-    /// Adds a rule. Idempotent. Returns warnings if the rule will not have its obvious effect.
+    /// Adds a rule. Idempotent. Returns warnings if the rule will not have the effect that a user would expect.
     #[inline]
     pub fn add_rule(&'a self, rule: &'a AclEntry) -> Change<'a, Vec<&'static str>> {
         let entry = self.audit("added a rule", describe_rule(rule));

@@ -1,7 +1,7 @@
 //! Logs each change of users, rules, nodes or stored data with its author.
 //!
-//! A change may take effect although its request times out, or its client disconnects. So the line is written when the request
-//! is dropped, unless the request was refused.
+//! A change may take effect even if its request times out or its client disconnects. So the log line is written when
+//! the request is dropped. No line is written if the request was refused.
 
 use std::fmt::Display;
 

@@ -17,7 +17,8 @@ use super::{Call, Client};
 const NAMED_MAX: usize = 1000;
 
 impl Client {
-    /// Fails unless the caller is an administrator. No rule suffices: a backup has every record and credential.
+    /// Fails unless the caller is an administrator. No access rule can grant this, because a backup contains every
+    /// record and credential.
     pub fn check_backup(&self) -> Result<(), BackupError> {
         self.has_all_rights()?
             .then_some(())
@@ -40,7 +41,7 @@ impl Client {
             let mut entries = self.audit_restore(&services.node.catalog(), &request);
             entries.iter_mut().for_each(AuditEntry::begin);
             let response = Box::pin(services.backups.call(request, permit)).await;
-            // A restore that is refused may have applied its first steps.
+            // Even a refused restore may have applied its first steps, so log it as possibly applied.
             let failure = response.is_err().then_some(true);
             entries.iter_mut().for_each(|it| it.end(failure));
             let response: Response = response?;
@@ -78,7 +79,8 @@ impl Client {
                     )
                 });
 
-                // Only the first `NAMED_MAX` other users and rules get an entry each. The rest are only counted.
+                // Only the first `NAMED_MAX` ordinary users and rules get an audit entry each. The rest are only
+                // counted.
                 let users = others
                     .iter()
                     .take(NAMED_MAX)

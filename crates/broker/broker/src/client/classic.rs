@@ -47,7 +47,8 @@ impl Client {
         })
     }
 
-    /// Returns true if a group or a transactional id may have a coordinator that this node cannot learn of.
+    /// Returns true if this node is cut off, so that a group or a transactional id may have a coordinator that this
+    /// node cannot discover.
     pub fn is_cut_off_from_coordinator(&self, key: Resource<'_>) -> bool {
         self.authorize(Describe, key).is_ok_and(|it| match key {
             Group(group) => it.groups.is_cut_off_from(group),
@@ -163,9 +164,9 @@ impl Client {
         Ok(failures)
     }
 
-    /// Returns the offsets at which a group continues in these partitions, or in all that the caller may see. Omits
-    /// partitions in which the group has no position. If the offsets `must_be_stable`, those that an open transaction may
-    /// change are errors.
+    /// Returns the offsets at which a group continues in these partitions, or in all partitions that the caller may
+    /// see. Omits partitions in which the group has no position. If `must_be_stable` is set, an offset that an open
+    /// transaction may still change is returned as an error.
     pub fn committed_offsets(
         &self,
         group: GroupName,
@@ -232,7 +233,7 @@ impl Client {
         }))
     }
 
-    /// Describes a group with every member's subscription and assignment as a classic member would have them.
+    /// Describes a group, with every member's subscription and assignment in the form that the classic protocol uses.
     #[inline]
     pub fn classic_group(&self, group: GroupName) -> ClassicCall<'_, Description> {
         let granted = self.authorize(Describe, Group(group.as_str()));
@@ -292,8 +293,8 @@ impl Client {
         PartitionMap(SortedMap::from_iter(removed))
     }
 
-    /// Removes hidden topics from a member's subscription and assignment. One that named such a topic is re-encoded without its
-    /// user data.
+    /// Removes hidden topics from a member's subscription and assignment. A subscription or assignment that named such
+    /// a topic is re-encoded without its user data.
     fn hide_topics(&self, member: &mut MemberDescription) {
         if let Some(mut subscription) = decode_subscription(&member.metadata) {
             let mut named = subscription.topics.iter().chain(subscription.owned.keys());

@@ -57,7 +57,7 @@ impl Client {
         }))
     }
 
-    /// Confines an edge node, or the one that will join with this id, to some topics and users.
+    /// Confines an edge node to some topics and users. The node with this id need not have joined yet.
     #[inline]
     pub fn confine_node(
         &self,
@@ -89,7 +89,7 @@ impl ClusterMonitor {
         self.0.node.counters()
     }
 
-    /// Returns the purpose, the used bytes and the budget of each kind of state that clients leave behind.
+    /// Returns the name, the used bytes and the budget of each memory pool for state that outlives a client's request.
     pub fn state_memory(&self) -> Vec<(&'static str, u64, usize)> {
         let pools = self.0.node.budget.state_pools().into_iter();
         pools

@@ -90,7 +90,7 @@ impl<'a> Client {
         }))
     }
 
-    /// Deletes a topic, unless its name has passed to a topic with another [`TopicRoute::id`](crate::TopicRoute::id).
+    /// Deletes a topic, unless its name now belongs to a topic with another [`TopicRoute::id`](crate::TopicRoute::id).
     #[inline]
     pub fn delete_topic_with_id(
         &'a self,

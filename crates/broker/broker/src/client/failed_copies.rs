@@ -1,9 +1,10 @@
-//! Keeps a queue's failed topic from bypassing the right to write to the queue's topic.
+//! Prevents clients from using a queue's failed topic to bypass the right to write to the queue's topic.
 //!
-//! A redrive recognises a queue's copies by their headers alone. Publishing a record with those headers to the failed topic
-//! therefore adds a message to the queue, and needs the right to write to the queue's topic. The same holds for any other topic,
-//! because it may become the failed topic while the record is in flight. The exception is a queue that already has a different
-//! failed topic, so that failed messages can be archived.
+//! A redrive recognises the copies of a queue's failed messages by their headers alone. Publishing a record with those
+//! headers to the failed topic therefore adds a message to the queue, and needs the right to write to the queue's
+//! topic. The same right is needed to publish such a record to any other topic, because that topic may become the
+//! failed topic while the record is in flight. The exception is a queue that already has a different failed topic, so
+//! that failed messages can be archived.
 //!
 //! No client may add a message in this way to a topic that stamps its records, because the copy could name any publisher.
 
@@ -19,8 +20,8 @@ use super::{Call, Client};
 use crate::services::Services;
 
 impl Client {
-    /// Checks that the caller may publish these copies to `target`. A door calls it before it appends a client's batch.
-    /// Returns at once unless the caller lacks the right to write to a topic that they name.
+    /// Checks that the caller may publish these copies of failed messages to `target`. A door calls it before it
+    /// appends a client's batch. Returns immediately if the caller may write to all topics that the copies name.
     pub async fn check_failed_copies(
         &self,
         target: &TopicName,
@@ -38,7 +39,8 @@ impl Client {
         Ok(())
     }
 
-    /// Checks copies that are scheduled for later. Any topic may have become a failed topic by then, so there is no exception.
+    /// Checks copies of failed messages that are scheduled for later. Any topic may have become the failed topic by
+    /// then, so the exception for a queue with a different failed topic does not apply.
     pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), AccessDenied> {
         let sources = self.unwritable_sources(copies)?;
         sources.first().map_or(Ok(()), |it| Err(self.denied(it)))

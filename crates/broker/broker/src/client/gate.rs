@@ -133,7 +133,8 @@ impl Client {
         }
     }
 
-    /// Authorizes a caller with a valid login who may read the named topics. The operation must filter the others.
+    /// Authorizes a caller with a valid login who may read the explicitly named topics. The operation must filter the
+    /// topics that match patterns.
     pub(super) fn authorize_topics(
         &self,
         topics: &TopicSet,
@@ -198,7 +199,8 @@ impl Client {
         self.confirm(permit).await
     }
 
-    /// Like [`Self::authorize_confirmed`], for the creation of a queue, which an edge node allows too.
+    /// Like [`Self::authorize_confirmed`], for the creation of a queue. Unlike that function, it also works on an edge
+    /// node.
     pub(super) async fn authorize_new_queue(
         &self,
         name: &str,
@@ -217,7 +219,7 @@ impl Client {
         }
     }
 
-    /// Returns an unchecked permit, for an operation that may turn out to change the catalog.
+    /// Returns a permit without checking it yet, for an operation that may or may not need to change the catalog.
     pub(super) fn permit<'a>(&'a self, right: Right<'a>) -> Permit<'a> {
         if self.caller.principal.is_owner() {
             return Permit::Owner;
@@ -313,7 +315,7 @@ impl Client {
         self.services.access.recognise(&self.login, proof, client)
     }
 
-    /// Authenticates a client. Without a proof the client is anonymous, if the node allows that.
+    /// Authenticates a client. A client without a `proof` is anonymous, if the node allows anonymous clients.
     pub fn log_in<'a>(
         &'a self,
         proof: &'a LoginProof,
@@ -322,7 +324,7 @@ impl Client {
         Box::pin(self.services.access.log_in(&self.login, proof, client))
     }
 
-    /// Returns the challenge for a SCRAM login, also for an unknown user. [`log_in`](Self::log_in) checks the response.
+    /// Returns the challenge for a SCRAM login, even for an unknown user. [`log_in`](Self::log_in) checks the response.
     pub fn start_scram(
         &self,
         mechanism: ScramMechanism,
@@ -332,7 +334,7 @@ impl Client {
         Box::pin(access.start_scram(&self.login, mechanism, start))
     }
 
-    /// Waits briefly for the changes of users and rules that were made through other nodes.
+    /// Waits briefly until this node has applied the changes of users and rules that were made through other nodes.
     pub fn refresh_access(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.services.access.refresh_catalog())
     }

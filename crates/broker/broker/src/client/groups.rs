@@ -35,7 +35,7 @@ impl Client {
         })
     }
 
-    /// Reads as a member of a group. The options may be just [`MemberOptions::after`].
+    /// Reads as a member of a group. `options` may also be just the value of [`MemberOptions::after`].
     pub fn group_poll(
         &self,
         poll: GroupPollRequest,

@@ -14,7 +14,7 @@ impl<'a> Client {
         Ok(self.authorize(Alter, Cluster)?.access.issuers())
     }
 
-    /// Adds an issuer, or replaces its settings. Without the text of its `keys`, it fetches them.
+    /// Adds an issuer, or replaces its settings. If `keys` is not given, the issuer's keys are fetched.
     #[inline]
     pub fn set_issuer(
         &'a self,

@@ -41,7 +41,8 @@ impl Client {
         checked.map_err(|_| PublishError::stopping())?
     }
 
-    /// Checks a right on any record of a topic, for an operation whose keys the caller does not choose now.
+    /// Checks that the caller has a right on all keys of a topic. Used for operations whose keys are not known when
+    /// they are authorized.
     pub(super) fn check_all_keys(
         &self,
         operation: Operation,

@@ -82,7 +82,8 @@ impl<'a> Client {
         })
     }
 
-    /// Returns a topic's number of partitions if some were added in place, which its producers learn in no other way.
+    /// Returns a topic's partition count if partitions were added in place. Its producers have no other way to learn of
+    /// such a change.
     pub fn grown_partitions(&self, name: &TopicName, id: TopicId) -> Option<u32> {
         let services = self.authorize(Write, Topic(name)).ok()?;
         services.node.catalog().initial_partitions(id)?;

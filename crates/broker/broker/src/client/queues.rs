@@ -94,7 +94,7 @@ impl Client {
         entry.around(self.clear_failed(QueueRequest::Redrive { group, max }))
     }
 
-    /// Gives up all failed messages. Their records, and their copies in the failed topic, are not deleted.
+    /// Discards all failed messages. Their records, and their copies in the failed topic, are not deleted.
     #[inline]
     pub fn discard_failed(&self, name: &str) -> QueueCall<'_, RedriveOutcome> {
         let entry = self.audit("discarded failed messages", name);
@@ -134,7 +134,7 @@ impl Client {
         }))
     }
 
-    /// Gives up the messages that are neither leased nor failed, while the workers continue.
+    /// Discards the messages that are neither leased nor failed. Workers keep running during the purge.
     #[inline]
     pub fn purge_queue(&self, name: &str) -> QueueCall<'_, GroupDescription> {
         let entry = self.audit("purged a queue", name);
@@ -181,8 +181,8 @@ impl Client {
             return Ok(());
         };
 
-        // The failed topic receives the contents of the queue's topic. If the queue has no topic yet, its first take may
-        // choose any.
+        // The failed topic receives the contents of the queue's topic. If the queue has no topic yet, its first take
+        // may choose any topic, so the caller must be allowed to read all topics.
         if topic.is_none() && !self.may_on_every_topic(Read)? {
             return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
         }

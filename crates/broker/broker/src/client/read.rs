@@ -51,8 +51,8 @@ impl<'a> Client {
         poll(self, request.into())
     }
 
-    /// Counts the caller as a waiting reader while it shares another caller's read. Completes only once the caller may not read
-    /// the topic.
+    /// Counts the caller as a waiting reader while it shares another caller's read. Completes only when the caller
+    /// loses the right to read the topic.
     pub async fn wait_shared(&self, name: &TopicName) -> AccessDenied {
         let _waiting = match self.authorize(Read, Topic(name)) {
             Ok(services) => services.node.counts.count_waiting(),
@@ -70,7 +70,8 @@ impl<'a> Client {
         Ok(())
     }
 
-    /// Returns true if a record after the cursor lies in two logs. Readers at different positions then get different copies.
+    /// Returns true if a record after the cursor is stored in two origin logs. Readers at different positions may then
+    /// get different copies of it.
     pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         let topic = services.topics.by_id(cursor.topic());

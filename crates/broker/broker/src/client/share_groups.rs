@@ -1,7 +1,8 @@
 //! Operations of share groups' members, and of the tools that administer the groups.
 //!
-//! They need the same rights as in Kafka, with two exceptions. A member must be allowed to read the topics that it subscribes to.
-//! A queue that was created through another door still needs the rights that it needs there.
+//! The operations need the same rights as in Kafka, with two exceptions. First, a member must be allowed to read the
+//! topics that it subscribes to. Second, a queue that was created through another door requires the same rights as
+//! through that door.
 
 use broker_api::error::{AccessDenied, FetchError, GroupError, QueueError, TopicRef};
 use broker_api::{
@@ -21,7 +22,8 @@ use crate::services::Services;
 type ShareCall<'a, T> = Call<'a, T, GroupError>;
 
 impl Client {
-    /// Joins a share group or stays in it. The group begins a topic when its first member subscribes to it.
+    /// Joins a share group, or keeps the membership alive. The group starts reading a topic when the first member
+    /// subscribes to it.
     pub fn share_heartbeat(
         &self,
         group: &str,
@@ -36,7 +38,8 @@ impl Client {
             else {
                 return Err(wrong_response());
             };
-            // The subscription may predate a rule that denies it, or another user may have made it.
+            // Check the assignment too: the subscription may predate a rule that denies the topic, or another user may
+            // have made the subscription.
             if let Ok(assigned) = &mut assigned {
                 assigned.topics.retain(|it| self.may_describe(&it.name));
             }
@@ -71,7 +74,8 @@ impl Client {
         })
     }
 
-    /// Applies the member's verdicts to leases, then waits for messages and leases them. Both are on disk when it returns.
+    /// Applies the member's verdicts to leases, then waits for messages and leases them. The verdicts and the new
+    /// leases are on disk when it returns.
     pub fn share_fetch(&self, mut fetch: ShareFetch) -> ShareCall<'_, ShareFetchOutcome> {
         fetch.wait = self.caller().limit(fetch.wait);
         let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
@@ -157,7 +161,8 @@ impl Client {
         }))
     }
 
-    /// Deletes the progress of a share group without members in a topic. Returns false if it has none.
+    /// Deletes a share group's progress in a topic. The group must have no members. Returns false if it has no progress
+    /// in that topic.
     #[inline]
     pub fn share_forget(&self, group: &str, topic: TopicName) -> ShareCall<'_, bool> {
         let entry = self.audit(
@@ -198,8 +203,8 @@ impl Client {
         })
     }
 
-    /// Changes the settings of a share group, which need not exist. Members may later subscribe to any topic, so choosing a
-    /// failed topic needs the right to read all.
+    /// Changes the settings of a share group, which need not exist. Members may later subscribe to any topic, so
+    /// choosing a failed topic needs the right to read all topics.
     #[inline]
     pub fn configure_share_group(
         &self,
@@ -223,8 +228,9 @@ impl Client {
         }))
     }
 
-    /// Authorizes a change for which Kafka demands `operation`. It needs `alter` too, as through the other doors, unless a share
-    /// group has created the queue. Any worker can join a queue as a share group, so having members proves nothing.
+    /// Authorizes a change for which Kafka requires `operation`. The caller also needs `alter`, as through the other
+    /// doors, unless the queue was created by a share group. Having share group members does not prove that it was,
+    /// because any worker can join a queue as a share group.
     #[inline]
     async fn authorize_share_change(
         &self,

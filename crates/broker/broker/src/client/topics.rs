@@ -45,8 +45,8 @@ impl<'a> Client {
         call(granted, |services| services.admin.topic_detailed(name))
     }
 
-    /// Reports how far each node is with a topic, and how far its latest change of mode or partitions has come. Waits
-    /// about half a second for other nodes, and never subscribes a node.
+    /// Reports each node's replication progress in a topic, and the progress of the topic's latest change of mode or
+    /// partition count. Waits about half a second for other nodes, and never subscribes a node.
     #[inline]
     pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
         let granted = self.authorize(Describe, Topic(name));
@@ -83,7 +83,7 @@ impl<'a> Client {
             }
 
             if changes.copies != ReplicationChanges::default() {
-                // The minimum ISR size moves no data, and counts as a setting.
+                // Changing only the minimum ISR size moves no data, so it needs only the right to alter settings.
                 let operation = changes.copies.copies.map_or(AlterConfigs, |_| Alter);
                 let (_, permit) = self.authorize_change(Right::To(operation, Topic(name)))?;
                 let changed = services
@@ -95,7 +95,7 @@ impl<'a> Client {
             if changes.is_compacted.or(changes.deletes_consumed).is_some() {
                 let (services, permit) =
                     self.authorize_change(Right::To(AlterConfigs, Topic(name)))?;
-                // Planned only now, because a new number of partitions gives the topic a new id.
+                // Plan this only after repartitioning, because a new partition count gives the topic a new id.
                 let plan = services.topics.plan_cleanup(name, &changes).await?;
                 services.topics.apply_update(name, plan, permit).await?;
             }
@@ -115,7 +115,7 @@ impl<'a> Client {
         })
     }
 
-    /// Returns the ways in which a change would delete stored records, without making it.
+    /// Returns the ways in which a change would delete stored records, without applying the change.
     #[inline]
     pub fn preview(
         &'a self,
@@ -252,7 +252,8 @@ impl Services {
         Ok(())
     }
 
-    /// Refuses to compact a failed topic. If a coordinator is unreachable, its queues stop copying to the topic instead.
+    /// Refuses to enable compaction on a queue's failed topic. If a queue's coordinator is unreachable, the change is
+    /// allowed, and that queue stops copying messages to the topic instead.
     pub(super) async fn check_compactable(&self, name: &TopicName) -> Result<(), TopicError> {
         let id = self.topics.find_topic(name).await?.id;
         let found = self.groups.consumption(&[id]).await.unwrap_or_default();

@@ -14,7 +14,8 @@ use super::publish::check_timestamps;
 use super::{Call, Client, call};
 
 impl Client {
-    /// Publishes messages and finishes their input, all or nothing. Needs the rights of the same plain requests.
+    /// Publishes messages and acknowledges or commits the input that they were made from, atomically. Needs the same
+    /// rights as the equivalent non-transactional requests.
     pub fn transact(
         &self,
         mut request: TransactRequest,

@@ -24,13 +24,13 @@ use super::Operation::{Describe, Read, Write};
 use super::Resource::{self, Group, Topic};
 use super::{Call, Client, call};
 
-/// The age from which a transaction is reported as holding up a reader. Readers of a busy topic nearly always wait for a
-/// younger one.
+/// The minimum age at which a transaction is reported as blocking a reader. Younger transactions are not reported,
+/// because readers of a busy topic nearly always wait for one.
 const REPORTED_AGE_MIN: Duration = Duration::from_secs(2);
 
 type TransactionCall<'a, T> = Call<'a, T, TransactionError>;
 
-/// The result of adding partitions to a transaction, which adds all or none.
+/// The result of adding partitions to a transaction. Either all partitions are added, or none.
 #[derive(Debug)]
 pub enum AddedPartitions {
     All(Serial),
@@ -69,7 +69,8 @@ impl Client {
         })
     }
 
-    /// Returns the producer of the next transaction, as soon as the outcome is on disk.
+    /// Commits or aborts a transaction. Returns the producer for the next transaction as soon as the outcome is on
+    /// disk.
     pub fn end_transaction(&self, end: EndRequest) -> TransactionCall<'_, Producer> {
         self.call_for_producer(Request::End(end))
     }
@@ -128,8 +129,9 @@ impl Client {
         })
     }
 
-    /// Adds a group to a transaction, or checks that the transaction has it. The caller checks the right to read the group
-    /// first if it must tell the two missing rights apart.
+    /// Adds a group to a transaction, or checks that the transaction already has it. This needs rights on both the
+    /// group and the transactional id. A caller that must distinguish the two denials checks the right to read the
+    /// group first.
     pub fn enrol_group<'a>(
         &'a self,
         transaction: &'a TransactionContext,
@@ -147,7 +149,7 @@ impl Client {
         })
     }
 
-    /// Stages offsets, which are committed if the transaction is. Returns the partitions that failed.
+    /// Stages offsets, which are committed if the transaction commits. Returns the partitions that failed.
     pub fn stage_offsets<'a>(
         &'a self,
         transaction: &'a TransactionContext,
@@ -188,7 +190,7 @@ impl Client {
             let topic = services.topics.find_topic(name).await?;
             let count = services.topics.chain(&topic).partitions();
             let known = partitions.into_iter().filter(|it| it.0 < count);
-            // A partition that only a predecessor has takes no more batches.
+            // A partition that exists only in a predecessor accepts no more batches.
             let (current, earlier): (Vec<_>, Vec<_>) =
                 known.partition(|it| it.0 < topic.partition_count());
             let mut all = services.transactions.producers(&topic, current).await;
@@ -208,7 +210,8 @@ impl Client {
         })
     }
 
-    /// Returns the ids that this node coordinates, the caller may describe, and `is_wanted` selects.
+    /// Returns the transactional ids that this node coordinates, limited to those that the caller may describe and that
+    /// `is_wanted` selects.
     #[inline]
     pub fn local_transactional_ids<'a>(
         &'a self,
@@ -227,7 +230,7 @@ impl Client {
         })
     }
 
-    /// Adds a finding to each report whose next record waits for a transaction.
+    /// Adds a finding to the report of each group whose next record is blocked by an open transaction.
     pub(in crate::client) async fn diagnose_transactions(&self, reports: &mut [GroupReport]) {
         let is_held = |report: &GroupReport| report.group.lagging().any(|it| it.is_held);
         let is_any_held = reports.iter().any(is_held);

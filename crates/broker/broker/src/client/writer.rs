@@ -26,7 +26,8 @@ pub struct TopicWriter<'a> {
 }
 
 impl Client {
-    /// Finds topics, in the order of `names`. Never creates one, and asks the cluster at most once about unknown names.
+    /// Looks up topics, in the order of `names`. Never creates a topic, and asks the cluster at most once about unknown
+    /// names.
     pub fn writers<'a>(
         &'a self,
         names: Vec<&'a TopicName>,
@@ -63,7 +64,8 @@ impl TopicWriter<'_> {
         self.chain.current()
     }
 
-    /// Checks that the partition exists and takes a batch of this size, so that a door can do so before it decodes one.
+    /// Checks that the partition exists and accepts a batch of this size. A door can call it before it decodes the
+    /// batch.
     pub fn check(&self, partition: PartitionIndex, size: usize) -> Result<(), PublishError> {
         let topic = self.chain.current();
         if partition.0 >= self.partitions {
@@ -76,7 +78,8 @@ impl TopicWriter<'_> {
         }
     }
 
-    /// Checks the rights that a batch's records need besides that on the topic. A door calls it before it appends the batch.
+    /// Checks the rights that a batch's records need in addition to the right to write to the topic. A door calls it
+    /// before it appends the batch.
     pub async fn check_records(
         &self,
         batch: &Batch,

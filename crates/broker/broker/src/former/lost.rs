@@ -1,8 +1,10 @@
-//! Uploads the records that an edge node has and its hubs have lost, after a start from copied directories or after a recovery.
+//! Uploads the records that an edge node has and its hubs have lost. The hubs can lose records when they start from
+//! copied data directories, or in a recovery.
 //!
-//! Ids and offsets remain valid then, and gossip sends the node's own logs as usual. Another node's log cannot be completed
-//! in place, because its writer jumps over what it has lost. Such records are uploaded, and removed from the local replica.
-//! So are the topics that the cluster does not know.
+//! In that case ids and offsets remain valid, and gossip sends the node's own logs as usual. The lost records of
+//! another node's log cannot be restored in place, because its writer jumps over the offsets that it has lost. Such
+//! records are uploaded, and removed from the local replica. The same is done for topics that the cluster does not
+//! know.
 
 use std::sync::Arc;
 
@@ -89,7 +91,8 @@ impl Services {
         let mut lost = Vec::new();
         let catalog = self.node.catalog();
         let writer = origin_of(&catalog, log.id.index);
-        // After a change of mode, the end of any log but a hub's is republished like other late messages.
+        // After a change of mode, the records at the end of a log are republished like other late messages, so they are
+        // not uploaded. The exception is a log that a hub writes.
         let is_late = topic.is_closed() && writer.is_none_or(|it| catalog.is_edge(it));
         for (from, range) in lacking {
             if !(is_late && Some(from) == end) && self.has_records(range.clone()).await? {
@@ -104,7 +107,8 @@ impl Services {
             return Ok(());
         };
 
-        // A hub that is down may still have the records. So may their writer: an edge node sends its own log when it rejoins.
+        // A hub that is down may still have the records. Their writer may have them too, because an edge node sends its
+        // own log when it rejoins.
         let silent = hubs.iter().zip(&answers).find(|(_, it)| it.is_none());
         let sender = writer.filter(|it| Some(last) == end && catalog.is_edge(*it));
         if let Some(node) = silent.map(|(hub, _)| *hub).or(sender) {

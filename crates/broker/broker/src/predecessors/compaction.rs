@@ -1,7 +1,8 @@
 //! Compacts a topic across its changes of mode or partitions.
 //!
-//! A change moves keys to other partitions and nodes. So each node that stores a part of a predecessor follows the successors
-//! like a reader, and removes the keys that it sees there. It does so as often as the topic closes a segment by age.
+//! A change of mode or partition count moves keys to other partitions and nodes. So each node that stores a part of a
+//! predecessor reads the successors like an ordinary reader, and removes from the predecessor the keys that it sees
+//! there. It does so at the interval at which the topic rolls a segment by age.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::services::Services;
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 struct CompactionProgress {
-    /// The position in the successors before which all keys were removed.
+    /// The position in the successors up to which all keys have been removed from the predecessor.
     cursor: Cursor,
     due: Instant,
 }
@@ -112,7 +113,8 @@ impl Services {
             }
 
             let is_aged = polled.records.iter().all(is_old);
-            // A steady publisher must not keep the pass going.
+            // Stop at the records that were published after the pass began, so that a steady publisher cannot keep the
+            // pass running forever.
             let is_present = |it: &Delivered| it.record.timestamp > Some(began);
             let has_caught_up = !polled.records.is_empty() && polled.records.iter().all(is_present);
             has_more = is_aged && !has_caught_up && polled.cursor != next;
@@ -131,8 +133,8 @@ impl Services {
     }
 }
 
-/// Returns true if a record belongs to a successor of `link`. It may not, because a read restarts at the first link if its topic
-/// was briefly absent.
+/// Returns true if a record belongs to a successor of `link`. The check is needed because a read restarts at the first
+/// link if its topic was briefly absent.
 fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
     let index = record.partition;
     let mut later = catalog.after(link);

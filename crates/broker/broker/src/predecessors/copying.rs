@@ -43,7 +43,8 @@ impl Services {
         }
     }
 
-    /// Creates and drops copies. Returns those to continue, and false if a step must be retried.
+    /// Creates and drops copies. Returns the incomplete copies to keep pulling, and a flag that is false if a step must
+    /// be retried.
     async fn plan_copies(&self) -> (Vec<PartialCopy>, bool) {
         let mut partial = Vec::new();
         let mut is_settled = true;
@@ -68,8 +69,8 @@ impl Services {
         (partial, is_settled)
     }
 
-    /// Creates an empty copy of each closed partition whose leader has committed everything, also the markers that end its
-    /// transactions. Returns false if it has to ask a leader again.
+    /// Creates an empty copy of each closed partition whose leader has committed everything, including the markers that
+    /// end its transactions. Returns false if a leader must be asked again.
     async fn begin_copies(&self, link: &Arc<Topic>, succession: &SuccessorLink) -> bool {
         let mut missing = succession.ends.clone();
         missing.retain(|(index, _)| {
@@ -95,7 +96,8 @@ impl Services {
         link: &Arc<Topic>,
         due: &[PartitionIndex],
     ) -> Result<(), TopicError> {
-        // A replica that was moved away may have batches that were never committed.
+        // First drop the replicas that were moved away from this node, because they may have batches that were never
+        // committed.
         self.topics.drop_moved().await;
         let mut inventory = self.topics.applied.inventory.lock().await;
         let held = inventory.rows.get(&link.id).map(|it| &it.held);
@@ -139,7 +141,8 @@ impl Services {
         state.leader.filter(|it| is_foreign && self.node.is_up(*it))
     }
 
-    /// Makes one transfer for each copy, so that a large one delays no other. Returns true if any has grown.
+    /// Runs one transfer for each copy, so that a large copy does not delay the others. Returns true if any copy has
+    /// grown.
     async fn pull_once(&self, copies: Vec<PartialCopy>) -> bool {
         let pull = async |PartialCopy { log, leader }| {
             let before = log.end();
@@ -155,7 +158,7 @@ impl Services {
         pulls.collect::<Vec<bool>>().await.contains(&true)
     }
 
-    /// Drops the copies that a live leader can replace.
+    /// Drops the copies whose partition has a live leader on another node, from which they can be pulled again.
     async fn drop_copies(&self, link: &Topic) {
         let mut inventory = self.topics.applied.inventory.lock().await;
         let is_spare = |id: &PartitionId| {

@@ -45,7 +45,8 @@ impl Reconciler {
         cluster: ClusterId,
         inventory: &StoreInventory,
     ) -> Result<(), String> {
-        // Do this before the topics become visible: a reissued id would be mistaken for its original producer.
+        // Skip this node's old producer ids before the topics become visible. Otherwise a producer that gets one of
+        // those ids would be mistaken for the original producer.
         self.skip_producer_ids().await?;
         let mut is_all_imported = true;
         for row in inventory.rows.values() {
@@ -66,7 +67,8 @@ impl Reconciler {
             return Ok(true);
         }
 
-        // A standalone node holds all partitions, so this topic came from a cluster.
+        // A standalone node holds all partitions of its topics. A topic with missing partitions therefore came from a
+        // cluster.
         if row.held.len() != row.partitions as usize {
             return Ok(false);
         }

@@ -1,4 +1,4 @@
-//! Frees the disk of an edge node before it has to refuse messages, by deleting records that a hub has too.
+//! Frees disk space on an edge node before the node has to refuse messages, by deleting records that a hub also has.
 
 use std::cmp::Reverse;
 use std::future::pending;
@@ -20,8 +20,8 @@ impl Trimmer {
         self.node.headroom.nearly_reached.notified().await;
     }
 
-    /// Deletes old records until the disk has enough room. Begins with the topics that no client reads here, and with the
-    /// largest logs.
+    /// Deletes old records until the disk has enough room. Begins with the topics that no client reads on this node,
+    /// and with the largest logs.
     pub(super) async fn make_room_on_edge(&self) {
         let mut wanted_bytes = self.node.headroom.bytes_short_of_margin();
         if !self.node.cluster.is_edge() || wanted_bytes == 0 {

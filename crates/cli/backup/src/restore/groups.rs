@@ -1,4 +1,4 @@
-//! Moves commits and queues to the new ids of their topics, and stores them.
+//! Remaps commits and queues to the new ids of their restored topics, and stores them.
 
 use archive::Request;
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
@@ -100,9 +100,9 @@ impl Relocation {
                 index,
             };
 
-            // The origin logs of a gossip topic are restored as partitions. Without a commit, an origin log is read
-            // from its start, but a partition from the start position (`from`). So each of them first gets a commit at
-            // offset 0.
+            // The origin logs of a gossip topic are restored as partitions. An origin log without a commit is read from
+            // its start, whereas a partition without a commit is read from the start position (`from`). So each of
+            // these partitions first gets a commit at offset 0.
             if link.mode == Mode::Gossip && seen.insert(link.id) {
                 let unread = |partition| {
                     (

@@ -23,7 +23,7 @@ pub(super) struct SelectedTopic<'a> {
     pub(super) copied: &'a CopiedTopic,
     /// The name in the cluster.
     pub(super) name: TopicName,
-    /// True if an earlier run has begun the topic.
+    /// True if an earlier, interrupted restore has already begun this topic.
     pub(super) is_resumed: bool,
 }
 
@@ -99,8 +99,8 @@ fn companion_of<'a>(manifest: &'a Manifest, of: &CopiedTopic) -> Option<&'a Copi
     companions.min_by_key(|it| it.copied.as_millis().abs_diff(of.copied.as_millis()))
 }
 
-/// Fails if the cluster already has one of the selected topics. Topics that an interrupted restore has completed are
-/// left out instead.
+/// Returns the selected topics that remain to be restored. Fails if the cluster already has one of them. A topic that
+/// an interrupted restore has completed is skipped instead of causing that failure.
 pub(super) fn missing_in<'a>(
     cluster: &ClusterSummary,
     mut selected: Vec<SelectedTopic<'a>>,

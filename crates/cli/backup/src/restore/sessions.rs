@@ -1,4 +1,4 @@
-//! Moves MQTT sessions to the new ids of their topics, and stores them.
+//! Remaps MQTT sessions to the new ids of their restored topics, and stores them.
 
 use archive::contents::SavedSession;
 use archive::{DataFile, Request, Response};

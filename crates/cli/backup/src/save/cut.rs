@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Run;
 
-/// The number of attempts to take a cut. With `RETRY_INTERVAL`, they outlast a failover and the restart of a node, and
-/// commits are not paused for most of that time.
+/// The number of attempts to take a cut. Spaced by `RETRY_INTERVAL`, the attempts last longer than a failover and the
+/// restart of a node. Commits are not paused for most of that time.
 const ATTEMPTS: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time that reading the groups may take while commits are paused.

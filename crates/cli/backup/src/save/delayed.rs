@@ -64,8 +64,8 @@ impl Run {
         }
     }
 
-    /// Keeps the delayed messages of the last run that no node has listed now, if some node did not answer. That node
-    /// may have their only copy.
+    /// If some node did not respond, keeps the delayed messages from the last run that no node has listed in this run.
+    /// The unresponsive node may hold their only copy.
     pub(super) async fn keep_unlisted(
         &self,
         earlier: Option<&CopiedTopic>,

@@ -1,6 +1,6 @@
-//! Keeps data that may have been removed from the cluster by mistake, until `--prune` is given. That covers a deleted
-//! topic, and the last state of a topic that has since lost records other than by its usual retention. Such a state
-//! shares its files with the topic's current state.
+//! Keeps data that may have been removed from the cluster by mistake, until `--prune` is given. Two kinds of data are
+//! kept: a deleted topic, and the last state of a topic that has since lost records for a reason other than its usual
+//! retention. Such a state shares its files with the topic's current state.
 //!
 //! Some clients, such as Kafka Streams, delete records all the time, so the number of states of one topic is limited.
 
@@ -72,7 +72,8 @@ impl Run {
     }
 }
 
-/// Keeps the latest states of each topic, which come first, and the one with the most records among the others.
+/// Keeps the latest states of each topic, which come first in `states`. Of its other states, keeps only the one with
+/// the most records.
 fn thin_out(states: &mut Vec<CopiedTopic>) {
     let mut places = SortedMap::<_, Vec<usize>>::new();
     for (at, state) in states.iter().enumerate() {

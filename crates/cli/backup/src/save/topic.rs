@@ -1,4 +1,5 @@
-//! Copies one topic. A partition without a leader is copied from another replica, or keeps its records from the last run.
+//! Copies one topic. A partition without a leader is copied from another replica. Failing that, the backup keeps the
+//! partition's records from the last run.
 
 use archive::contents::SavedLog;
 use archive::{CopiedLog, CopiedTopic, Request, Response, TopicState};
@@ -36,8 +37,8 @@ impl Run {
         let plans = log::plans(&topic, at, cut);
         let unavailable = SortedSet::from_iter(state.unavailable);
         let earlier_logs = logs_of(earlier);
-        // Each result is a pair: the new copy of the log if there is one, and the reason if the log was not copied to
-        // its end.
+        // Each result is a pair of options: the new copy of the log, and the reason why the log was not copied to its
+        // end.
         let copies = stream::iter(&plans).map(async |plan: &LogPlan| {
             let leaderless = unavailable.contains(&plan.id());
             let leaderless = leaderless.then(|| NO_LEADER.to_owned());
@@ -90,8 +91,8 @@ impl Run {
         })
     }
 
-    /// Describes a topic. Retries for the duration of a failover to get all partitions, and then accepts a description
-    /// without the unavailable ones.
+    /// Describes a topic. If partitions are unavailable, retries for the duration of a failover, and then accepts a
+    /// description without them.
     async fn describe(
         &self,
         name: &TopicName,

@@ -34,7 +34,7 @@ const ERR_MARKER: &str = "hark-fleet-stderr-begins";
 /// Output lines longer than this are split.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 const LOGIN_OUTPUT_BYTES_MAX: usize = 1 << 16;
-/// The exit code of `ssh` when it fails itself, or loses its connection.
+/// The exit code of `ssh` when `ssh` itself fails or loses its connection.
 const SSH_FAILED: i32 = 255;
 /// Time after which a pending login stops counting towards the limit on concurrent logins.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,7 +52,7 @@ const DROPPED: [&str; 6] = [
     "Session open refused",
     "MaxStartups",
 ];
-/// Permanent failures at a jump host, which `ssh` reports together with one of [`DROPPED`].
+/// The messages of permanent failures at a jump host. `ssh` prints them together with one of the [`DROPPED`] messages.
 const FINAL: [&str; 8] = [
     "Permission denied",
     "authentication failures",
@@ -161,8 +161,8 @@ fn command(host: &Host, script_bytes: usize) -> Command {
     for option in host.ssh_options.iter().map(String::as_str).chain(OPTIONS) {
         ssh.args(["-o", option]);
     }
-    // `-o` options do not reach the `ssh` process for a jump host. These variables do, and make it decline every
-    // prompt.
+    // `-o` options do not reach the `ssh` process for a jump host. These environment variables do reach it, and make it
+    // decline every prompt.
     ssh.env("SSH_ASKPASS_REQUIRE", "force");
     ssh.env("SSH_ASKPASS", "false");
     // `dd bs=1` reads exactly the script, and leaves the rest of standard input to the step.
@@ -198,7 +198,7 @@ fn kill(child: &Mutex<Child>) {
 fn skip_to_marker(lines: &mut impl Iterator<Item = Vec<u8>>, marker: &str) -> Result<(), Vec<u8>> {
     let mut skipped = Vec::new();
     for line in lines {
-        // A profile's last line may lack its line end.
+        // Match only the end of the line, because a shell profile's last line may lack its newline.
         if line.trim_ascii_end().ends_with(marker.as_bytes()) {
             return Ok(());
         }

@@ -74,8 +74,8 @@ async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> 
         batches,
         in_flight: args.in_flight,
     };
-    // Each partition's first batch creates a directory and a file. Keep that out of the measurement: `close` waits for
-    // it.
+    // Each partition's first batch creates a directory and a file. Do that before the measurement, because `close`
+    // waits for it and would add it to the measured time.
     produce(&broker, load(u64::from(partitions)), "make the files").await?;
     broker.close().await;
     // Releases the directory lock.

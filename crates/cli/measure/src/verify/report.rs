@@ -40,11 +40,13 @@ pub(super) struct Report {
     /// Time from the last write until all live readers had caught up.
     #[serde(serialize_with = "millis", rename = "converged_after_ms")]
     converged_after: Duration,
-    /// Bytes that each node received per new byte, in the order of `read_through`. Empty for a leader topic.
+    /// The bytes that each node received per byte of new data, in the order of `read_through`. Empty for a topic in
+    /// leader mode.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies_received: Vec<f64>,
     longest_outage: Option<Outage>,
-    /// Total time in which some batch was in an acknowledgement wait longer than half a second.
+    /// Total time during which at least one batch was waiting for an acknowledgement that took longer than half a
+    /// second.
     #[serde(serialize_with = "millis", rename = "unavailable_ms")]
     unavailable: Duration,
     faults: Vec<InjectedFault>,

@@ -1,7 +1,7 @@
 //! Groups of records from the input, and the lines that they came from.
 //!
-//! The sender numbers messages from 1 without gaps. Users need line numbers, which differ after a header, a blank line or
-//! a message that spans lines.
+//! The sender numbers messages from 1 without gaps, but users need line numbers. The two differ after a header, a blank
+//! line or a message that spans lines.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,8 +15,8 @@ pub struct Chunk {
     pub records: Vec<Record>,
     /// Whether summaries and the acks file count each record as one line, as they do for multi-line JSON.
     pub(super) counts_records: bool,
-    /// The lines of irregular records, by record index. A record without an entry occupies exactly the line after the
-    /// previous record.
+    /// The line spans of irregular records, by record index. A record without an entry is regular: it occupies exactly
+    /// the line after the previous record.
     spans: Vec<(u64, LineSpan)>,
     last_line: u64,
 }
@@ -28,7 +28,7 @@ pub struct LineSpan {
     pub last: u64,
 }
 
-/// Maps message numbers to lines. Plain lines need one entry for each chunk.
+/// Maps message numbers to line numbers. If every message is a single line, it needs only one entry per chunk.
 #[derive(Debug, Default)]
 pub struct LineMap {
     messages: u64,

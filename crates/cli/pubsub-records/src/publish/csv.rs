@@ -125,7 +125,8 @@ impl CsvReader {
         Ok(true)
     }
 
-    /// Reads all rows, and fails at the first with a wrong encoding. Stops at any other invalid row.
+    /// Reads all rows, and fails at the first row with a wrong encoding. Any other invalid row ends the check without
+    /// an error.
     pub(super) fn check_encoding(mut self) -> Outcome {
         loop {
             let mut rest = self.block.as_slice();

@@ -47,8 +47,8 @@ pub(super) fn starts_with_json_line(head: &[u8]) -> bool {
     matches!(line, [b'{' | b'[', ..]) && serde_json::from_slice::<IgnoredAny>(line).is_ok()
 }
 
-/// Reads into `head` up to the first line feed. Carriage returns end lines only in a text without line feeds. In any
-/// other text, they are part of their line.
+/// Reads into `head` up to the first line feed. Carriage returns count as line ends only if the text has no line feeds.
+/// Otherwise they are part of their line.
 pub(super) fn detect_line_ends(
     input: &mut impl Read,
     head: &mut Vec<u8>,
@@ -120,8 +120,8 @@ pub(super) fn detect_format(input: &mut impl Read, head: &mut Vec<u8>) -> Outcom
                 return Ok(InputFormat::Json(splitter, values, ended));
             }
             Ok(()) => {}
-            // Fail, without publishing the values parsed so far. Input that was JSON up to here is not treated as
-            // lines.
+            // Fail without publishing the values parsed so far. Input that was valid JSON up to this point does not
+            // fall back to plain lines.
             Err(why) if !values.is_empty() || why == JsonError::Encoding => {
                 return Err(input_error(&splitter, &why));
             }

@@ -65,7 +65,7 @@ fn field(object: &Object<'_>, name: &str) -> Result<String, String> {
     }
 }
 
-/// Finds the name that matches exactly, or else the only name that differs just in case.
+/// Finds the name that matches exactly, or else the only name that matches case-insensitively.
 pub(super) fn matching_name<'a>(
     names: impl Iterator<Item = &'a String>,
     wanted: &str,

@@ -59,7 +59,7 @@ pub fn read(input: File, line_options: LineOptions) -> mpsc::Receiver<Outcome<Ch
 
 pub(super) struct Reader {
     format: FormatReader,
-    /// The error that ended reading. It is returned after the records before it.
+    /// The error that ended reading. It is returned after the records that were read before it.
     failure: Option<Failure>,
     ended: bool,
 }
@@ -210,7 +210,7 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
     }
 }
 
-/// Appends one read to `into`. Returns false at the end of the input.
+/// Reads once, and appends the bytes to `into`. Returns false at the end of the input.
 pub(super) fn read_more(input: &mut impl Read, into: &mut Vec<u8>) -> Outcome<bool> {
     let before = into.len();
     into.resize(before + BLOCK_BYTES, 0);

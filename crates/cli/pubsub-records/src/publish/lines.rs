@@ -1,7 +1,8 @@
 //! Converts input lines into records.
 //!
-//! A leading byte order mark and the carriage returns of Windows line ends are removed, unless `--raw` is given.
-//! A blank line is an empty message, except in NDJSON and with options that need a key or JSON in each line.
+//! A leading byte order mark and the carriage returns of Windows line ends are removed, unless `--raw` is given. A
+//! blank line is normally an empty message. That does not apply in NDJSON, or with options that need a key or JSON in
+//! each line.
 
 use std::io::{ErrorKind, Read};
 
@@ -17,7 +18,7 @@ use super::input::BYTE_ORDER_MARK;
 
 /// The size of a read buffer, which its records share. A longer line gets a larger buffer.
 const BLOCK_BYTES: usize = 256 * 1024;
-/// A new buffer is allocated when less than this is free.
+/// The minimum free space for a read. If less is free, a new buffer is allocated.
 const READ_BYTES_MIN: usize = 64 * 1024;
 
 pub(super) struct LineReader {
@@ -28,7 +29,7 @@ pub(super) struct LineReader {
     filled: usize,
     /// The number of finished lines.
     number: u64,
-    /// The number of those that were blank and skipped.
+    /// The number of blank lines that were skipped.
     skipped: u64,
     /// Whether all lines so far look like JSON objects or arrays.
     pub(super) is_json: bool,

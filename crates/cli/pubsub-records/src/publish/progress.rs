@@ -76,7 +76,8 @@ impl Progress {
         }
     }
 
-    /// Writes the acknowledged lines after the first gap to the file. Called once, at the end.
+    /// Writes the acknowledged lines that follow the first unacknowledged one to the acks file. Called once, at the
+    /// end.
     pub(super) fn finish(&mut self) -> Outcome {
         let runs: Vec<_> = self.ahead.runs().collect();
         let mut runs = runs.into_iter();
@@ -112,7 +113,7 @@ impl Progress {
         self.map.lines(message).first
     }
 
-    /// Names the lines of a batch, for an error.
+    /// Describes the input lines of a batch, for an error message.
     pub(super) fn described(&self, batch: &ClosedBatch) -> String {
         let messages = batch.lines.runs().flat_map(|(first, last)| first..=last);
         // Several values of multi-line JSON may start in the same line.
@@ -122,7 +123,7 @@ impl Progress {
         lines.described()
     }
 
-    /// Converts the numbers of unacknowledged messages to those of their lines.
+    /// Converts the numbers of unacknowledged messages to line numbers.
     pub(super) fn in_lines(&self, messages: &Ranges) -> Ranges {
         let mut lines = Ranges::default();
         for (first, last) in messages.runs() {

@@ -30,11 +30,11 @@ use crate::sealing::SealingKeys;
 const SENDS_MAX: usize = 16;
 /// Reading pauses while this many bytes are unacknowledged.
 const BYTES_AHEAD_MAX: usize = 16 << 20;
-/// Reading pauses this many lines after the first unacknowledged one.
+/// The maximum number of lines to read beyond the first unacknowledged line. Reading pauses at this limit.
 const LINES_AHEAD_MAX: u64 = 1 << 20;
-/// After a failure, the rest of the input is counted for the summary, for at most this long.
+/// The maximum time spent after a failure on counting the rest of the input for the summary.
 const COUNTING_MAX: Duration = Duration::from_secs(2);
-/// That counting also stops when no input arrives for this long.
+/// The idle timeout for counting the rest of the input. Counting stops when no input arrives for this long.
 const COUNTING_PAUSE: Duration = Duration::from_millis(100);
 /// The grace period for in-flight batches after a failure.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -210,7 +210,8 @@ impl Sender<'_> {
             if self.ended && self.in_flight.is_empty() {
                 return self.failure.take().map_or(Ok(()), Err);
             }
-            // `select!` cannot panic with both branches disabled: if input is paused, a batch is in flight.
+            // The `select!` below would panic if both branches were disabled. That cannot happen, because a batch is in
+            // flight whenever input is paused.
             let may_take = !self.ended && self.has_capacity();
             tokio::select! {
                 Some(delivery) = self.in_flight.next() => self.on_delivery(delivery)?,
@@ -320,7 +321,7 @@ impl Sender<'_> {
                 drop(self.on_delivery(delivery));
             }
         };
-        // Batches without a response by then count as uncertain.
+        // Batches that have no response when the timeout expires count as uncertain.
         drop(tokio::time::timeout(DRAIN_TIMEOUT, answers).await);
     }
 }

@@ -18,14 +18,14 @@ use super::{PublishArgs, failure};
 #[derive(Debug, serde::Serialize)]
 struct Summary<'a> {
     topic: &'a str,
-    /// The number of messages, from the start of the input, that are scheduled.
+    /// The number of messages that have been scheduled, counted from the start of the input.
     lines: u64,
     /// The input line in which the last scheduled message ends, if that differs from `lines`.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_line: Option<u64>,
 }
 
-/// Returns the schedule that the options ask for, if any.
+/// Returns the schedule that the options request, or `None` without `--delay` or `--at`.
 pub(super) fn schedule_of(args: &PublishArgs) -> Option<Schedule> {
     let after = args.delay.map(|Span(delay)| Schedule::after(delay));
     let mut schedule = after.or_else(|| Some(Schedule::at_ms(args.at?.0)))?;

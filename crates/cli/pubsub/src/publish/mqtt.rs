@@ -22,7 +22,7 @@ use super::{PublishArgs, line_options, open, single_message};
 use crate::mqtt_names::{check_supported, invalid, refuse_options};
 
 const REQUEST_MESSAGES_MAX: usize = 1_000;
-/// The size at which a request is full. The MQTT name and the headers count once for each message.
+/// The size at which a request is full. The MQTT name and the headers are counted again for each message.
 const REQUEST_BYTES: usize = 1 << 20;
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
 
@@ -181,7 +181,8 @@ impl Sender<'_> {
 
         Ok(MqttPublishRequest {
             name: self.name.to_owned(),
-            // Base64 keeps even the largest message within the size limit of a request, which JSON escapes would not.
+            // Use Base64, which keeps even the largest message within the size limit of a request. JSON escapes could
+            // exceed that limit.
             messages: payloads
                 .iter()
                 .map(|it| BASE64_STANDARD.encode(it))

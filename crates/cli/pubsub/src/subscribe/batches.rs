@@ -59,7 +59,7 @@ pub(super) async fn read(
     Ok(Ok(()))
 }
 
-/// Starts a fetch. A fetch of a backlog holds one of the few permits that all topics share, so it must not long-poll.
+/// Starts a fetch. A backlog fetch holds one of the few permits that all topics share, so it must not long-poll.
 fn fetch(reader: &TopicReader, topic: &TopicName, position: Position, is_backlog: bool) -> Fetch {
     let request = FetchRequest {
         topic: topic.clone(),

@@ -1,7 +1,7 @@
 //! Reads several topics with one poll at a time, and so over one connection. The server matches the patterns.
 //!
-//! With `--until end`, the poll lists the topics that matched at the start instead of the patterns, so that it does not
-//! read topics that are created later.
+//! With `--until end`, the poll does not send the patterns. It lists the topics that matched at the start instead, so
+//! that it does not read topics that are created later.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -31,7 +31,7 @@ const CONCURRENT_DESCRIBES: usize = 8;
 
 /// The outcome of the requests before the first poll.
 enum Plan {
-    /// The server, or the coordinator of the group, runs a release that reads one topic per request.
+    /// The server, or the coordinator of the group, runs a release that supports only one topic per request.
     Unsupported,
     NothingToRead,
     Read(Selection, Option<EndsByTopic>),
@@ -78,7 +78,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
     failure.map_or_else(|| survey.outcome(), Err).map(Some)
 }
 
-/// Prints several topics without a group, or one with a filter.
+/// Prints the messages of several topics without a group, or of one topic with a filter.
 pub(super) async fn print(mut reader: TopicReader, mut stop_events: StopEvents) -> Outcome {
     let end = stop_events.of(follow(&mut reader)).await;
     reader.finish(end?, &mut stop_events).await
@@ -98,7 +98,7 @@ pub(super) fn is_unsupported(error: &CallError) -> bool {
 /// Returns a selection of the topics in `ends`, or `None` if there are none.
 pub(super) fn selection_of(ends: &EndsByTopic) -> Option<Selection> {
     let mut names = Vec::from_iter(ends.0.keys().map(String::as_str));
-    // The first name is repeated, because a request that lists only one name uses another cursor format.
+    // Repeat the first name, because a request that lists only one name uses a different cursor format.
     names.push(names.first()?);
     Some(Selection::Several(names.join(",")))
 }
@@ -187,7 +187,8 @@ async fn prepare_group(subscription: &Subscription, topics: &SortedSet<TopicName
 }
 
 /// Returns whether the group's coordinator runs an earlier release. Such a coordinator can describe the group, but
-/// appears unavailable for a request about several topics. No error code distinguishes that from an outage.
+/// appears unavailable for a request about several topics. No error code distinguishes that from an outage, so this
+/// function probes with both kinds of request.
 async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
     let error_of = async |request| client.call_bytes(request).await.err();
     // A commit without positions changes nothing, but has to reach the coordinator.
@@ -206,7 +207,8 @@ async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
         && error_of(&commit).await.is_some_and(is_unavailable)
 }
 
-/// Returns true if all nodes are known to run release 0.3.0 or later. Only those nodes report whether they encrypt.
+/// Returns true if all nodes are known to run release 0.3.0 or later. Such nodes are recognised by the fact that they
+/// report whether they encrypt.
 async fn has_only_recent_nodes(client: &Client) -> bool {
     let listed = client.ask(&Request::get(&["admin", "nodes"])).await;
     listed.is_ok_and(|listed: Value| {

@@ -60,7 +60,7 @@ impl DeniedTopics {
         self.0.remove(topic).map(|denied| denied.bookmark)
     }
 
-    /// Returns the listed topics whose probe is due, and schedules their next one.
+    /// Returns the topics in `listed` that are due for a probe, and schedules their next probe.
     pub(super) fn due(&mut self, listed: &SortedSet<TopicName>) -> Vec<(TopicName, Bookmark)> {
         let now = Instant::now();
         let mut due = Vec::new();
@@ -74,7 +74,7 @@ impl DeniedTopics {
     }
 }
 
-/// Returns the failure of a command that ends while topics are denied.
+/// Returns the error for a command that ends while some matching topics are still denied.
 pub(super) fn left_out() -> Failure {
     Failure::new(
         Exit::Denied,

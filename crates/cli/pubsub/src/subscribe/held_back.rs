@@ -13,7 +13,7 @@ const NOTICE_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct StalledCursor(Option<(String, Option<Instant>)>);
 
 impl StalledCursor {
-    /// Records the cursor of a response that has not reached the end.
+    /// Records the cursor of a response that has not reached the end offsets.
     pub(super) fn update(&mut self, cursor: &str) {
         if self.is_due(cursor) {
             note(

@@ -1,4 +1,4 @@
-//! Tells a person at a terminal why `hark sub` may print nothing.
+//! Prints hints to an interactive user about why `hark sub` may print nothing.
 //!
 //! The hints need extra requests, which the reader does not wait for. Errors are ignored, because the user may lack the
 //! permission for those requests.

@@ -56,7 +56,7 @@ impl IdleMemberWarning {
         if self.due_in() != Some(Duration::ZERO) {
             return;
         }
-        // Checks only once, even if the member turns out to be idle for another reason.
+        // Check only once, even if the member turns out to be idle for another reason.
         self.has_warned = true;
         let Ok(request) = group_request(group, Request::get, &[]) else {
             return;
@@ -102,7 +102,7 @@ impl OversubscribedTopic {
         })
     }
 
-    /// Returns the command that creates a partition for every member.
+    /// Returns the command that adds enough partitions for every member to get one.
     pub fn remedy(&self) -> String {
         let partitions = format!("--partitions {}", self.members);
         let arguments = advice::arguments(&[&self.topic], &partitions);

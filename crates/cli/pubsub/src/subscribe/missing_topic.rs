@@ -7,7 +7,7 @@ use wire::cursor::Cursor;
 /// The cursor that the server returns for a missing topic.
 static AWAITING: LazyLock<String> = LazyLock::new(|| Cursor::awaiting().encode());
 
-/// Whether the topic is missing, once a response has shown that.
+/// Whether the topic is missing. `None` until a response has shown whether it exists.
 #[derive(Debug, Default)]
 pub(super) struct MissingTopic(Option<bool>);
 

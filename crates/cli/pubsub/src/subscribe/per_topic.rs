@@ -32,7 +32,7 @@ const TOPICS_MAX: usize = GROUP_TOPICS_PER_MEMBER_MAX;
 /// The shortest interval between fetches of the topic list. A slow fetch lengthens it.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const LIST_INTERVAL_FACTOR: u32 = 20;
-/// The age at which every running member is assumed to have discovered a topic.
+/// The topic age at which every running member is assumed to have discovered the topic.
 const YOUNG_MILLIS: i64 = 30_000;
 const CONCURRENT_DESCRIBES: usize = 16;
 
@@ -254,8 +254,8 @@ pub(super) fn check_count(topics: usize) -> Outcome {
     Err(Failure::refused(why))
 }
 
-/// Returns the topics that other members may not have discovered yet. They are read from the beginning, so that this
-/// member's `--from` does not cause the group to skip their first messages.
+/// Returns the recently created topics that other members may not have discovered yet. These topics are read from the
+/// beginning, so that this member's `--from` does not cause the group to skip their first messages.
 async fn young_topics(
     subscription: &Subscription,
     topics: &SortedSet<TopicName>,

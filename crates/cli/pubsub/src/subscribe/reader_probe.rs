@@ -1,7 +1,9 @@
-//! Detects whether the program that reads a pipe is blocked on it, and so has finished its previous input.
+//! Detects whether the program that reads a pipe is blocked on it, which shows that the program has finished its
+//! previous input.
 //!
-//! A pipe reports only how much was read. But `/proc` shows which processes have it open, and in which kernel function
-//! each of their threads sleeps. Without `/proc`, as on macOS, the result is always unknown.
+//! The pipe itself reveals only how many bytes were read. However, `/proc` shows which processes have the pipe open,
+//! and in which kernel function each of their threads sleeps. Without `/proc`, as on macOS, the result is always
+//! unknown.
 
 use std::fs::{self, File, Metadata};
 use std::io;

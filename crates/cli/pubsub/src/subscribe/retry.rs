@@ -12,16 +12,17 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::{note, note_producer};
 use terminal::units::Span;
 
-/// A certificate error is reported once per outage, however many topics the command reads.
+/// True once a certificate error has been reported in the current outage. It is reported only once, however many topics
+/// the command reads.
 static HAS_REPORTED_CERTIFICATE: AtomicBool = AtomicBool::new(false);
 
-/// The retry state of one topic. Retries last for `--retry-for`. Without it they are brief until a server has responded
-/// once, and unlimited after that.
+/// The retry state of one topic. If `--retry-for` is given, retries last for that period. Otherwise they are brief
+/// until a server has responded once, and unlimited after that.
 #[derive(Debug)]
 pub(super) struct Retry {
     backoff: Backoff,
     lasting: Duration,
-    /// True if the full retry period applies before any request has succeeded.
+    /// True if the full retry period already applies, even though no request may have succeeded yet.
     is_lasting: bool,
     has_reached: bool,
     has_warned: bool,
@@ -48,7 +49,8 @@ impl Retry {
         self.has_reached
     }
 
-    /// Returns whether the last request succeeded. If not, the next poll should be brief, so that its answer ends the retries.
+    /// Returns whether the last request succeeded. If it failed, the next poll should not long-poll, so that its
+    /// response ends the retries promptly.
     pub(super) const fn is_connected(&self) -> bool {
         self.has_reached && !self.has_warned
     }
@@ -117,7 +119,7 @@ impl Retry {
             note_producer(Notice::Retrying(&error));
         }
 
-        // Each reader is counted once per outage, and only the first of them prints the notice.
+        // Each reader is counted once per outage, and only the first reader that fails prints the notice.
         let is_new_outage =
             (self.has_reached || self.is_lasting) && !std::mem::replace(&mut self.has_warned, true);
         if is_new_outage && self.retrying_topics.replace(self.retrying_topics.get() + 1) == 0 {

@@ -41,8 +41,8 @@ pub(super) struct StdoutWriter {
     all_sent: Rc<Cell<u64>>,
     /// The stream position after this clone's last line.
     sent: u64,
-    /// The value of `all_sent` when the consumer of the pipe was first seen to have read this clone's lines. If it
-    /// reads beyond that position, it has asked for more input, and so has finished those lines.
+    /// The value of `all_sent` at the time when the pipe's consumer was first seen to have read this clone's lines. If
+    /// the consumer reads beyond that position, it has asked for more input, and so has finished those lines.
     next_read: Cell<Option<u64>>,
     pipe: Option<Arc<File>>,
 }
@@ -76,7 +76,7 @@ impl StdoutWriter {
         self.pipe.is_some()
     }
 
-    /// Queues the output buffered in `out`. Cancel safe: the output then stays in `out`.
+    /// Queues the output that is buffered in `out`. Cancel safe: if the future is dropped, the output stays in `out`.
     pub(super) async fn queue_output(&mut self, out: &mut Out) -> Outcome {
         if out.kept().is_empty() {
             return Ok(());
@@ -100,7 +100,7 @@ impl StdoutWriter {
         self.failure()
     }
 
-    /// Waits until this clone's lines are written and, for a pipe, read.
+    /// Waits until this clone's lines are written. For a pipe, also waits until the consumer has read them.
     pub(super) async fn taken(&self) -> Outcome {
         self.written().await?;
         let begun = Instant::now();
@@ -110,7 +110,7 @@ impl StdoutWriter {
         Ok(())
     }
 
-    /// Returns whether this clone's lines are written and, for a pipe, read.
+    /// Returns whether this clone's lines are written and, for a pipe, also read by the consumer.
     pub(super) fn is_taken(&self) -> bool {
         let is_taken = self.taken_bytes() >= self.sent;
         if is_taken && self.next_read.get().is_none() {
@@ -125,7 +125,8 @@ impl StdoutWriter {
         written.saturating_sub(self.unread())
     }
 
-    /// Probes the activity of the pipe's reader. Returns `Unknown` while it has unread lines.
+    /// Probes the activity of the pipe's reader. Returns `Unknown` while the reader has not read all of this clone's
+    /// lines.
     pub(super) async fn reader_activity(&self) -> ReaderActivity {
         let Some(pipe) = self.pipe.clone().filter(|_| self.is_taken()) else {
             return ReaderActivity::Unknown;
@@ -141,7 +142,7 @@ impl StdoutWriter {
     }
 
     /// Waits until the reader blocks on the pipe again. Never returns if that cannot be observed. The interval between
-    /// probes grows with the time that has passed after `since`.
+    /// probes grows with the time elapsed since `since`.
     pub(super) async fn until_reader_waits(&self, since: Instant) {
         loop {
             let begun = Instant::now();
@@ -155,7 +156,7 @@ impl StdoutWriter {
 
     fn unread(&self) -> u64 {
         let unread = self.pipe.as_deref().map(unread_bytes);
-        // If the kernel cannot report it, written bytes count as read.
+        // If the kernel cannot report the number of unread bytes, treat all written bytes as read.
         unread.and_then(Result::ok).unwrap_or(0)
     }
 
@@ -229,11 +230,13 @@ fn write(
 fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
     let size = pipe_capacity(pipe).unwrap_or(ATOMIC_WRITE_BYTES);
     while !lines.is_empty() {
-        // Errors are ignored: after a signal the write blocks instead, and for a closed pipe it fails.
+        // Ignore errors. If a signal interrupts the poll, the following write blocks instead. If the pipe is closed,
+        // the write fails.
         let _ = poll(&mut [PollFd::new(&*pipe, PollFlags::OUT)], None);
         let room = match unread_bytes(pipe).map(usize::try_from) {
             Ok(Ok(0)) => size,
-            // A pipe's capacity is counted in pages, which may be half empty, so count the unread bytes twice.
+            // A pipe's capacity is counted in pages, which may be half empty, so assume that the unread bytes take
+            // twice their size.
             Ok(Ok(unread)) => size.saturating_sub(2 * (unread + ATOMIC_WRITE_BYTES)),
             _ => 0,
         };

@@ -68,7 +68,7 @@ impl StopEvents {
         reader: impl Future<Output = Outcome<StopReason>>,
     ) -> Outcome<StopReason> {
         tokio::select! {
-            // Checks the events first, because a busy topic is always ready.
+            // Check the stop events first, because the branch of a busy topic is always ready and would starve them.
             biased;
             end = self.reached() => Ok(end),
             end = reader => match end {
@@ -78,8 +78,8 @@ impl StopEvents {
         }
     }
 
-    /// Returns whether Ctrl-C caused the stop. It also kills the next program in the pipeline, so the closed output may
-    /// be seen first.
+    /// Returns whether Ctrl-C caused the stop. Ctrl-C also kills the next program in the pipeline, so the closed output
+    /// may be seen before the signal.
     pub(super) fn is_interrupt(&mut self, end: StopReason) -> bool {
         end == StopReason::Interrupt || end == StopReason::ReaderGone && self.stop.is_interrupted()
     }

@@ -1,5 +1,5 @@
-//! Warns about the topics that a combined poll silently leaves out: named ones that do not exist, and matching ones
-//! that the user may see but not read.
+//! Warns about the topics that a combined poll silently omits: named topics that do not exist, and matching topics that
+//! the user may see but not read.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -110,7 +110,8 @@ impl TopicSurvey {
         }
     }
 
-    /// Fails if more topics match than a group member may read, or if topics match and none may be read.
+    /// Fails if more topics match than a group member may read. Also fails if some topics match, but the user may read
+    /// none of them.
     pub(super) fn check(&self, readable: &SortedSet<String>) -> Outcome {
         let named = self.named.borrow();
         let missing = named.keys().filter(|it| !readable.contains(*it));
@@ -161,8 +162,8 @@ impl TopicSurvey {
         Ok(names.into_iter().collect())
     }
 
-    /// Polls a topic that the server left out, and returns whether access to it is denied. The topic may instead have
-    /// been left out because it was only just created.
+    /// Polls a topic that the server omitted, and returns whether access to it is denied. The probe is needed because
+    /// the server also omits a topic that was only just created.
     async fn probe(&self, topic: &str) -> bool {
         let request = Request::poll(&topic, 1, Duration::ZERO);
         let answer = self.client.call_bytes(&request).await;

@@ -30,7 +30,7 @@ use crate::group_request;
 use crate::unavailable::UnavailableTopics;
 
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
-/// The shortest interval between two checks for the topics that a group has finished.
+/// The minimum interval between two checks of which topics the group has finished.
 const OVERRUN_DELAY: Duration = Duration::from_secs(1);
 
 /// The state for reading one topic or a combined poll, common to the standalone, group and `--exec` modes.
@@ -57,7 +57,7 @@ pub(super) struct TopicReader {
     /// True if `--until end` stops after a snapshot: the retained MQTT messages, or the newest value of each key.
     pub ends_after_snapshot: bool,
     pub held_back: StalledCursor,
-    /// The time at which a member with several topics received a record beyond the end offsets. It is cleared when the
+    /// The time at which a member that reads several topics received a record beyond the end offsets. Cleared when the
     /// member checks which topics the group has finished.
     pub overrun: Option<Instant>,
     pub retry: Retry,
@@ -90,8 +90,8 @@ impl TopicSource {
 }
 
 impl TopicReader {
-    /// Records that a server has responded. Discovers the other nodes before anything is printed, because this one may
-    /// fail at any time.
+    /// Records that a server has responded. Discovers the other nodes before anything is printed, because that server
+    /// may fail at any time.
     pub(super) async fn reached(&mut self) {
         if self.retry.reached() {
             self.context.client.discover_servers().await;
@@ -121,14 +121,14 @@ impl TopicReader {
         self.origin.is_matched() && self.missing_topic.is_missing()
     }
 
-    /// Records the topic id of the messages that follow, from the cursor of one topic.
+    /// Sets the topic id that the following messages belong to, from a single-topic cursor.
     pub(super) fn enter(&mut self, cursor: &str) {
         if let (Some(ends), Ok(cursor)) = (self.ends(), cursor.parse::<Cursor>()) {
             ends.enter(cursor.topic());
         }
     }
 
-    /// Records that all messages before the cursor of one topic were printed.
+    /// Records that all messages before a single-topic cursor were printed.
     pub(super) fn advance_to(&mut self, cursor: &str) {
         self.check_topic_exists(cursor);
         if let (Some(ends), Ok(cursor)) = (self.ends(), cursor.parse::<Cursor>()) {
@@ -243,7 +243,8 @@ impl TopicReader {
         }
     }
 
-    /// Returns whether all members have committed up to `--until end`. A member that never commits does not wait for that.
+    /// Returns whether all members have committed up to `--until end`. A member that never commits does not wait for
+    /// the group to finish.
     pub(super) async fn is_group_finished(&self, member: &Membership) -> Outcome<bool> {
         if member.never_commits {
             return Ok(true);

@@ -1,7 +1,7 @@
 //! `--queue`: takes single messages from a work queue, and answers each lease with an ack, a nack, a rejection or a release.
 //!
-//! The command takes only as many messages as it can start at once, and extends their leases until it has answered.
-//! [`print`] prints them, and [`jobs`] runs `--exec` or [`post`] for them.
+//! The command takes only as many messages as it can start at once, and extends their leases until it has answered
+//! them. [`print`] prints the messages, and [`jobs`] runs `--exec` or [`post`] for them.
 
 mod jobs;
 mod post;
@@ -39,7 +39,8 @@ struct QueueSource {
     pending: Option<PendingTake>,
 }
 
-/// A take in flight. It outlives the future that waits for it, so that a shutdown can give its messages back.
+/// A take request in flight. It outlives the future that waits for it, so that a shutdown can release the messages that
+/// it leases.
 #[derive(Debug)]
 struct PendingTake {
     sent: Instant,
@@ -75,8 +76,8 @@ pub(super) async fn run(
 }
 
 impl QueueSource {
-    /// Reaches a server and discovers the others, so that discovery does not use up the first leases' time. Warns if
-    /// the topic is missing.
+    /// Connects to a server and discovers the other nodes up front, so that discovery does not consume the time of the
+    /// first leases. Warns if the topic is missing.
     async fn connect(&mut self) -> Outcome {
         let reader = &mut self.reader;
         let request = Request::get(&["admin", "topics", reader.topic.as_str()]);
@@ -154,8 +155,8 @@ impl QueueSource {
     }
 
     /// Cancels the take request in flight. If it was sent recently, waits briefly for its response and releases the
-    /// messages. On a busy queue the response may already be on its way, and dropping it would cost each message an
-    /// attempt.
+    /// messages. On a busy queue the response may already be in transit, and dropping it would cost each message a
+    /// delivery attempt.
     async fn cancel_take(&mut self) {
         let Some(mut take) = self.pending.take() else {
             return;
@@ -174,7 +175,8 @@ impl QueueSource {
         left.map_or(usize::MAX, |it| it.try_into().unwrap_or(usize::MAX))
     }
 
-    /// Gives messages back without using an attempt. If that takes longer than `limit`, their leases expire instead.
+    /// Releases messages without counting a delivery attempt. If that takes longer than `limit`, their leases expire
+    /// instead.
     async fn release(&self, leases: &[Lease], limit: Duration) {
         let released = timeout(limit, self.worker.answer(leases, &Verdict::Release));
         if !matches!(released.await, Ok(Ok(_))) {

@@ -1,8 +1,9 @@
 //! Lets a running node accept an invitation for itself. Every node polls for such an invitation, but only a node
-//! without peers is ever given one.
+//! without peers ever receives one.
 //!
-//! `hark node invite` puts that invitation into the data directory. An API request would not be safe: a node without
-//! users serves everyone, but only its owner may give it a certificate authority and an open peer port.
+//! `hark node invite` puts the invitation into the data directory. An API request would not be safe, because a node
+//! without users accepts requests from everyone, but only its owner may give it a certificate authority and an open
+//! peer port.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +23,7 @@ use crate::ServeOptions;
 const TARGET: &str = "node::serve";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Waits until the node has accepted an invitation, and must start again.
+/// Waits until the node has accepted an invitation. The node must then restart.
 pub(crate) async fn until_accepted(given: &ServeOptions, member: Member, own: NodeAddresses) {
     let data = given.data_directory();
     loop {
@@ -38,7 +39,8 @@ pub(crate) async fn until_accepted(given: &ServeOptions, member: Member, own: No
             }
             Err(failure) => {
                 tracing::warn!(target: TARGET, %failure, "refused an invitation for this node");
-                // Errors are ignored, because `hark node invite` reports it if the node does not answer.
+                // Ignore errors, because `hark node invite` reports a failure anyway if it gets no answer from the
+                // node.
                 let reason = failure.message.as_bytes();
                 let _ = files::durable::replace(&data.join(OWN_REFUSAL), reason, 0o600);
                 let _ = fs::remove_file(&path);

@@ -1,7 +1,7 @@
 //! The settings of an accepted invitation.
 //!
-//! They are stored in two files. The user may edit one of them. The other keeps the settings as they were issued, so
-//! that a renewed invitation can find and preserve the user's edits.
+//! The settings are stored in two files. The user may edit one of them. The other keeps the settings as they were
+//! issued, so that a renewed invitation can find and preserve the user's edits.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
@@ -71,8 +71,9 @@ impl ServeOptions {
         }
 
         if issued.is_address_found && table.get(ADVERTISE) == issued.serve.get(ADVERTISE) {
-            // Detect the address again, as the source address of a route to the former one. While the machine still has
-            // the former address, the result is that same address. So it changes only if the machine has lost it.
+            // Detect the address again, as the source address of a route to the previously detected address. While the
+            // machine still has that address, the result is the same address. So the address changes only if the
+            // machine has lost it.
             let former = stored.advertise.as_deref();
             let current = former.and_then(|it| address_towards(&PeerAddress::new(it, 1)?));
             stored.advertise = current.map(|it| it.to_string()).or(stored.advertise);

@@ -86,8 +86,9 @@ fn identity(
 ) -> Outcome<(Option<NodeId>, Option<PeersEntry>)> {
     let is_listed = |name: &&str| file.is_some_and(|it| it.node(it.spelling(name)).is_some());
     let name = options.node_name.as_deref().filter(is_listed);
-    // `--node-name` also selects the node's entry in the peers file, unless the node is an edge node or has
-    // `--peer-address`. A node that does not know its own address would wait for itself as a peer.
+    // If `--id` is not given, `--node-name` selects the node's entry in the peers file. Otherwise the node would not
+    // know its own address, and would wait for itself as a peer. This does not apply to an edge node, or to a node with
+    // `--peer-address`.
     let name = name.filter(|_| options.peer_address.is_none() && !options.edge);
     let Some(text) = options.id.as_deref().or(name) else {
         return Ok((None, None));
@@ -146,7 +147,8 @@ fn peer_bind(
     let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
     let advertised = advertise.and_then(|host| PeerAddress::new(host, port));
     let public = advertised.clone().filter(|it| !it.is_loopback());
-    // A protected node listens where it advertises, even without peers, because others may join it.
+    // A node with `--cluster-dir` listens on its advertised address even if it has no peers, because other nodes may
+    // join it later.
     if let Some(public) = public.filter(|_| options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {

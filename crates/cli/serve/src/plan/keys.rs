@@ -16,7 +16,8 @@ use zeroize::Zeroizing;
 use crate::ServeOptions;
 
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
-/// The variable for the storage key in a system that Hark replaces. It holds a passphrase, which may be any text.
+/// The environment variable that holds the storage key in one of the systems that Hark replaces. Its value is a
+/// passphrase, which may be any text.
 const PASSPHRASE_VARIABLE: &str = "PUBSUB_STORAGE_KEY";
 /// The salt for deriving a key from a passphrase. It is fixed, because all nodes and backups must derive the same key.
 /// Stored data depends on the salt and on `ITERATIONS`, so neither may change.
@@ -119,7 +120,7 @@ fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<A
     Ok(Some(Arc::new(keys)))
 }
 
-/// Returns the key of a passphrase, in hexadecimal digits.
+/// Derives the key from a passphrase, and returns it as hexadecimal digits.
 fn derive(passphrase: &[u8]) -> Zeroizing<String> {
     let mut key = Zeroizing::new([0_u8; 32]);
     pbkdf2::derive(

@@ -34,7 +34,7 @@ pub struct Receiver<'a> {
 }
 
 impl<'a> Receiver<'a> {
-    /// Creates a receiver that connects to the `turn`-th node, and polls once to fix its start position.
+    /// Creates a receiver that connects to the `turn`-th node, and polls once to resolve its start position.
     pub async fn begin(run: &'a LoadRun, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
         let (from, duty) = if run.is_live {
@@ -67,7 +67,7 @@ impl<'a> Receiver<'a> {
         Ok(receiver)
     }
 
-    /// Reads until the run is over and either all messages have arrived or the topic stays silent.
+    /// Reads until the run is over, and then until all messages have arrived or the topic stays silent.
     pub fn receive(mut self) -> LocalBoxFuture<'a, Outcome> {
         Box::pin(async move {
             loop {
@@ -118,8 +118,8 @@ impl<'a> Receiver<'a> {
             .iter()
             .filter_map(|it| Some(it.message.as_ref()?.len()));
         let is_full = records.len() >= RECORDS_PER_POLL || bytes.sum::<usize>() >= FULL_BYTES;
-        // A live receiver has caught up when a response is not full. A receiver of old records needs an empty response,
-        // and the first poll, which has no cursor, does not count.
+        // A live receiver has caught up once a response is not full. A receiver of old records has caught up only once
+        // a response is empty. The first poll has no cursor, so its response never counts as empty.
         let is_empty = records.is_empty() && !self.cursor.is_empty();
         self.has_caught_up = answer.unavailable.is_empty() && (is_empty || is_timed && !is_full);
         if is_full {
@@ -152,7 +152,7 @@ impl<'a> Receiver<'a> {
         }
     }
 
-    /// Returns whether the last acknowledged message of each of this run's series has arrived.
+    /// Returns whether the last acknowledged message of each sender and partition of this run has arrived.
     fn has_own(&self) -> bool {
         let ends = self.run.ends.borrow();
         ends.iter()

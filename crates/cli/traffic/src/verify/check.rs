@@ -10,7 +10,8 @@ use sorted::{SortedMap, SortedSet};
 use super::findings::{Findings, Location, Problem, ReaderKind};
 use crate::message::{Message, MessageTemplate, Series, texts};
 
-/// Maximum gaps tracked per series. Beyond that, the oldest gap counts as lost immediately.
+/// The maximum number of gaps tracked per series (one writer and partition). Beyond that, the messages of the oldest
+/// gap count as lost immediately.
 const GAPS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -47,7 +48,8 @@ pub struct ReadChecker {
 #[derive(Debug, Default)]
 struct OriginLogOrder(SortedMap<Series, u64>);
 
-/// A digest of one partition as a reader saw it. Digests are equal if the records and offsets were.
+/// A digest of one partition as a reader saw it. Two readers have equal digests if they saw the same records at the
+/// same offsets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct PartitionDigest {
     records: u64,
@@ -189,7 +191,7 @@ impl ReadChecker {
         }
     }
 
-    /// Reports messages that never arrived, and messages at another offset than acknowledged.
+    /// Reports messages that never arrived, and messages whose offset differs from the acknowledged one.
     pub fn finish(&self, written: &ExpectedMessages, findings: &mut Findings) {
         let nothing = SeriesProgress::default();
         for (&series, known) in &written.0 {

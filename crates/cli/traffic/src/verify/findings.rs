@@ -15,9 +15,9 @@ pub enum Problem {
     /// The record was acknowledged, but no group member received it.
     Skipped,
     Duplicated,
-    /// The job was delivered again, by a take that began after its ack was confirmed.
+    /// The job was delivered again, by a take request that was sent after the job's ack had been confirmed.
     Redelivered,
-    /// The job was leased while it, or another job with its key, had a live lease.
+    /// The job was leased while a live lease already existed for it, or for another job with the same key.
     Overlapping,
     /// The record arrived after a later one from the same writer and partition.
     Reordered,
@@ -60,7 +60,7 @@ pub struct Findings(SortedMap<Problem, SortedMap<Location, bool>>);
 pub struct Example {
     #[serde(flatten)]
     pub place: Location,
-    /// Set if the final read found the problem. Otherwise only live readers saw it.
+    /// True if the final read found the problem. False if only the readers that ran alongside the writers saw it.
     pub at_end: bool,
 }
 
@@ -99,7 +99,7 @@ impl Problem {
 }
 
 impl Findings {
-    /// Records a problem. Returns false if its kind has reached the limit.
+    /// Records a problem. Returns false if the limit on findings of this kind has been reached.
     pub fn note(&mut self, problem: Problem, place: Location, reading: ReaderKind) -> bool {
         let found = self.0.entry(problem).or_default();
         if found.len() >= COUNTED_MAX && !found.contains_key(&place) {

@@ -42,7 +42,7 @@ struct QueueRun<'a> {
     is_over: Cell<bool>,
 }
 
-/// The workers' activity. Answers count once the queue has confirmed them.
+/// Counters of the workers' activity. An ack, nack, extension or rejection is counted once the queue has confirmed it.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct QueueCounts {
     pub workers: u32,
@@ -61,7 +61,8 @@ pub struct QueueCounts {
     pub longest_pause: Duration,
 }
 
-/// Returns the problems that a run looks for. A queue on a gossip topic may repeat jobs and run a key twice at once.
+/// Returns the kinds of problem that a run checks for. There are fewer for a gossip topic, whose queue may redeliver
+/// finished jobs and lease two jobs with the same key at once.
 pub const fn problems(is_gossiped: bool) -> &'static [Problem] {
     use Problem::{Corrupted, Lost, Overlapping, Redelivered, Reordered};
     if is_gossiped {
@@ -126,7 +127,8 @@ impl QueueRun<'_> {
         self.checker.borrow().unfinished(state.written.ends())
     }
 
-    /// Waits until both the queue and the checker regard all jobs as finished, or the lag has stopped falling.
+    /// Waits until both the queue and the checker regard all jobs as finished, or until the queue's lag stops
+    /// decreasing.
     async fn until_drained(&self, client: &Client) -> Outcome {
         let mut least = u64::MAX;
         let mut progressed = Instant::now();

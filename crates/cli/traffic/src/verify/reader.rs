@@ -16,7 +16,7 @@ use super::run::Run;
 use crate::nodes::Node;
 use crate::receive::{self, PAUSE, POLL_WAIT, SILENCE_MAX};
 
-/// Time after a failover at which a reader tries its preferred node again.
+/// The time after a failover at which a reader tries its preferred node again.
 const FAILBACK_DELAY: Duration = Duration::from_secs(5);
 
 struct Reader<'a> {
@@ -34,8 +34,8 @@ struct Reader<'a> {
     moved: Instant,
 }
 
-/// Reads the topic until all written messages have arrived. Prefers the first node and fails over to the others. With a
-/// `consumer`, reads as that member of the group named after the topic.
+/// Reads the topic until all written messages have arrived. Prefers the first node and fails over to the others. If
+/// `consumer` is set, reads under that name as a member of a group, which has the same name as the topic.
 pub fn follow<'a>(
     run: &'a Run,
     nodes: Vec<&'a Node>,

@@ -194,7 +194,8 @@ impl Run {
 }
 
 impl State {
-    /// Records an acknowledgement wait if it is long enough to be an outage, and attributes it to the latest fault.
+    /// Records a wait for an acknowledgement as an outage if it was long enough, and attributes the outage to the
+    /// latest injected fault.
     pub fn waited(&mut self, wait: Outage) {
         if wait.length() < OUTAGE_MIN {
             return;

@@ -22,7 +22,7 @@ pub struct Origins {
     pub(super) server: Origin,
 }
 
-/// A login method. For equal origins, later variants take precedence.
+/// A login method. If two methods come from the same origin, the later variant takes precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Method {
     Password,
@@ -31,7 +31,8 @@ pub(super) enum Method {
 }
 
 impl Origins {
-    /// Reads the origins from parsed arguments. An option that is missing there can only come from the settings file.
+    /// Determines the origin of each login option from the parsed arguments. An option that is absent from `matches`
+    /// can only come from the settings file.
     pub fn of(matches: &ArgMatches) -> Self {
         let origin = |id| match matches.value_source(id) {
             None => Origin::File,

@@ -1,4 +1,4 @@
-//! Moves unsent records to the partitions of a topic that has changed.
+//! Redistributes unsent records over the partitions after the topic has changed.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -18,15 +18,15 @@ enum UnsentRecord {
 }
 
 impl Batcher {
-    /// Also uses the partitions that a receipt reports as added, once no batch is in flight. The caller must give its records
-    /// ascending numbers.
+    /// Checks whether a receipt reports added partitions. If so, the batcher starts to use them once no batch is in
+    /// flight. The caller must give its records ascending numbers.
     pub fn follow_growth(&mut self, receipt: &BatchReceipt) {
         let is_new = |count: &u32| *count > self.settings.partitions && self.fixed.is_none();
         self.grown_to = self.grown_to.max(receipt.partition_count.filter(is_new));
     }
 
-    /// Continues with other settings. Keeps the queued records and those of the `refused` batches, in their order. No other
-    /// batch may be in flight.
+    /// Switches to new settings, and requeues the queued records and those of the `refused` batches in their original
+    /// order. No other batch may be in flight.
     pub(crate) fn repartition(
         &mut self,
         settings: BatchSettings,
@@ -46,12 +46,13 @@ impl Batcher {
             partitions,
             ..self.settings
         };
-        // After a failure, the records are still queued for the old partitions.
+        // If requeueing fails, the records stay queued for the old partitions.
         let requeued = self.requeue(settings, Vec::new(), queues);
         debug_assert_eq!(requeued, Ok(()), "these records were queued before");
     }
 
-    /// Adds the records of `batches` and all closed batches to empty `queues`. Changes nothing if it fails.
+    /// Adds the records of `batches` and of all closed batches to `queues`, which must be empty. Changes nothing if it
+    /// fails.
     fn requeue(
         &mut self,
         settings: BatchSettings,
@@ -68,7 +69,8 @@ impl Batcher {
         let fixed = self
             .fixed
             .map(|it| PartitionIndex(it.0 % settings.partitions.max(1)));
-        // These records were accepted under the old limit. If it was lowered, the server refuses them.
+        // Use the larger size limit, because these records were already accepted under the old one. If the limit was
+        // lowered, it is the server that refuses them.
         let max_bytes = settings.max_bytes.max(self.settings.max_bytes);
         let mut next = Self::new(
             BatchSettings {

@@ -12,8 +12,8 @@ use super::{Batcher, ClosedBatch, PartitionQueue, RecordError, unfit};
 use crate::ranges::Ranges;
 
 impl Batcher {
-    /// Adds a record with a message id, like [`push`](Self::push). It gets a request of its own, which is the only one in
-    /// flight for its partition.
+    /// Adds a record with a message id, like [`push`](Self::push). The record is sent in a request of its own, while no
+    /// other request for its partition is in flight.
     pub fn push_with_id(
         &mut self,
         line: u64,
@@ -38,7 +38,8 @@ impl Batcher {
         Ok(())
     }
 
-    /// The server chooses the partition in the same way, but with the current partition count.
+    /// Returns the partition of a record with a message id. The server chooses the partition in the same way, but with
+    /// the topic's current partition count.
     pub(super) fn partition_of_id(&self, key: Option<&[u8]>, id: &str) -> PartitionIndex {
         let by_key =
             wire::partition_for_key(key.unwrap_or(id.as_bytes()), self.settings.partitions);
@@ -74,7 +75,7 @@ pub(crate) fn line_of(record: &Record, partition: Option<PartitionIndex>) -> Pub
             ..Record::default()
         },
     };
-    // JSON escapes can be six times as long as the text, and exceed the request size limit.
+    // Use base64, because JSON escaping can make text six times as long, which could exceed the request size limit.
     let base64 = |bytes: &bytes::Bytes| BASE64_STANDARD.encode(bytes).into();
     PublishLine {
         key: record.key.as_ref().map(base64),

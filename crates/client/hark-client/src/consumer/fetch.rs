@@ -38,7 +38,8 @@ pub struct FetchRequest {
     pub wait: Duration,
 }
 
-/// A fetch that runs in its own task, so that the caller can process the previous response. Dropping it cancels it.
+/// A fetch that runs in its own task, so that the caller can process the previous response meanwhile. Dropping this
+/// handle cancels the fetch.
 #[derive(Debug)]
 pub struct Fetch(JoinHandle<Result<FetchedBatches, CallError>>);
 
@@ -50,7 +51,7 @@ pub struct FetchedBatches {
     /// The JSON line that precedes the batches. Its `batches` list shrinks during iteration.
     pub head: BatchesAnswer,
     unread: Bytes,
-    /// The partition being read, whose `from` is the next offset, and its remaining batches.
+    /// The partition that is being read, and its remaining batches. Its field `from` is the next offset to read.
     part: Option<(BatchesPart, Bytes)>,
     /// The records of the batch being read, and its last offset.
     batch: Option<(Records, Offset)>,
@@ -58,7 +59,8 @@ pub struct FetchedBatches {
 }
 
 impl FetchRequest {
-    /// Starts the fetch. With a `limit`, it first acquires a permit and holds it until the response is dropped.
+    /// Starts the fetch. If `limit` is given, the fetch first acquires a permit from it, and holds the permit until the
+    /// response is dropped.
     pub fn start(
         self,
         client: &Client,
@@ -126,7 +128,7 @@ impl FetchedBatches {
         })
     }
 
-    /// Returns the size of the batches that iteration has not reached.
+    /// Returns the total size of the batches that the iterator has not reached yet.
     pub const fn unread_bytes(&self) -> usize {
         self.unread.len()
     }

@@ -12,7 +12,7 @@ use super::membership::parse_cursor;
 use super::{ConsumerBuilder, MultiTopicConsumer};
 use crate::{CallError, Error, ErrorCode, Gap, ReceivedMessage, Request};
 
-/// The keys that a reader without a group wants.
+/// Selects messages by their key, for a reader without a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyFilter {
     parameter: &'static str,
@@ -107,7 +107,8 @@ impl FilteredConsumer {
             polls,
             unread: VecDeque::new(),
         };
-        // If the first response has messages, its cursor becomes available only once they are taken.
+        // If the first response contains messages, its cursor becomes available only after they have been taken from
+        // it.
         if consumer.polls.cursor().is_none() {
             consumer.fill().await?;
         }

@@ -24,8 +24,9 @@ pub struct TopicMessage {
 
 /// A consumer that follows several topics over one connection, including matching topics that appear later.
 ///
-/// In a group, each [`poll`](Self::poll) commits the messages of the previous one, and is the member's heartbeat. A batch
-/// that takes longer than the session timeout may be given to another member too; later batches are then smaller.
+/// In a group, each [`poll`](Self::poll) commits the messages of the previous poll, and serves as the member's
+/// heartbeat. If processing a batch takes longer than the session timeout, the batch may be delivered to another member
+/// too. Later batches are then smaller.
 #[derive(Debug)]
 pub struct MultiTopicConsumer {
     client: Client,
@@ -48,7 +49,7 @@ impl ConsumerBuilder {
     /// Starts a consumer of several topics without a group. It receives every message that is published after this call
     /// returns, and reads topics that appear later from their first message.
     ///
-    /// [`Start::Latest`] waits until every partition of the matching topics has a leader.
+    /// With [`Start::Latest`], this waits until every partition of the matching topics has a leader.
     pub async fn subscribe_many(self) -> Result<MultiTopicConsumer, Error> {
         let is_latest = self.start.as_ref().is_none_or(|it| *it == Start::Latest);
         let mut backoff = Backoff::lasting(self.retry_for);
@@ -70,7 +71,7 @@ impl ConsumerBuilder {
     }
 
     /// Joins a consumer group for several topics, and waits for the rebalance. The members share the partitions of all
-    /// topics. With [`Start::Latest`], also waits for the leaders of partitions without a commit.
+    /// topics. With [`Start::Latest`], this also waits until every partition without a committed offset has a leader.
     pub async fn join_many(mut self, group: &str) -> Result<MultiTopicConsumer, Error> {
         self.check_for_group()?;
         let is_latest = self.start == Some(Start::Latest);
@@ -116,7 +117,7 @@ impl MultiTopicConsumer {
                 continue;
             };
             let message = |mut record: RecordAnswer<'static>| {
-                // The response for a single name does not repeat it.
+                // If the poll named a single topic, the response omits the topic from its records.
                 let topic = record
                     .topic
                     .take()
@@ -136,9 +137,9 @@ impl MultiTopicConsumer {
         self.cursor.as_deref()
     }
 
-    /// Commits the messages that were returned. Does nothing without a group. Fails with
+    /// Commits the messages that `poll` has returned. Does nothing without a group. Fails with
     /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
-    /// given them to another member.
+    /// reassigned their partitions to another member.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let Some(member) = &self.membership else {
             return Ok(());
@@ -175,21 +176,22 @@ impl MultiTopicConsumer {
         Ok(self)
     }
 
-    /// Polls until the group has a commit in each of this member's unavailable partitions, or their leaders are back.
+    /// Polls until the start position of each of this member's partitions is known: the partition either has a
+    /// committed offset, or its leader is available.
     async fn until_started(&mut self, group: &str) -> Result<(), CallError> {
         let mut backoff = Backoff::lasting(self.retry_for);
         while let Err(error) = self.check_started(group).await {
             if !(error.is_transient() && backoff.pause(&error).await) {
                 return Err(error);
             }
-            // Fetched messages are uncommitted, so the next poll returns them again.
+            // Discarding the fetched messages is safe: they are uncommitted, so the next poll returns them again.
             self.fetched = None;
             while self.fetch(Duration::ZERO).await? == Some(0) {}
         }
         Ok(())
     }
 
-    /// Fails if the leader of a partition without a commit is down.
+    /// Fails if a partition has no committed offset and its leader is down.
     async fn check_started(&mut self, group: &str) -> Result<(), CallError> {
         if self.unavailable.is_empty() {
             return Ok(());
@@ -203,7 +205,8 @@ impl MultiTopicConsumer {
         self.check_available()
     }
 
-    /// Fails if a leader is down. A later poll would find the end of its partition, and skip the messages in between.
+    /// Fails if the leader of a partition is down. Otherwise a later poll would start at the partition's end as of that
+    /// later time, and skip the messages published in between.
     fn check_available(&self) -> Result<(), CallError> {
         let Some(away) = self.unavailable.first() else {
             return Ok(());
@@ -224,7 +227,8 @@ impl MultiTopicConsumer {
                 Err(error) => error,
             };
 
-            // If its membership or its cursor is no longer valid, a member continues at the group's committed offsets.
+            // If the membership or the cursor is no longer valid, the member continues at the group's committed
+            // offsets.
             let is_invalid = error.is_membership_lost() || error.is_stale_cursor();
             if is_invalid && self.membership.is_some() && self.cursor.take().is_some() {
                 continue;

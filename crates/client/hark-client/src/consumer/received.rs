@@ -1,4 +1,4 @@
-//! The messages that a group consumer has received and not finished, which a transaction commits.
+//! Tracks the messages that a group consumer has received but not finished. A transaction commits their offsets.
 
 use std::ops::Range;
 
@@ -20,8 +20,8 @@ pub(super) struct ReceivedOffsets {
 impl ReceivedOffsets {
     pub(super) fn add(&mut self, id: PartitionId, offset: u64) {
         let at = Offset::new(offset).unwrap_or_default();
-        // A successor topic is read only after the group has committed all of its predecessor. So if the topic changes, the
-        // messages received so far are committed already, and count as repeats.
+        // A successor topic is read only after the group has committed all records of its predecessor. So if the topic
+        // id changes, the messages received so far have already been committed, and count as processed twice.
         self.has_repeats |= self
             .offsets
             .keys()

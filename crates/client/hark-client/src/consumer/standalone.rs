@@ -27,7 +27,7 @@ enum Source {
 struct BatchConsumer {
     client: Client,
     retry_for: Duration,
-    /// The request of `prefetch`, kept to repeat it after an error.
+    /// The request that `prefetch` sent, kept so that it can be retried after an error.
     request: FetchRequest,
     current: FetchedBatches,
     prefetch: Fetch,
@@ -37,7 +37,7 @@ struct BatchConsumer {
 impl ConsumerBuilder {
     /// Starts a consumer without a group. It receives every message that is published after this call returns.
     ///
-    /// [`Start::Latest`] and [`Start::TimestampMs`] wait until every partition has a leader.
+    /// With [`Start::Latest`] or [`Start::TimestampMs`], this waits until every partition has a leader.
     pub async fn subscribe(self) -> Result<Consumer, Error> {
         if self.filter.is_some() || self.last == Some(LastMessages::PerKey) {
             topic_name(&self.topic)?;
@@ -149,8 +149,8 @@ impl BatchConsumer {
     }
 }
 
-/// Fails if a partition's end is unknown because its leader is down. Nodes up to release 0.4.0 resolve it to the end at
-/// a later fetch, which would skip the messages published in between.
+/// Fails if a partition's end offset is unknown because its leader is down. Nodes up to release 0.4.0 would resolve
+/// that position to the end at a later fetch, which would skip the messages published in between.
 fn check_resolved(cursor: &Cursor) -> Result<(), CallError> {
     match cursor.positions().iter().find(|(_, at)| is_unresolved(*at)) {
         None => Ok(()),

@@ -1,4 +1,5 @@
-//! Converts between [`Positions`] and the cursors of a poll, which differ for one topic and for several.
+//! Converts between [`Positions`] and the cursors of a poll. The cursor format for one topic differs from that for
+//! several.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,7 +30,7 @@ pub struct Topics {
     pub selection: Selection,
     /// The response's cursor in each topic, by name.
     cursors: SortedMap<String, Cursor>,
-    /// The response's cursor of several topics, without its positions.
+    /// The response's multi-topic cursor with its positions removed, which serves as the template for new cursors.
     blank: Option<MultiCursor>,
     assigned: SortedSet<PartitionId>,
 }
@@ -109,8 +110,8 @@ impl Topics {
         Ok(topics)
     }
 
-    /// Replaces this state. Returns the topic ids that now have another id under their name. Such a topic is fully
-    /// read or was deleted, so its positions are obsolete.
+    /// Replaces this state with `next`. Returns the old ids of the topics whose name now refers to another id. Such a
+    /// topic has been fully read or was deleted, so its positions are obsolete.
     pub fn update(&mut self, next: Self) -> BTreeSet<TopicId> {
         let before = std::mem::replace(self, next).cursors.into_iter();
         let ids = before.map(|(name, cursor)| (name, cursor.topic()));
@@ -119,7 +120,7 @@ impl Topics {
         replaced.map(|(_, id)| id).collect()
     }
 
-    /// Returns the response's cursor in a topic, unless the topic is not read.
+    /// Returns the response's cursor for `topic`, or `None` if that topic is not being read.
     pub fn cursor(&self, topic: &str) -> Option<&Cursor> {
         self.cursors.get(topic)
     }
@@ -132,7 +133,8 @@ impl Topics {
         })
     }
 
-    /// Returns the topics that have positions outside the assignment. Those are revoked, or the topic has a successor.
+    /// Returns the topics that have positions in partitions that are not assigned to this member. Either those
+    /// partitions were revoked, or the topic has a successor.
     pub fn unassigned(&self) -> impl Iterator<Item = (&str, TopicId)> {
         let topics = self
             .cursors
@@ -141,20 +143,22 @@ impl Topics {
         topics.map(|(name, cursor)| (name.as_str(), cursor.topic()))
     }
 
-    /// Encodes the cursor that commits `positions`. Without any, it only shows that the member is still working, so that
-    /// the new owners of its revoked partitions keep waiting.
+    /// Encodes the cursor that commits `positions`. If `positions` is empty, the cursor only signals that the member is
+    /// still working, so that the new owners of its revoked partitions keep waiting.
     pub fn commit_cursor(&self, positions: &Positions) -> String {
         self.encode(positions, positions.is_empty())
     }
 
-    /// Builds a member's poll, which commits `commit` and reads after `after`. The caller adds the membership.
+    /// Builds a member's poll, which commits the positions in `commit` and reads from the positions in `after`. The
+    /// caller adds the membership parameters.
     pub fn member_poll(
         &self,
         (max, wait): (u64, Duration),
         commit: Option<&Positions>,
         after: Option<&Positions>,
     ) -> Request {
-        // Even a cursor without topics has the time at which the member began, which tells new topics from old ones.
+        // Send a multi-topic cursor even if there is nothing to commit. It carries the time at which the member
+        // started, which distinguishes topics created since then from older ones.
         let origin = || {
             self.blank
                 .as_ref()
@@ -174,7 +178,8 @@ impl Topics {
         self.assigned.contains(&partition)
     }
 
-    /// Encodes a cursor. With `has_all_topics`, it also lists the response's topics in which it has no position.
+    /// Encodes `positions` as a cursor. If `has_all_topics` is true, the cursor also lists the response's topics that
+    /// have no entry in `positions`.
     fn encode(&self, positions: &Positions, has_all_topics: bool) -> String {
         let Some(blank) = &self.blank else {
             let only = self.cursors.values().next();

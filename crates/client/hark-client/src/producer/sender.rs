@@ -22,8 +22,8 @@ use crate::response::decode;
 use crate::{Backoff, CallError, Client, ErrorCode, Request};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The minimum timeout for obtaining a producer id and creating the topic. A busy server would always miss a shorter
-/// one.
+/// The minimum timeout for obtaining a producer id and creating the topic. With a shorter timeout, every attempt at a
+/// busy server would time out.
 const REGISTER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// The retry delay for a batch that overtook its predecessor.
@@ -38,7 +38,7 @@ pub struct Retry {
     pub is_explicit: bool,
 }
 
-/// The replicas that must store a message before it is acknowledged, as the value of the `acks` parameter.
+/// The value of the `acks` parameter: the replicas that must store a message before it is acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acks(pub String);
 
@@ -86,7 +86,7 @@ pub enum Notice<'a> {
 pub struct BatchSender {
     client: Client,
     topic: TopicName,
-    /// The id under which the topic was last described.
+    /// The topic id that the server last reported for the topic.
     topic_id: Mutex<String>,
     may_redirect: bool,
     terms: BatchSettings,
@@ -96,7 +96,8 @@ pub struct BatchSender {
     warned_of_certificate: AtomicBool,
     notify: fn(Notice<'_>),
     stopped: AtomicBool,
-    /// Whether a leader deduplicates the batches. In a gossip topic, two nodes would each store a hedged batch.
+    /// True if batches may be hedged, which requires a leader that deduplicates them. In a gossip topic, two nodes
+    /// would each store a hedged batch.
     pub(crate) may_hedge: AtomicBool,
     /// The batches in flight, by partition and first record number.
     in_flight: Mutex<SortedSet<(PartitionIndex, u64)>>,
@@ -161,9 +162,9 @@ impl BatchSender {
         self
     }
 
-    /// Makes deliveries fail once the topic has [changed](DeliveryError::is_topic_change) its mode or partitions, so that
-    /// the caller can [follow](Self::follow_change). Otherwise the server moves each batch whole to one new partition,
-    /// which need not be that of its keys.
+    /// Makes deliveries fail once the topic has [changed](DeliveryError::is_topic_change) its mode or partitions, so
+    /// that the caller can [follow](Self::follow_change) the change. Without this, the server stores each batch as a
+    /// whole in one of the new partitions, which may not be the partition that its keys map to.
     #[must_use]
     pub const fn reporting_changes(mut self) -> Self {
         self.may_redirect = false;
@@ -204,7 +205,7 @@ impl BatchSender {
         self.delivery(batch).await
     }
 
-    /// Boxes the attempts, so that only this crate compiles them.
+    /// Boxes the future of the delivery attempts, so that only this crate compiles it.
     fn delivery<'a>(
         &'a self,
         batch: &'a ClosedBatch,
@@ -221,7 +222,8 @@ impl BatchSender {
 
         loop {
             let tried = Instant::now();
-            // A predecessor may complete between the rejection of this attempt and the arrival of that response.
+            // Check for an earlier batch before sending. That batch may complete after the server has rejected this
+            // attempt as out of order, but before the rejection arrives.
             let had_predecessor = in_flight.has_predecessor();
             let body: Call<'_, _> = if self.may_hedge.load(Relaxed) {
                 self.client.call_bytes_hedged(&request)
@@ -252,7 +254,7 @@ impl BatchSender {
             let is_early = error.code() == Some(ErrorCode::OutOfOrderSequence)
                 && (had_predecessor || in_flight.has_predecessor());
             if is_early && !self.stopped.load(Relaxed) {
-                // The predecessor may be waiting for this batch's share of the window.
+                // Release the permit, because the earlier batch may be waiting for this batch's share of the window.
                 drop(permit);
                 tokio::time::sleep(OUT_OF_ORDER_DELAY).await;
                 permit = self.window.admit(batch.bytes.len()).await;
@@ -260,12 +262,13 @@ impl BatchSender {
             }
 
             if error.code().is_some() {
-                // The node has responded, so the link works. Lift the limit, because other partitions may still succeed.
+                // The node has responded, so the link works. Lift the window's limit, because the batches of other
+                // partitions may still succeed.
                 self.window.open();
             }
             is_outcome_unknown |= error.may_have_executed();
-            // A gossip node that has missed a change of the topic may have stored the batch. It can recognise the retry only
-            // under the same producer id.
+            // In a gossip topic, a node that has missed a change of the topic may have stored the batch. That node can
+            // recognise the retry as a duplicate only if the producer id stays the same.
             if is_outcome_unknown && !self.may_hedge.load(Relaxed) {
                 request = self.request(batch, true);
             }
@@ -372,8 +375,8 @@ async fn register_for(
     Ok((topic, terms))
 }
 
-/// Requests a producer id, with retries. If no server was ever reachable and the user set no retry period, it fails
-/// fast, because the address is probably wrong.
+/// Requests a producer id, with retries. Fails fast if no server was ever reachable and the user has not set a retry
+/// period, because the address is then probably wrong.
 fn register<'a>(
     client: &'a Client,
     request: &'a Request,

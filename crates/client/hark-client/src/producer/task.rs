@@ -27,7 +27,8 @@ pub(super) struct Reply {
     pub receipt: oneshot::Sender<Result<Receipt, Error>>,
     pub timestamp: Option<Timestamp>,
     pub first_error: Arc<Mutex<Option<Error>>>,
-    /// The message's share of the buffer. It is released after the result is sent, which `flush` relies on.
+    /// The message's share of the buffer. It is released only after the result has been sent. `flush` relies on that
+    /// order.
     pub _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -79,7 +80,8 @@ pub(super) async fn run(
             return;
         };
 
-        // The queue is drained before any error is reported, so that a message sent in reaction to one is not failed too.
+        // Drain the queue before reporting any error. Otherwise a message that the application sends in reaction to an
+        // error would be failed too.
         while let Ok(queued) = queue.try_recv() {
             unsent.push(queued.reply);
         }
@@ -185,7 +187,8 @@ impl Session {
                 self.batcher.follow_growth(&acknowledged);
                 let receipt = acknowledged.receipt;
                 for (offset, reply) in (receipt.offset..).zip(replies) {
-                    // A batch's receipt has only its newest timestamp, so in a larger batch use each message's own.
+                    // A batch's receipt has only the batch's newest timestamp. So if the batch has several messages,
+                    // use each message's own timestamp.
                     let own = reply.timestamp.filter(|_| batch.lines.count() > 1);
                     let timestamp = own.map_or(receipt.timestamp, Timestamp::as_millis);
                     reply.send(Ok(Receipt {

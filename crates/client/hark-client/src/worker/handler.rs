@@ -1,4 +1,4 @@
-//! A worker that is a function: its result decides each job's answer.
+//! Runs a handler function for each job of a queue. The handler's result decides how the job is answered.
 
 use std::future::pending;
 use std::pin::pin;
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use super::{Lease, LeasedMessage, Verdict, Worker};
 use crate::Error;
 
-/// The long poll duration of a take. A stopping worker waits for its take to end, because each message in a dropped response
-/// would use up an attempt.
+/// The long poll duration of a take. It bounds the time to stop: a stopping worker waits for its take to end, because
+/// each message in a dropped response would use up a delivery attempt.
 const TAKE_WAIT: Duration = Duration::from_secs(2);
-/// The longest time that a stopping worker waits for its last take. It is reached during an outage.
+/// The longest time that a stopping worker waits for its last take. This timeout expires during an outage.
 const LAST_TAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error of a handler of [`Worker::run`]. `?` converts any error to it.
@@ -88,7 +88,7 @@ impl Worker {
         handler: &mut (dyn FnMut(LeasedMessage) -> Job + Send),
     ) -> Result<(), Error> {
         loop {
-            // Finished jobs go first, so that the take asks for all free slots.
+            // Handle finished jobs first, so that the next take requests a message for every free slot.
             let room = self.concurrency.saturating_sub(jobs.len());
             tokio::select! {
                 biased;

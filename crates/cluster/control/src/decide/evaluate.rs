@@ -16,7 +16,7 @@ pub(super) struct ClusterEvaluation<'a> {
     pub(super) leading: &'a LeaderProgress,
 }
 
-/// The leader's judgement of a node's liveness, and how long it has held.
+/// The leader's judgement of a node's liveness, and how long the node has been in that state.
 enum NodeHealth {
     Alive(Duration),
     Down(Duration),
@@ -24,9 +24,9 @@ enum NodeHealth {
 }
 
 impl ClusterEvaluation<'_> {
-    /// Returns whether this leader should stop sending so that followers can elect another. That is the case if it has
-    /// had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. It resumes for a
-    /// quarter of each cycle, in case the followers were only away.
+    /// Returns whether this leader should stop sending, so that the followers can elect another leader. It should if it
+    /// has had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. The leader resumes
+    /// sending for a quarter of each cycle, in case the followers were only temporarily unavailable.
     pub(super) fn must_be_silent(&self) -> bool {
         let led = self.memory.led.map(|(_, since)| self.since(since));
         let unheard = self.leading.quorum_heard.or(led).unwrap_or_default();
@@ -94,7 +94,8 @@ impl ClusterEvaluation<'_> {
         self.next_voters().map(Action::Vote)
     }
 
-    /// Returns the action that moves leadership, if one is due. A sole voter moves its vote first.
+    /// Returns the action that moves leadership, if one is due. If this node is the sole voter, it first makes the
+    /// successor the voter.
     pub(super) fn hand_over(&self) -> Option<Action> {
         let me = self.facts.me;
         let voters = &self.facts.voters;
@@ -118,8 +119,8 @@ impl ClusterEvaluation<'_> {
             self.timings.between_transfers
         };
         let last = self.memory.last_transfer;
-        // A new sole voter does not campaign while this node leads. So once the vote has moved, transfer leadership without
-        // a cooldown.
+        // A new sole voter does not campaign while this node is still the leader. So once the successor has become the
+        // sole voter, transfer leadership without waiting for the cooldown.
         let has_moved_vote = voters.iter().eq([&target]);
         let is_early = !has_moved_vote && last.is_some_and(|at| self.since(at) < cooldown);
         if !self.facts.stable || is_early || !self.can_take_over(target) {
@@ -161,7 +162,8 @@ impl ClusterEvaluation<'_> {
         node != self.facts.me && self.answers(node) && self.lag(node) == Some(0)
     }
 
-    /// Returns whether `node` has been healthy, and this node has led, for at least `Timings::steady`.
+    /// Returns whether `node` has been healthy for at least `Timings::steady`, and this node has been the leader for at
+    /// least as long.
     fn is_steady(&self, node: RaftId) -> bool {
         let fit_since = self.memory.steady.get(&node).copied();
         let alive_for = self.node(node).map(|node| match self.health(node) {
@@ -213,7 +215,8 @@ impl ClusterEvaluation<'_> {
         match self.facts.members.get(&node.id) {
             // Capped at `seen_for`, so that time before the node's last restart does not count.
             Some(is) if is.alive => NodeHealth::Alive(self.since(is.since).min(seen_for)),
-            // A Raft response overrides gossip, which reports every node as down if this node's UDP traffic is lost.
+            // A Raft response overrides gossip, because gossip reports every node as down if this node's UDP traffic is
+            // lost.
             _ if self.answers(node.raft_id) => NodeHealth::Alive(Duration::ZERO),
             Some(is) => NodeHealth::Down(self.since(is.since).min(seen_for)),
             None => match seen_for.checked_sub(self.timings.unknown_after) {

@@ -1,9 +1,10 @@
 //! Chooses the next voter set: an odd number of nodes, differing from the current set by at most two.
 //!
-//! An even number of voters tolerates no more failures than one fewer, and has one more node that can fail. So voters
-//! are added in pairs, swapped one for one, or removed in pairs, which gives 1, 3 or 5.
+//! An even number of voters tolerates no more failures than the next lower odd number, and has one more node that can
+//! fail. So voters are added in pairs, swapped one for one, or removed in pairs, which gives 1, 3 or 5 voters.
 //!
-//! Voters are spread over the racks. Three voters are preferred to five if only they survive the loss of any rack.
+//! Voters are spread over the racks. Three voters are preferred to five if three would keep a majority after the loss
+//! of any one rack, and five would not.
 
 use std::cmp::Reverse;
 
@@ -13,10 +14,12 @@ use sorted::{Order as _, SortedSet};
 
 use super::evaluate::ClusterEvaluation;
 
-/// The condition of a voter: the first variant that applies. Earlier variants are demoted first.
+/// The condition of a voter. If several variants apply, the first one counts. Voters with an earlier variant are
+/// demoted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum VoterCondition {
-    /// Removed, an edge node now, or its disk was declared lost. Nothing can rely on its vote any more.
+    /// The node was removed, has become an edge node, or its disk was declared lost. Its vote can no longer be relied
+    /// on.
     Gone,
     /// Fenced and down.
     Down,
@@ -73,8 +76,8 @@ impl ClusterEvaluation<'_> {
 
     /// Moves a vote from the most crowded rack to a rack with at least two voters fewer.
     ///
-    /// Does nothing with fewer than three racks. One of two racks has the majority anyway, and a voter in the remote rack
-    /// would only make the quorum depend on the link between them.
+    /// Does nothing with fewer than three racks. With two racks, one of them has the majority anyway, and a voter in
+    /// the remote rack would only make the quorum depend on the link between the racks.
     fn spread(&self) -> Option<SortedSet<RaftId>> {
         let racks = self
             .fit()
@@ -90,7 +93,8 @@ impl ClusterEvaluation<'_> {
         (self.in_rack_of(spare, voters) + 1 < self.in_rack_of(out, voters)).then_some(next)
     }
 
-    /// Drops two voters if the remaining ones then survive the loss of any rack, and the current ones do not.
+    /// Drops two voters if the current set would lose its majority with the loss of some rack, and the smaller set
+    /// would survive the loss of any rack.
     fn thinned(&self) -> Option<SortedSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if self.survives_any_rack(&next) {
@@ -102,7 +106,7 @@ impl ClusterEvaluation<'_> {
         (next.len() > 1 && self.survives_any_rack(&next)).then_some(next)
     }
 
-    /// Returns the first other voter to demote from the rack with the most voters.
+    /// Returns the voter to demote from the rack with the most voters. Never returns this node.
     fn most_crowded(&self, voters: &SortedSet<RaftId>) -> Option<RaftId> {
         let others = self.others().into_iter().filter(|it| voters.contains(it));
         others.min_by_key(|voter| Reverse(self.in_rack_of(*voter, voters)))
@@ -114,8 +118,8 @@ impl ClusterEvaluation<'_> {
         sizes.all(|size| size * 2 < voters.len())
     }
 
-    /// Drops two voters if one is permanently gone and there is no spare, or if there are too many. A voter that is
-    /// only down keeps its vote, because it may return.
+    /// Drops two voters in two cases: a voter is permanently gone and there is no spare learner, or there are too many
+    /// voters. A voter that is only down keeps its vote, because it may return.
     fn shrunk(&self) -> Option<SortedSet<RaftId>> {
         let voters = &self.facts.voters;
         let others = self.others();
@@ -200,8 +204,8 @@ impl ClusterEvaluation<'_> {
         self.answering(voters) * 2 > voters.len()
     }
 
-    /// Returns whether `voters` would keep a responsive majority after one more failure, which may have happened
-    /// undetected. A sole voter only needs to respond.
+    /// Returns whether `voters` would keep a responsive majority after one more failure. The margin is needed because
+    /// such a failure may already have happened undetected. A sole voter only needs to respond.
     fn can_lose_one(&self, voters: &SortedSet<RaftId>) -> bool {
         let spare = usize::from(voters.len() > 1);
         self.answering(voters).saturating_sub(spare) * 2 > voters.len()

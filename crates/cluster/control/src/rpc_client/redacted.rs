@@ -14,10 +14,10 @@ use crate::runtime::compute;
 type Append = AppendEntriesRequest<TypeConfig>;
 
 impl RpcClient {
-    /// Returns the redacted form of `request` if the receiver is confined to users.
+    /// Returns the redacted form of `request` if the receiver is confined to certain users.
     ///
-    /// For any edge node, this first waits until the leader has applied the entries, because one of them may confine that
-    /// node.
+    /// If the receiver is an edge node, confined or not, this first waits until the leader has applied the entries,
+    /// because one of them may confine that node.
     pub(super) async fn redact_entries(
         &self,
         request: &Append,
@@ -48,7 +48,8 @@ impl RpcClient {
         Ok(build.map_err(failed)?.map(compute))
     }
 
-    /// Sends `redacted`, and returns the result of `request`. Sends a snapshot if the node lacks entries that were left out.
+    /// Sends `redacted` in place of `request`, and returns the result as if `request` had been sent. Sends a snapshot
+    /// if the node lacks entries that the redaction left out.
     pub(super) async fn append_redacted(
         &self,
         request: &Append,
@@ -74,9 +75,9 @@ impl RpcClient {
 
     /// Returns whether the receiver must be treated as an edge node.
     ///
-    /// An unknown node counts as one, because a leader that has just restarted may not know a learner yet. A voter never
-    /// counts, even if it has become an edge node. It cannot be confined to users, and holding its entries back until they
-    /// are applied could block a commit that needs its acknowledgement.
+    /// An unknown node counts as an edge node, because a leader that has just restarted may not know a learner yet. A
+    /// voter never counts as one, even if it has become an edge node. A voter cannot be confined to users, and holding
+    /// its entries back until they are applied could block a commit that needs its acknowledgement.
     fn may_be_edge(&self) -> bool {
         let catalog = self.factory.views.catalog.borrow().clone();
         catalog.node(self.to.node()).is_none_or(|it| it.is_edge())

@@ -122,7 +122,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        // Read the version first, so that a concurrent update is seen twice instead of being missed.
+        // Read the version before the value, so that a concurrent update is seen twice instead of being missed.
         self.seen = self.shared.state.lock().version;
         self.shared.value.read_recursive()
     }

@@ -88,8 +88,8 @@ fn ended() -> StoreError {
 }
 
 /// Runs jobs in order until the store is closed or dropped. After a failed commit, all later commits fail too, because
-/// the pages on disk may differ from SQLite's cache. A full disk is the exception, because SQLite rolls the transaction
-/// back.
+/// the pages on disk may differ from SQLite's cache. A commit that fails on a full disk is the exception, because
+/// SQLite rolls that transaction back.
 fn serve(mut database: StateDb, inbox: &mpsc::Receiver<Job>) {
     let mut failure = None;
     while let Ok(job) = inbox.recv() {
@@ -222,7 +222,7 @@ fn make_change(transaction: &Transaction<'_>, change: &Change) -> rusqlite::Resu
     .map(drop)
 }
 
-/// SQLite's integers are signed. No log reaches 2^63 entries.
+/// Converts a log index to SQLite's signed integer type. This is safe, because no log reaches 2^63 entries.
 const fn to_sql(position: u64) -> i64 {
     position.cast_signed()
 }

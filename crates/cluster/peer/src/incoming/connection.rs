@@ -26,7 +26,7 @@ pub(crate) struct Connection<'a> {
     server: &'a Server,
     caller: Caller,
     lane: Lane,
-    /// The silence after which the caller counts as gone.
+    /// The period of silence after which the caller is considered dead.
     silence_max: Duration,
     outbox: Outbox,
     calls: Calls,
@@ -192,11 +192,12 @@ impl<'a> Connection<'a> {
             Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
-            // The claim can be trusted, because `Admission` rejects an edge node that claims to be a hub.
+            // The caller's claimed identity can be trusted here, because `Admission` rejects an edge node that claims
+            // to be a hub.
             Some(service) if self.caller.claim.is_edge() && !service.is_open_to_edge_nodes() => {
                 self.not_taken(call, "only a hub may ask this");
             }
-            // The echo shows the caller that all earlier responses have arrived.
+            // Keep the ping's response in order, so that it shows the caller that all earlier responses have arrived.
             Some(Service::Ping) => queue_response(&self.outbox, call, body, FrameOrder::Kept),
             Some(service) => return self.begin(call, service, body, held),
         }
@@ -250,7 +251,8 @@ impl<'a> Connection<'a> {
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // Pings go unread while reads are paused, so send a keep-alive, unless queued responses serve as one.
+        // While reads are paused, the caller's pings are not read or answered. So send a keep-alive, unless responses
+        // are queued, which have the same effect.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }

@@ -1,8 +1,9 @@
 //! Limits unauthenticated connections.
 //!
-//! Anyone who reaches the port can open a connection, and each costs memory, so pending handshakes are limited in total
-//! and per source address. At the limit, the oldest connection of the busiest source is evicted; sources of known nodes
-//! are chosen last. A real handshake takes milliseconds, so the oldest connection is the least likely to be a node.
+//! Anyone who reaches the port can open a connection, and each connection costs memory, so pending handshakes are
+//! limited in total and per source address. At the limit, the oldest connection of the source with the most connections
+//! is evicted. The sources of known nodes are chosen last. A real handshake takes milliseconds, so the oldest
+//! connection is the least likely to come from a node.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -33,7 +34,7 @@ type HandshakeQueue = VecDeque<(u64, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
 struct PendingHandshakes {
-    /// Pending handshakes, oldest first. Dropping a sender evicts its connection.
+    /// The pending handshakes of each source, oldest first. Dropping an entry's channel sender evicts its connection.
     by_source: SortedMap<Source, HandshakeQueue>,
     count: usize,
     arrivals: u64,
@@ -103,7 +104,8 @@ impl PendingHandshakes {
         }
     }
 
-    /// Returns the source to evict from: unknown before known, then the most connections, then the oldest connection.
+    /// Returns the source from which to evict a connection. Prefers unknown sources to known ones, then the source with
+    /// the most connections, then the source with the oldest connection.
     fn busiest(&self, known: &KnownSources) -> Option<Source> {
         let rank = |(source, queue): &(&Source, &HandshakeQueue)| {
             let oldest = queue.front().map(|(number, _)| Reverse(*number));

@@ -138,7 +138,8 @@ wire::coded! { Protocol:
     struct MemberId { node, incarnation, boot, renewals, address }
     enum State { 0 => Alive, 1 => Suspect, 2 => Down }
     enum Message<MemberId> {
-        // Never sent, because custom broadcasts are unused. Decoding rejects a header with this kind.
+        // This kind is never sent, because foca's custom broadcasts are not used. Decoding rejects a header with this
+        // kind.
         0 => Broadcast,
         1 => Ping(number),
         2 => Ack(number),

@@ -23,7 +23,7 @@ use crate::ClusterKeys;
 
 #[derive(Debug)]
 pub struct GossipOptions {
-    /// This process. The catalog must already have confirmed its incarnation.
+    /// The identity of this process. The catalog must already have confirmed its incarnation.
     pub me: MemberId,
     pub cluster: ClusterId,
     /// The cluster keys. Without them, datagrams are not authenticated, and only loopback senders are accepted.
@@ -47,7 +47,7 @@ pub struct Gossip {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The task's ends of the channels of a [`Gossip`] that has not started yet.
+/// The channel ends that the task of a [`Gossip`] takes when it starts.
 #[derive(Debug)]
 pub struct GossipInbox {
     incoming: mpsc::Receiver<Request>,

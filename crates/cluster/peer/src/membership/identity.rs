@@ -12,11 +12,11 @@ pub struct MemberId {
     pub node: NodeId,
     /// The node's registration number, which increases with every boot.
     pub incarnation: Incarnation,
-    /// Only a tie-breaker: the catalog never assigns an incarnation twice.
+    /// The boot id. In comparisons it is only a tie-breaker, because the catalog never assigns an incarnation twice.
     pub boot: BootId,
     /// The number of times that this process rejoined under a new identity after being declared down.
     pub renewals: u32,
-    /// The member's own idea of its UDP address. Peers prefer to resolve its registered address.
+    /// The UDP address that the member reports for itself. Peers prefer to resolve its registered address instead.
     pub address: SocketAddr,
 }
 

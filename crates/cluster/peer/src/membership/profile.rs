@@ -7,7 +7,7 @@ use foca::{Config, PeriodicParams};
 
 use crate::datagram::MESSAGE_BYTES_MAX;
 
-/// The number of indirect probes after a missed ack, and of targets per gossip round.
+/// The number of indirect probes that are sent after a missed ack. It is also the number of targets per gossip round.
 const FANOUT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
 const TWO: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 const MESSAGE_BYTES: NonZeroUsize = NonZeroUsize::new(MESSAGE_BYTES_MAX).unwrap();
@@ -21,7 +21,8 @@ pub struct SwimTimings {
     pub probe_rtt: Duration,
     /// The time that a suspected member has to refute the suspicion.
     pub suspicion: Duration,
-    /// The time added to `suspicion` unless the member's process has exited. It may differ between nodes.
+    /// Extra time that is added to `suspicion`, unless the member's process is known to have exited. Nodes may use
+    /// different values.
     pub failure_grace: Duration,
     /// The interval between gossip rounds while there are updates to spread.
     pub gossip_period: Duration,
@@ -31,7 +32,7 @@ pub struct SwimTimings {
     pub seek_period: Duration,
     /// The minimum and maximum interval between full state exchanges with a random node.
     pub exchange_period: (Duration, Duration),
-    /// The timer delay above which this process assumes that it was stalled.
+    /// If a timer fires later than this after its deadline, this process assumes that it was stalled.
     pub lateness: Duration,
     /// The time for which a failed link stays suspected, unless a message from the node arrives.
     pub link_suspicion: Duration,

@@ -71,7 +71,8 @@ pub enum Input {
     /// A connection to the node failed. This is not gossiped, and expires.
     LinkFailed(NodeId),
     LinkWorks(NodeId),
-    /// Nothing listens on the node's port, so a suspicion of it need not wait for a refutation.
+    /// The node's process has exited: nothing listens on its port. If the node is suspected, it can be declared down
+    /// without waiting for a refutation.
     Exited(NodeId),
     /// Announces that this process is leaving. All later inputs are ignored.
     Leave,
@@ -92,8 +93,8 @@ pub enum Output {
     Answer { ticket: u64, body: Option<Bytes> },
     /// The result of [`Swim::rows`] has changed.
     Changed,
-    /// Gossip claims that the process `by` has replaced this one. An [`Output::Exchange`] follows to verify that: if
-    /// the claim is true, the peer refuses the call. Emitted at most once per [`SwimTimings::seek_period`].
+    /// Gossip claims that the process `by` has replaced this process. An [`Output::Exchange`] follows to verify the
+    /// claim: if it is true, the peer refuses the call. Emitted at most once per [`SwimTimings::seek_period`].
     Challenged { by: MemberId },
 }
 
@@ -128,7 +129,7 @@ pub struct Swim {
     answer_limit: Option<(NodeId, usize)>,
     /// True while handling a message that arrived over TCP.
     is_by_call: bool,
-    /// Collects the response while a message in an incoming call is handled.
+    /// The response that is being collected while the message of an incoming call is handled.
     reply: Option<Reply>,
     /// The time at which this process last checked whether it was replaced.
     challenged_at: Option<Instant>,
@@ -141,7 +142,7 @@ pub struct Swim {
 struct ListedNode {
     address: Option<SocketAddr>,
     process: (Incarnation, BootId),
-    /// True if gossip has mentioned a later boot that the local catalog does not have yet.
+    /// True if gossip has mentioned a later boot of this node that the local catalog does not have yet.
     is_awaited: bool,
     listed_at: Instant,
     link_suspected: bool,
@@ -270,7 +271,8 @@ impl Swim {
         }
     }
 
-    /// Announces this node to listed nodes that foca does not know yet, or to any listed node if none is alive.
+    /// Announces this node to the listed nodes that foca does not know yet. If no member is alive, announces it to any
+    /// listed node.
     fn seek(&mut self, now: Instant) {
         let is_alone = self.engine.num_members() == 0;
         let held: SortedSet<NodeId> = self

@@ -31,9 +31,10 @@ use crate::{Lane, PeerTimings, Service};
 /// The call id reserved for keep-alive pings.
 const PING: u64 = 0;
 const TICK_MIN: Duration = Duration::from_millis(1);
-/// The round trips added to the timeout of a call, for the way there and back and for a retransmission.
+/// The number of round trips added to the timeout of a call. They cover the request, the response and a retransmission.
 const ROUND_TRIPS: u32 = 4;
-/// The time without progress after which a backlog counts as stuck, unless the link is known to be slow.
+/// The time without progress after which queued data counts as stuck. It does not apply if the link is known to be
+/// slow.
 const FAST_LINK_GAP_MAX: Duration = Duration::from_secs(2);
 const NOT_IN_USE: &str = "not in use";
 
@@ -206,8 +207,9 @@ impl Connection {
 
     /// Waits until a call has timed out.
     ///
-    /// If a backlog on the link may have delayed the call, the timeout restarts once the request has certainly arrived. The
-    /// handler then gets the whole timeout, and a hung handler still times out even if the link stays saturated.
+    /// Completes when a call has timed out. If a backlog on the link may have delayed the call, the timeout restarts
+    /// once the request has certainly arrived. The handler then gets the whole timeout, and a hung handler still times
+    /// out even if the link stays saturated.
     async fn until_overdue(&self, service: Service, started: Instant, deadline: Instant) {
         sleep_until(deadline).await;
         if service == Service::Ping {
@@ -221,8 +223,8 @@ impl Connection {
         }
     }
 
-    /// Waits for all queued requests and responses to arrive, by sending a ping behind them. Returns false if they stop
-    /// moving.
+    /// Waits until all queued requests and responses have arrived, by sending a ping behind them. Returns false if the
+    /// transfer stops making progress.
     async fn drain(&self) -> bool {
         let ticket = Arc::new(RequestTicket::new(None));
         let Ok(mut ping) = self.send(Service::Ping, Bytes::new(), &ticket) else {

@@ -70,8 +70,8 @@ pub(super) fn unreachable(address: &str, reason: &dyn std::fmt::Display) -> Call
     }
 }
 
-/// Explains a TLS error from the first read. With TLS 1.3, that is when a client learns that its certificate was
-/// rejected.
+/// Explains a TLS error that occurs at the first read. With TLS 1.3, a client learns only at that read that its
+/// certificate was rejected.
 fn late_tls_error(error: HandshakeError, security: &PeerSecurity) -> HandshakeError {
     match error {
         HandshakeError::Io(error) => transport::tls_error(error, security),

@@ -81,7 +81,8 @@ impl ClientPortHolder {
         let now = date_time_ymd(1970, 1, 1) + since_1970.unwrap_or_default();
         params.not_before = now - SERVER_BACKDATED;
         params.not_after = now + SERVER_VALID;
-        // The default serial number derives from the key, and Firefox rejects a renewal that repeats a serial number.
+        // Use a random serial number. The default is derived from the key, so a renewal would repeat it, and Firefox
+        // rejects a repeated serial number.
         let serial = getrandom::u64().map_err(|error| SecurityError::Making(error.to_string()))?;
         params.serial_number = Some(serial.into());
         Ok(params)
@@ -117,7 +118,7 @@ impl Authority {
     }
 }
 
-/// Creates a directory with a certificate for each subject, and the CA in `dir` if it is missing.
+/// Creates a directory with a certificate for each subject. Also creates the CA in `dir` if it is missing.
 pub fn make_for_clients(
     dir: &Path,
     sides: &[(ClientPortHolder, PathBuf)],
@@ -130,8 +131,8 @@ pub fn make_for_clients(
 
 /// Renews the server certificate of the first of `hosts`, and returns its path.
 ///
-/// The new certificate covers the old names and all `hosts`. The key is kept, so a running node never sees a mismatched
-/// pair.
+/// The new certificate covers the old names and all `hosts`. The private key is kept, so a running node never sees a
+/// certificate and a key that do not match.
 pub fn renew_server(dir: &Path, hosts: &[String]) -> Result<PathBuf, SecurityError> {
     let own = ClientPortHolder::Server(hosts.to_vec()).directory(dir)?;
     let identity = tls::Identity {

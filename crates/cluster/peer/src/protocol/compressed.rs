@@ -8,7 +8,8 @@ use wire::Compression;
 use super::FrameError;
 
 const LENGTH_BYTES: usize = 4;
-/// The payloads that may be compressed. Smaller ones gain too little, and larger ones would occupy a thread for long.
+/// The range of payload sizes that may be compressed. Smaller payloads gain too little, and larger ones would occupy a
+/// thread for too long.
 const PAYLOAD_BYTES: RangeInclusive<usize> = 256..=8 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +40,7 @@ impl CompressedBody {
         })
     }
 
-    /// Returns the stated length of the payload. Expanding never takes more memory than that.
+    /// Returns the uncompressed length that the frame declares. Decompression never takes more memory than that.
     pub const fn payload_bytes(&self) -> usize {
         self.payload_bytes
     }

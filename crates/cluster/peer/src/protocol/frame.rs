@@ -8,7 +8,7 @@
 //! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; progress report: the [`Rate`]; else 0 |
 //! | 14.. | body | request, answer: the payload, or a [`CompressedBody`]; failure, goodbye: the reason in UTF-8; else empty |
 //!
-//! A progress report has the kind of a cancel or of a busy frame, so that earlier releases ignore it.
+//! A progress report reuses the frame kind of a cancel frame or a busy frame, so that earlier releases ignore it.
 
 use std::num::NonZeroU8;
 
@@ -25,7 +25,8 @@ const LENGTH_FIELD_BYTES: usize = 4;
 const NOT_TAKEN: u8 = 1;
 const FAILED: u8 = 2;
 
-/// The reason that encodes [`Frame::UnknownService`]. Every release sends and compares exactly these bytes.
+/// The reason text of the failure frame that stands for [`Frame::UnknownService`]. Every release sends and compares
+/// exactly these bytes.
 const UNKNOWN_SERVICE: &[u8] = b"this version has no such service";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,14 +63,16 @@ pub enum Frame {
     Cancel {
         call: u64,
     },
-    /// The server accepts no new requests. With [`RejectionCode::Closing`], it still responds to the accepted ones.
+    /// The server accepts no new requests. If the code is [`RejectionCode::Closing`], it still responds to the requests
+    /// that it has accepted.
     Goodbye {
         code: RejectionCode,
         reason: String,
     },
     /// A keep-alive from a server that has paused reading.
     Busy,
-    /// A progress report: this end is in the middle of a frame, whose bytes arrive at this rate.
+    /// A progress report: the sender of this report is in the middle of receiving a frame, whose bytes arrive at this
+    /// rate.
     Receiving(Role, Rate),
 }
 

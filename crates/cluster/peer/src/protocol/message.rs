@@ -26,7 +26,7 @@
 //! | 95.. | earlier boots | 16 bytes each |
 //! | then, from version 2 on | release | see [`Release`] |
 //!
-//! Version 2 differs from version 1 only in the release field, and a sender of version 2 speaks both. A sender of a newer
+//! Version 2 differs from version 1 only in the release field, and a node that sends version 2 supports both. A newer
 //! version may append fields and set more flags.
 //!
 //! A proof is empty without a cluster key. Otherwise it has 40 bytes: a random nonce of 24 bytes and a tag of 16. A welcome

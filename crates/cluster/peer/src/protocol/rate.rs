@@ -5,7 +5,7 @@ use std::time::Duration;
 
 const STEPS_PER_DOUBLING: f64 = 8.0;
 
-/// A rate of 2^(n/8) bytes per second, which covers up to 3.9 GB/s in steps of 9 %.
+/// A rate in one byte: the value n stands for 2^(n/8) bytes per second. This covers up to 3.9 GB/s in steps of 9 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate(pub NonZeroU8);
 

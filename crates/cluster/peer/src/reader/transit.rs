@@ -10,8 +10,8 @@ use crate::protocol::{Frame, Rate, Role};
 
 /// The interval between progress reports while the reader waits for the rest of a frame.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// Once a burst has been measured for this long, its earlier measurements count half, so that the rate follows changes of
-/// the link.
+/// Once a burst has been measured for this long, the weight of its earlier measurements is halved, so that the rate
+/// follows changes in the link's speed.
 const MEASURED_TIME_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct ReadBurst {
     bytes: usize,
     /// The time spent waiting for these bytes, not counting the wait for the first read.
     waited: Duration,
-    /// The part of `waited` that no report covers yet.
+    /// The part of `waited` that has not been included in a progress report yet.
     unreported: Duration,
     /// The bytes that compression has saved.
     saved: usize,
@@ -58,7 +58,7 @@ impl TransitMeter {
         self.burst.saved += saved_bytes;
     }
 
-    /// Records that all bytes so far belonged to complete frames.
+    /// Records that the stream is between two frames: all bytes received so far belong to complete frames.
     pub(super) fn on_drained(&mut self) {
         if self.burst.waited >= REPORT_INTERVAL {
             self.report();

@@ -36,7 +36,8 @@ pub struct ForwardedCall {
     pub body: Bytes,
 }
 
-/// Returns whether a service may be relayed. Only services between members may, and never through a second relay.
+/// Returns whether a service may be relayed. Only services between members may be, and a relayed call is never relayed
+/// a second time.
 fn is_relayable(service: Service) -> bool {
     matches!(
         service,

@@ -28,7 +28,7 @@ impl Routes {
                 return;
             }
 
-            // A direct link that was heard from recently needs no probe, unless one was requested.
+            // Do not probe a direct link on which data has arrived recently, unless a probe was requested.
             let before = path.route();
             let time_left = direct
                 .silence(to)
@@ -43,7 +43,8 @@ impl Routes {
             path.start_probe();
             let found = self.probe(&direct, to, before).await;
             if before.relay().is_none() && found.relay().is_some() {
-                // TCP backs off on a cut link, so these connections would stay silent long after it has healed.
+                // Drop the direct connections. TCP backs off on a broken link, so they would stay silent long after the
+                // link has recovered.
                 direct.disconnect(to);
             }
             path.finish_probe(found);

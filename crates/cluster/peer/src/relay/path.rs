@@ -88,14 +88,15 @@ impl Path {
             && refused.is_none_or(|at| at.elapsed() >= UNABLE_TO_RELAY_FOR)
     }
 
-    /// Requests a probe after a call through `relay`, or a direct one, has failed. The returned future ends with that
-    /// probe or with a new route. Returns `None` if the route has changed already, or no route is known to work.
+    /// Requests a probe after a call has failed. `relay` is the relay that the call used, or `None` for a direct call.
+    /// The returned future completes when that probe has finished or the route has changed. Returns `None` if the route
+    /// has changed already, or if no route is known to work.
     pub(super) fn report_failure(&self, relay: Option<NodeId>) -> Option<impl Future<Output = ()>> {
         let route = self.route();
         if route.relay() != relay || route == Route::Unreachable {
             return None;
         }
-        // A probe that is running may have started before the failure.
+        // Wait for the next probe, not for a running one, which may have started before the failure.
         let next = self.usage.lock().probes_started + 1;
         self.probe_requested.notify_one();
         Some(async move {
@@ -111,7 +112,8 @@ impl Path {
         self.probe_requested.notified().await;
     }
 
-    /// Returns whether calls need the monitor. After `false` it must stop, and the next call starts another.
+    /// Returns whether any call still needs the monitor. If this returns `false`, the monitor must stop, and the next
+    /// call starts a new one.
     pub(super) fn keep_monitoring(&self) -> bool {
         let mut usage = self.usage.lock();
         usage.is_monitored = std::mem::take(&mut usage.has_unanswered) || usage.in_flight > 0;

@@ -1,7 +1,7 @@
 //! Finds a route to a node, with direct and indirect pings as in SWIM (Das, Gupta and Motivala, 2002).
 //!
-//! Silence alone does not prove a cut link: the node may be paused or overloaded. The link counts as cut only if the
-//! node answers a relay, and after that still sends nothing directly.
+//! Silence alone does not prove that the link is cut: the node may be paused or overloaded. The link counts as cut only
+//! if the node responds through a relay, and still sends nothing on the direct link afterwards.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::{CallError, Lane, SentFlag, Service};
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The time allowed for a direct response after an indirect one arrived. TCP retransmits a lost packet after 200 ms.
 const GRACE: Duration = Duration::from_millis(400);
-/// The grace period is timed in this many steps, so that a stall of this process uses up only one.
+/// The grace period is divided into this many timer steps, so that a stall of this process uses up only one step.
 const GRACE_STEPS: u32 = 16;
 /// The timeout for a response over any route.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -85,7 +85,8 @@ impl Routes {
         }
     }
 
-    /// Returns the direct route if it works again, else the current relay if that still works.
+    /// Returns the direct route if it works again. Otherwise returns the route through the current relay if that still
+    /// works, and `None` if neither works.
     async fn check_relay(
         &self,
         direct: &impl DirectLinks,
@@ -93,7 +94,8 @@ impl Routes {
         relay: NodeId,
         margin: Duration,
     ) -> Option<Route> {
-        // If this short ping times out while connecting, the attempt continues, and the next ping can use it.
+        // If this short ping times out while connecting, the connection attempt continues, and the next ping can use
+        // the connection.
         let directly = ping(direct, to, HEAD_START + margin);
         let indirectly = async {
             let deadline = Instant::now() + GRACE + margin + direct.round_trip(relay) * ROUND_TRIPS;
@@ -161,8 +163,8 @@ async fn ping(direct: &impl DirectLinks, to: NodeId, limit: Duration) -> bool {
     )
 }
 
-/// Waits for a ping for `limit`. A late timer counts as one step only, so a stall of this process is not blamed on
-/// the link.
+/// Waits up to `limit` for the result of `ping`. The wait is divided into steps, and a stall of this process uses up
+/// only one step, so that the stall is not blamed on the link.
 async fn wait_ignoring_stalls(limit: Duration, ping: impl Future<Output = bool>) -> bool {
     let mut ping = pin!(ping);
     for _ in 0..GRACE_STEPS {

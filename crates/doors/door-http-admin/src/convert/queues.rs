@@ -29,8 +29,8 @@ pub(crate) fn settings_change(
     })
 }
 
-/// Returns a listed message without its record, and separately a copy of that record. The copy lets the buffer of the whole
-/// read be freed.
+/// Converts a listed message into two parts: the message without its record, and a copy of the record. The record is
+/// copied so that the buffer of the whole read can be freed.
 pub(crate) fn queue_message(
     message: QueueMessage,
     truncate: Option<usize>,

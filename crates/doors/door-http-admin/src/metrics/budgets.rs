@@ -20,7 +20,8 @@ pub(super) fn write(page: &mut Page, budgets: &[BudgetUsage]) {
         "1 while a shared budget refuses its largest user, or soon will",
     );
     for it in budgets {
-        // The largest user is named only while the budget is full, so that the set of series does not change all the time.
+        // Name the user who holds the most only while the budget is full, so that the set of series does not change all
+        // the time.
         let user = it.largest.name().filter(|_| it.is_full).unwrap_or_default();
         page.labelled(
             &[("budget", &it.name), ("largest_user", &user)],

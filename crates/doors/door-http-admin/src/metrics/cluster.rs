@@ -71,8 +71,8 @@ pub(super) fn write(page: &mut Page, monitor: &ClusterMonitor) {
 }
 
 fn disks(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
-    // In a large cluster each node exports only its own disk, to limit the number of series.
-    // An edge node is rarely scraped itself, so the hubs export its disk.
+    // In a large cluster each node exports only its own disk metrics, to limit the number of series. Edge nodes are the
+    // exception: they are rarely scraped themselves, so the hubs export their disk metrics.
     let is_small = overview
         .nodes
         .iter()

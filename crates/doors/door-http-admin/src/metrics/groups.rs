@@ -14,8 +14,8 @@ use super::SERIES_MAX;
 use super::page::Page;
 use super::queues::QueueSnapshot;
 
-/// Timeout for fetching end offsets from other nodes. After a timeout, consumer groups keep their previous values,
-/// and queues have no backlog.
+/// Timeout for fetching end offsets from other nodes. After a timeout, consumer groups report their previous values,
+/// and queues report no backlog sample.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics of this node's consumer groups and queues, as of the last refresh.
@@ -23,7 +23,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct GroupMetricsCache {
     lags: Mutex<LagSnapshot>,
     queues: Mutex<QueueSnapshot>,
-    /// Concurrent requests share one refresh, because it describes all groups.
+    /// Makes concurrent requests share one refresh, because a refresh has to describe all groups.
     refreshing: tokio::sync::Mutex<()>,
 }
 
@@ -100,7 +100,7 @@ impl LagSnapshot {
         }
         let left_out = lags.len().saturating_sub(SERIES_MAX);
 
-        // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
+        // List nonzero lags first, so that a group with thousands of idle partitions cannot use up the limit on series.
         let (behind, idle): (Vec<_>, Vec<_>) = lags.into_iter().partition(|(_, lag)| *lag > 0);
         let rows = behind.into_iter().chain(idle).take(SERIES_MAX).map(
             |((group, topic, partition), lag)| Row {

@@ -1,5 +1,5 @@
-//! Writes the Prometheus text format or OpenMetrics. The former includes `_total` in a counter's HELP and TYPE lines,
-//! and has no `# EOF`.
+//! Writes the Prometheus text format or OpenMetrics. Unlike OpenMetrics, the Prometheus format includes `_total` in a
+//! counter's HELP and TYPE lines, and has no `# EOF`.
 
 use std::fmt::{Debug, Display, Write as _};
 

@@ -73,7 +73,7 @@ struct Row {
 }
 
 impl QueueSnapshot {
-    /// Selects the queues among `groups`. Without `has_lags`, their backlogs are unknown.
+    /// Selects the queues among `groups`. If `has_lags` is false, their backlogs are unknown.
     pub(super) fn of(groups: Vec<GroupDescription>, has_lags: bool) -> Self {
         let rows = groups.into_iter().filter_map(|group| {
             Some(Row {
@@ -82,7 +82,7 @@ impl QueueSnapshot {
                 name: group.name,
             })
         });
-        // Empty queues last, so that they cannot crowd out those that may need an alert.
+        // List empty queues last, so that the limit on series does not drop a queue that may need an alert.
         let is_empty = |it: &Row| it.is_drained() && it.queue.failed() == 0;
         let (mut empty, mut rows): (Vec<_>, Vec<_>) = rows.partition(is_empty);
         rows.append(&mut empty);

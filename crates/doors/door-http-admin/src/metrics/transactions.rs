@@ -1,4 +1,5 @@
-//! The transactions that this node coordinates, so that each appears once in a cluster.
+//! Metrics of transactions. A node exports only the transactions that it coordinates, so that each appears once in a
+//! cluster.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use sorted::Order as _;
 
 use super::page::Page;
 
-/// Only old transactions get a series of their own. Ids of younger ones may change with every scrape.
+/// The minimum age at which a transaction gets a series of its own. The ids of younger transactions may change with
+/// every scrape.
 const NAMED_AGE_MIN: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 20;
 

@@ -103,8 +103,9 @@ impl Operation {
         self
     }
 
-    /// Describes a JSON body that may replace the query, with its parameters and `more_fields`. The parameters lose their
-    /// defaults, which a generated client would send beside the body.
+    /// Describes a JSON body that a client may send instead of the query. The body has the query's parameters and
+    /// `more_fields`. The defaults are removed from the query parameters, because a generated client would send them in
+    /// addition to the body.
     pub(super) fn query_in_body(mut self, more_fields: Value) -> Self {
         let mut fields = more_fields;
         let parameters = self.json["parameters"].as_array_mut().unwrap();

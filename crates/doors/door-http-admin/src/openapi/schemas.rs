@@ -52,8 +52,8 @@ pub(super) fn query_parameters<T: JsonSchema>() -> Vec<Value> {
     RecursiveTransform(normalize).transform(&mut schema);
     let schema = schema.to_value();
     let mut fields = Vec::from_iter(schema["properties"].as_object().unwrap().clone());
-    // Generated clients have positional arguments, so the order matters. `properties` is sorted by name, but the
-    // `required` list of the serialized form is in declaration order.
+    // Restore the declaration order of the fields, because generated clients have positional arguments. `properties` is
+    // sorted by name, but the `required` list of the serialized form is in declaration order.
     let serialized = generator().into_root_schema_for::<T>().to_value();
     let position = |name: &str| required(&serialized).iter().position(|it| it == name);
     fields.sort_by_key(|(name, _)| position(name).unwrap_or(usize::MAX));
@@ -81,7 +81,7 @@ fn required(schema: &Value) -> &[Value] {
     schema["required"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Rewrites one derived schema into the form that released clients were generated from.
+/// Rewrites a derived schema into the form from which the released clients were generated.
 fn normalize(schema: &mut Schema) {
     // Formats such as `uint32` are not standard, and would change the integer types of generated clients.
     if schema.get("format").is_some_and(|it| it != "password") {

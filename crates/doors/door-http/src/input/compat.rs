@@ -18,7 +18,8 @@ impl FirstReleaseClient {
         Self(accepts_all && !headers.contains_key(header::USER_AGENT))
     }
 
-    /// Hides a default `min_isr` from the old command. An explicit value stays: only a newer command can set one.
+    /// Hides a default `min_isr` from the first release's `hark` command. An explicitly set value is still shown,
+    /// because only a newer command can have set it.
     pub fn shown(self, mut answer: TopicAnswer) -> TopicAnswer {
         if self.0 && answer.config.min_isr.is_none() {
             answer.effective.min_isr = None;

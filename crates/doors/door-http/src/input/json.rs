@@ -17,15 +17,15 @@ use crate::error::HttpError;
 
 /// A JSON body with its memory reservation, which the handler must keep while it uses the value.
 ///
-/// A missing content type and the defaults of `curl -d` and `fetch` count as JSON. A page of another site can send those
-/// types without a preflight, but the origin check rejects it.
+/// A body counts as JSON even if it has no content type, or the default content type of `curl -d` or `fetch`. A page of
+/// another site can send those types without a preflight, but the origin check rejects such a request.
 #[derive(Debug)]
 pub struct Json<T>(pub T, pub Reservation);
 
 impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
     type Rejection = HttpError;
 
-    // An `async fn` would keep a second copy of the request in its future.
+    // This is not an `async fn`, because that would keep a second copy of the request in its future.
     fn from_request(request: Request, (): &()) -> impl Future<Output = Result<Self, HttpError>> {
         receive(request).map(|received| {
             let (bytes, mut memory) = received?;

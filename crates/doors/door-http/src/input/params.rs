@@ -34,7 +34,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
     }
 }
 
-/// Rejects a body other than nothing or `{}`, for a request whose parameters are in the query.
+/// Rejects a request that has a body other than `{}`. Used for requests whose parameters are in the query.
 pub async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
     let coding = coding(request.headers())?;
     let limit = door.limits().body_bytes_max;

@@ -14,7 +14,8 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::route::RouteTable;
 
-/// The connection and method of a read request. Copied, because a borrowed head would pin hyper's read buffer.
+/// The connection and method of a read request. They are copied, because borrowing the request head would pin hyper's
+/// read buffer.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) connection: Arc<Connection>,
@@ -35,8 +36,8 @@ impl Reader {
         self.link_to.map_or(Ok(()), refusal)
     }
 
-    /// Rejects a request from a browser link or image if this node does not store the gossip topic. Such a request may
-    /// not subscribe the node to the topic, so it would find no records.
+    /// If this node does not store the gossip topic, rejects a request that comes from a browser link or image. Such a
+    /// request is not allowed to subscribe the node to the topic, so it would find no records.
     pub(crate) fn check_stored_locally(
         &self,
         door: &Door,

@@ -20,7 +20,7 @@ pub(crate) fn page(
     truncate: Option<usize>,
     rest: &BrowseAnswer<'_>,
 ) -> Reply {
-    // Evicted records are read again by topic id, so each predecessor's records get their own part.
+    // Evicted records are read again by topic id, so split the records into one run for each predecessor of the topic.
     let mut runs: Vec<(TopicId, VecDeque<Item>)> = Vec::new();
     for record in records {
         match runs.last_mut() {

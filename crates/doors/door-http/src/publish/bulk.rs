@@ -1,7 +1,8 @@
 //! Publishes an NDJSON body in chunks while it arrives, in bounded memory.
 //!
-//! One chunk is in flight while the next is read and parsed. Never two: the broker may accept parts of a large publish
-//! while other parts wait for memory, so a second chunk could overtake the first within a partition.
+//! One chunk is in flight while the next is read and parsed. Two chunks are never in flight at once: the broker may
+//! accept parts of a large publish while other parts wait for memory, so the second chunk could overtake the first
+//! within a partition.
 
 use broker::{Acks, Publish, PublishError, PublishOutcome, Receipt};
 use bytes::Bytes;
@@ -74,7 +75,7 @@ struct BulkPublisher<'a> {
     acks: Acks,
     /// Parsed lines that are not yet being published.
     pending: Chunk,
-    /// Also holds the memory reservation for `pending` and for the unparsed bytes.
+    /// The body reader. It also holds the memory reservation for `pending` and for the unparsed bytes.
     reader: BodyReader<'a>,
     /// The task that publishes the previous chunk.
     in_flight: Option<JoinHandle<Result<AckTotals, HttpError>>>,
@@ -222,8 +223,8 @@ async fn send(
     Ok(done)
 }
 
-/// Returns the receipts of a publish whose records have ids. A reused id is reported with its line number, not as a partial
-/// failure, which would invite a retry that can never succeed.
+/// Returns the receipts of a publish whose records have ids. A reused id is reported as an error of its line. It is not
+/// reported as a partial failure, because the client would then retry, and the retry can never succeed.
 fn receipts_with_ids(
     PublishOutcome { receipts, refusal }: PublishOutcome,
     id_lines: &[(usize, u64)],

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::error::HttpError;
 
-/// The longest key of an NDJSON request. It leaves room in an id for a colon and any line number.
+/// The maximum length of the key of an NDJSON request. It leaves room in a message id for a colon and any line number.
 const PREFIX_BYTES_MAX: usize = 1000;
 const _: () = assert!(PREFIX_BYTES_MAX + ":18446744073709551615".len() <= broker::ID_BYTES_MAX);
 
@@ -44,8 +44,8 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     }
 }
 
-/// Decodes a quoted string (RFC 8941, section 3.3.3), as the header's specification has it. Most clients send plain
-/// text, which is kept.
+/// Decodes a quoted string (RFC 8941, section 3.3.3), the format that the header's specification prescribes. Most
+/// clients send unquoted text, which is returned unchanged.
 fn unquoted(value: &[u8]) -> Option<Vec<u8>> {
     let Some(quoted) = value.strip_prefix(b"\"") else {
         return Some(value.to_vec());

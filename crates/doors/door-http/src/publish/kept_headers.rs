@@ -1,4 +1,5 @@
-//! The request headers that a raw publish keeps as record headers, so that a third party's webhook needs only a URL.
+//! The request headers that a raw publish stores as record headers, so that a third party's webhook can be set up with
+//! only a URL.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use broker::ID_SOURCE_HEADER;
@@ -12,7 +13,7 @@ use crate::input::CURL_DEFAULT;
 const TRACE: [&str; 2] = ["traceparent", "tracestate"];
 /// The content types that curl and `fetch` send by default. They say nothing about the body.
 const DEFAULT_TYPES: [&str; 2] = [CURL_DEFAULT, "text/plain;charset=UTF-8"];
-/// Parts of the names of credentials, besides those that [`redact::is_secret_name`] knows.
+/// Substrings that mark a header name as a credential, in addition to those that [`redact::is_secret_name`] knows.
 const CREDENTIALS: [&str; 6] = [
     "authorization",
     "cookie",
@@ -55,7 +56,8 @@ pub(super) fn kept_headers(
     Ok(kept)
 }
 
-/// Returns the message id in the request header `name`, and a record header which says that the id came from that header.
+/// Returns the message id from the request header `name`, together with a record header that names `name` as the source
+/// of the id.
 pub(super) fn id_in(request: &HeaderMap, name: &str) -> Result<(Bytes, Header), HttpError> {
     let name = keepable(name)?;
     let mut values = request.get_all(&name).iter();

@@ -78,7 +78,7 @@ impl LineBuffer {
 pub(crate) struct Chunk {
     /// The records by requested partition, in line order.
     pub(crate) records: SortedMap<Option<PartitionIndex>, Vec<Record>>,
-    /// The line numbers of the records that have an id, by their place in `records`.
+    /// For each partition, the records that have an id: each record's index in `records`, and its line number.
     pub(super) id_lines: SortedMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
     /// The messages to schedule, in line order.
     pub(super) delayed: Vec<DelayedMessage>,
@@ -218,7 +218,8 @@ pub(crate) fn parse_line(
     refuse_list(line)?;
     let parsed: PublishLine<'_> = match serde_json::from_slice(line) {
         Ok(parsed) => parsed,
-        // Rewrite a number such as `3.0` as an integer, and retry. Each call fixes one number, so the recursion ends.
+        // Rewrite a number such as `3.0` as an integer, and parse again. Each call fixes one number, so the recursion
+        // ends.
         Err(error) => match with_whole_number(line, &error).map(Bytes::from) {
             Some(repaired) => return parse_line(&repaired, &repaired, topic),
             None => return Err(json_refusal(line, &error)),

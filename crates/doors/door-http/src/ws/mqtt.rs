@@ -19,7 +19,8 @@ pub(crate) const PATH: &str = "/mqtt";
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 const LOGGED_ORIGIN_BYTES_MAX: usize = 256;
 
-/// Returns true for a request at [`PATH`], and for one at `/`, the default of many clients, that asks for MQTT.
+/// Returns true if a request asks for MQTT over WebSocket. That is any request at [`PATH`], and a request at `/` that
+/// asks for the MQTT subprotocol. Many clients use `/` by default.
 pub(crate) fn is_requested(request: &Parts) -> bool {
     let is_mqtt = match request.uri.path() {
         PATH => true,
@@ -57,7 +58,8 @@ pub(crate) fn upgrade(
     Ok(response)
 }
 
-/// Logs and counts a refused request if it asks for MQTT, because browsers and most client libraries hide the response.
+/// Logs and counts a refused request if it asks for MQTT. Browsers and most client libraries do not show the response
+/// to the user.
 pub(crate) fn log_refusal(
     door: &door::Door,
     request: &Parts,
@@ -87,7 +89,7 @@ pub(crate) fn log_refusal(
     });
 }
 
-/// Returns the first name of MQTT among the subprotocols that the client offers.
+/// Returns the first of the client's offered subprotocols that is a name for MQTT.
 fn subprotocol(headers: &HeaderMap) -> Option<&'static str> {
     let values = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
     let mut offered = values

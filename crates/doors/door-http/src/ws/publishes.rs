@@ -37,7 +37,7 @@ pub(super) struct PendingPublishes {
 }
 
 pub(super) enum PublishProgress {
-    /// A message has its memory, so the socket can be read again.
+    /// Memory has been reserved for a waiting message, so the socket can be read again.
     Begun,
     /// The outcome of the oldest message.
     Done(Result<AnyReceipt, HttpError>),

@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::decoder::{Decoder, Message};
 use crate::door::Door;
 
-/// The read size between messages, and within a partly received message.
+/// The sizes of a read from the socket: the smaller one between messages, and the larger one within a partly received
+/// message.
 const READ_BYTES: usize = 8 * 1024;
 const LARGE_READ_BYTES: usize = 64 * 1024;
 /// Size at which buffered output is written without waiting for a flush.

@@ -1,6 +1,7 @@
 //! AlterClientQuotas, versions 0 and 1.
 //!
-//! Only users have quotas. Unlike Kafka, needs `alter` on the cluster, as changes of users and rules do.
+//! Only users have quotas. Unlike in Kafka, the request needs the right `alter` on the cluster, as changes of users and
+//! rules do.
 
 use broker::{Operation, QuotaUpdate, Resource};
 use door_kafka::error::{KafkaError, status};

@@ -1,7 +1,8 @@
 //! AlterUserScramCredentials, version 0.
 //!
-//! Unlike Kafka, refuses to add the first user, who would have no rights. A credential replaces a password that was set
-//! through another door for both mechanisms. A user remains after its last credential is deleted.
+//! Unlike Kafka, this API refuses to add the first user, who would have no rights. If a user's password was set through
+//! another door, a new credential replaces that password for both SCRAM mechanisms. A user still exists after its last
+//! credential is deleted.
 
 use std::collections::HashMap;
 
@@ -45,7 +46,8 @@ pub(super) async fn handle(
     let mut changes = AccessChangeSequence::default();
     let mut results = Vec::new();
     for (name, mechanism, upsertion) in all {
-        // A user who is named several times gets one result, at the first mention.
+        // If the request names a user several times, the response has one result for that user, at the position of the
+        // first mention.
         let Some(count) = counts.remove(name.as_str()) else {
             continue;
         };

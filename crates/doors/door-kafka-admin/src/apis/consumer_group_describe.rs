@@ -1,7 +1,8 @@
 //! ConsumerGroupDescribe, versions 0 and 1.
 //!
-//! A group without members of the consumer protocol gets `GROUP_ID_NOT_FOUND`, so that tools fall back to `DescribeGroups`.
-//! Members of other doors appear as classic ones. The topics that the client may not describe are omitted.
+//! A group that has no members using the consumer protocol gets `GROUP_ID_NOT_FOUND`, so that tools fall back to
+//! `DescribeGroups`. Members that joined through other doors appear as classic members. Topics that the client may not
+//! describe are omitted.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,7 @@
 //! DeleteAcls, versions 1 to 3.
 //!
-//! A rule for `admin` appears as several bindings. If only some are deleted, the others become rules of their own.
+//! A rule for `admin` appears as several bindings. If only some of them are deleted, each remaining binding becomes a
+//! separate rule.
 
 use std::collections::HashMap;
 
@@ -91,7 +92,8 @@ async fn find_matches<'a>(
     all
 }
 
-/// Replaces a rule by rules for the `kept` operations. Adds them first, so that no denial lapses in between.
+/// Replaces a rule with one rule for each of the `kept` operations. The new rules are added before the old one is
+/// removed, so that a deny rule stays in effect throughout.
 async fn narrow(client: &Client, rule: &AclEntry, kept: Vec<Operation>) -> Result<(), AccessError> {
     for operation in kept {
         let rule = AclEntry {

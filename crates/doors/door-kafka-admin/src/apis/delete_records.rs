@@ -21,7 +21,7 @@ const HIGH_WATERMARK: i64 = -1;
 type Outcome = Result<Offset, ResponseError>;
 
 pub(super) async fn handle(cx: &Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    // As in Kafka, the last offset for a partition counts.
+    // As in Kafka, if a partition is named several times, its last offset is used.
     let mut asked: SortedMap<_, SortedMap<i32, i64>> = SortedMap::new();
     for topic in request.topics {
         let offsets = topic
@@ -53,7 +53,8 @@ async fn trim(
     offsets: &SortedMap<i32, i64>,
 ) -> Result<Vec<Outcome>, KafkaError> {
     let name = existing_name(name)?;
-    // Negative numbers become values that no topic has, so that they get the broker's errors.
+    // Map negative partitions and offsets to values that are too large for any topic, so that the broker reports its
+    // usual errors for them.
     let partitions = offsets.iter().map(|(index, offset)| {
         let before = Offset::from_wire(*offset).unwrap_or(Offset::MAX);
         (

@@ -1,6 +1,7 @@
 //! DeleteShareGroupOffsets, version 0.
 //!
-//! The group also gives up its failed messages of the topic. Their copies in a failed topic stay, but cannot be redriven.
+//! The group also discards its failed messages of the topic. Their copies in a topic for failed messages remain, but
+//! cannot be redriven.
 
 use broker::{Operation, Resource};
 use door_kafka::convert::uuid;

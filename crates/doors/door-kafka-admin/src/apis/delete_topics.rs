@@ -21,7 +21,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteTopicsRequest) -> Delete
     let others = request.topics.into_iter();
     let asked = named.chain(others.map(|it| row().with_name(it.name).with_topic_id(it.topic_id)));
     let asked = distinct(asked.collect(), |it| (it.name.clone(), it.topic_id));
-    // Without this, a topic that was just created through another node would be unknown.
+    // Refresh the topics first. Otherwise a topic that was just created through another node would be unknown here.
     let refreshed = cx.client().refresh_topics().await.map_err(KafkaError::from);
     let mut sequence = ItemSequence::default();
     let mut rows = Vec::new();
@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteTopicsRequest) -> Delete
     DeleteTopicsResponse::default().with_responses(rows)
 }
 
-/// Deletes the topic that `row` names, and adds its name or id if the client may describe it.
+/// Deletes the topic that `row` names. If the client may describe the topic, also fills in its name or id in `row`.
 async fn delete(cx: &Context, row: &mut DeletableTopicResult) -> Result<(), KafkaError> {
     let client = cx.client();
     let route = match (&row.name, row.topic_id.is_nil()) {

@@ -1,6 +1,7 @@
 //! DescribeAcls, versions 1 to 3.
 //!
-//! Unlike Kafka, shows a client that may describe but not alter the cluster only the rules that apply to it.
+//! Unlike in Kafka, a client that may describe the cluster but not alter it sees only the rules that apply to that
+//! client.
 
 use broker::{Operation, Resource};
 use door_kafka::session::Context;

@@ -38,7 +38,7 @@ pub(super) async fn handle(
         ))
     });
 
-    // Asks the cluster once before it reports a topic as unknown.
+    // If a topic is unknown here, refresh the topics from the cluster once before reporting it as unknown.
     let is_unknown = |it: &DescribeConfigsResource| {
         ResourceKind::parse(it.resource_type) == Ok(ResourceKind::Topic)
             && configured(cx, &it.resource_name, &Ok(()))

@@ -1,7 +1,8 @@
 //! DescribeGroups, versions 0 to 6.
 //!
-//! Members of other doors appear as consumers, with their name as instance id and client id. Subscriptions and
-//! assignments omit the topics that the client may not describe. A repeated group is answered once.
+//! Members that joined through other doors appear as consumers, with their name as both instance id and client id.
+//! Subscriptions and assignments omit the topics that the client may not describe. A group that the request names
+//! several times appears once in the response.
 
 use broker::Resource;
 use door_kafka::convert::authorized_operations;

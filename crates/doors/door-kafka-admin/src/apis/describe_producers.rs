@@ -1,5 +1,5 @@
-//! DescribeProducers, version 0. Every node answers for every partition, and a repeated partition is answered once. There
-//! are no coordinator epochs.
+//! DescribeProducers, version 0. Any node responds for any partition. A partition that the request names several times
+//! appears once in the response. Hark has no coordinator epochs.
 
 use broker::ActiveProducer;
 use door_kafka::convert::topic_name;

@@ -1,6 +1,6 @@
 //! DescribeShareGroupOffsets, versions 0 and 1.
 //!
-//! The start offset and the lag pass over failed messages. As in Kafka, a group that does not exist has no offsets.
+//! The start offset and the lag ignore failed messages. As in Kafka, a group that does not exist has no offsets.
 
 use std::collections::HashMap;
 

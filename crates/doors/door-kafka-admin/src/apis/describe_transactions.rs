@@ -1,4 +1,5 @@
-//! DescribeTransactions, version 0. Every node answers for every id, and a repeated id is answered once.
+//! DescribeTransactions, version 0. Any node responds for any transactional id. An id that the request names several
+//! times appears once in the response.
 
 use std::collections::HashSet;
 

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials, version 0.
 //!
-//! Unlike Kafka, shows a client that may describe but not alter the cluster only its own user.
+//! Unlike in Kafka, a client that may describe the cluster but not alter it sees only its own user.
 
 use std::collections::HashMap;
 

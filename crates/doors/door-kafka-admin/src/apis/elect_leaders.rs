@@ -25,7 +25,8 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
         .check(Operation::Alter, Resource::Cluster)
         .map_err(|it| KafkaError::from(it).denied_as(ResponseError::ClusterAuthorizationFailed));
 
-    // Without a list, the response leaves out the partitions that need no election.
+    // If the request lists no partitions, it applies to all of them, and the response omits those that need no
+    // election.
     let topics: Vec<_> = match request.topic_partitions {
         Some(topics) => topics
             .into_iter()
@@ -65,7 +66,7 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
         );
     }
 
-    // Version 0 has no code for the whole request.
+    // Version 0 has no top-level error code for the whole request.
     response.with_error_code(if cx.version > 0 {
         status(&allowed).0
     } else {

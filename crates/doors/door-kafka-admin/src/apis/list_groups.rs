@@ -1,8 +1,8 @@
 //! ListGroups, versions 0 to 5.
 //!
-//! As in Kafka, a node lists only the groups that it coordinates. A queue has the type `share`, a group with members of the
-//! consumer protocol `consumer`, and any other `classic`. The client needs the right to describe each group; the right to
-//! describe the cluster does not replace it.
+//! As in Kafka, a node lists only the groups that it coordinates. A queue has the type `share`. A group whose members
+//! use the consumer protocol has the type `consumer`, and any other group has the type `classic`. The client needs the
+//! right to describe each group; the right to describe the cluster is not enough.
 
 use std::collections::HashMap;
 
@@ -33,7 +33,8 @@ async fn consumer_groups(cx: &Context, request: &ListGroupsRequest) -> ListGroup
     let Ok(mut groups) = cx.client().local_groups().await else {
         return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
     };
-    // A filter may be long, so it is searched once for each type and state, and not for each group.
+    // A filter list may be long, so cache the result for each type and state instead of searching the list for each
+    // group.
     let mut verdicts = HashMap::new();
     groups.retain(|group| {
         let (kind, state) = type_and_state(group);

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse
 use kafka_protocol::protocol::StrBytes;
 use transactions::{TransactionalId, TransactionalIdState};
 
-/// Kafka's states, of which Hark never reports the last two.
+/// The transaction states that Kafka defines. Hark never reports the last two.
 #[rustfmt::skip]
 const STATES: [&str; 8] = [
     "Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",

@@ -1,7 +1,7 @@
 //! ShareGroupDescribe, version 1.
 //!
-//! Every queue is a share group. Workers of other doors are not members. Subscriptions and assignments omit the topics that
-//! the client may not describe.
+//! Every queue is a share group. Workers that use other doors are not listed as members. Subscriptions and assignments
+//! omit the topics that the client may not describe.
 
 use broker::{AssignedTopic, Resource, ShareMember};
 use door_kafka::convert::{authorized_operations, kafka_name, uuid};

@@ -26,7 +26,7 @@ pub(crate) struct ResourceChanges {
     pub(crate) changes: Vec<(StrBytes, i8, Option<StrBytes>)>,
 }
 
-/// The treatment of the settings that a request does not name.
+/// Whether the settings that a request does not name are kept or reset to their defaults.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum OmittedSettings {
     Keep,

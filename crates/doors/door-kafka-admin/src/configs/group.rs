@@ -70,7 +70,7 @@ const TIMINGS: [(&str, TimingSetting); 2] = [
     (CONSUMER_SESSION, TimingSetting::SessionTimeout),
 ];
 
-/// A change of a group's settings of both kinds.
+/// A change to a group's share group settings and consumer group settings.
 #[derive(Default)]
 struct GroupChange {
     sharing: ShareGroupConfigChange,
@@ -81,7 +81,7 @@ struct GroupChange {
 pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, KafkaError> {
     let settings = cx.client().share_settings(group).await.map_err(refusal)?;
     let mut timings = Vec::new();
-    // A group with other share settings is a queue, which has no timings.
+    // A group with non-default share settings is a queue, and a queue has no consumer group timings to look up.
     if settings == ShareSettings::default() {
         let found = cx.client().group_timings(name_of(group)?).await;
         timings = found.map_err(timing_refusal)?;
@@ -92,7 +92,8 @@ pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, Kaf
         .collect())
 }
 
-/// Changes a group's settings. If `resets` is true, Kafka's settings that the edits do not name get their defaults.
+/// Changes a group's settings. If `resets` is true, the Kafka settings that the edits do not name are reset to their
+/// defaults.
 pub(super) async fn alter(
     cx: &Context,
     group: &str,
@@ -132,7 +133,8 @@ pub(super) async fn alter(
         ));
     }
 
-    // A group has settings of only one kind. If it accepts a setting of one kind, it has none of the other kind to delete.
+    // A group has either share group settings or consumer group settings, never both. So if it accepts a setting of one
+    // kind, there are no settings of the other kind to delete.
     let is_dry_run = intent == ChangeMode::Validate;
     let changes_sharing = is_dry_run || !sets_timings && !sharing.texts.is_empty();
     if changes_sharing {
@@ -262,14 +264,15 @@ fn apply(
         SESSION_TIMEOUT => change.session_timeout = duration(),
         RENEWAL => change.allows_renewal = value.parse().ok(),
         MAX_LOCKS => change.max_locks = Some(text.and_then(|_| value.parse().ok())),
-        // Hark always copies the whole record. Ignoring `false` would copy contents to a topic that is not meant to have them.
+        // Hark always copies the whole record, so reject `false`. Ignoring it would copy record contents to a topic
+        // that is not meant to have them.
         COPIES_RECORD if value != setting.default => {
             return Err(invalid(format!(
                 "{name} must be true, because a redrive needs the whole record"
             )));
         }
-        // Any value is accepted, but Hark's own is stored and shown. Every program that asks for another value also works with
-        // it.
+        // Accept any value for these settings, but store and show the value that Hark uses. Every program that asks for
+        // another value also works with Hark's.
         ASSIGNMENT_INTERVAL | OFFLOAD | ISOLATION => setting.default.clone_into(&mut value),
         _ => {}
     }
@@ -314,7 +317,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-/// Reports an unavailable coordinator like an unavailable catalog, because clients do not retry coordinator errors here.
+/// Converts a group error. An unavailable coordinator is reported with the same code as an unavailable catalog, because
+/// clients do not retry coordinator errors in these APIs.
 fn refusal(error: GroupError) -> KafkaError {
     let code = match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {

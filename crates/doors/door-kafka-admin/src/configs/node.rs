@@ -10,7 +10,7 @@ use super::topic::default_of;
 use super::{Entry, Source, SourcedValue, ValueType};
 use crate::apis::describe_log_dirs::DIRECTORY;
 
-/// The release whose administration APIs the door matches. kafka-ui enables its functions by this value.
+/// The Kafka release whose administration APIs the door implements. kafka-ui enables its features based on this value.
 const PROTOCOL_VERSION: &str = "3.9-IV0";
 const INT: ValueType = ValueType::Int(0, i32::MAX);
 

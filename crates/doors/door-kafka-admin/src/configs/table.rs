@@ -1,4 +1,4 @@
-//! The topic settings of Kafka 4, those that it has dropped since version 3, and Hark's own.
+//! The known topic settings: those of Kafka 4, those that Kafka has dropped since version 3, and Hark's own.
 
 use broker::{
     CLEANUP_POLICY, COMPACTION_DEADLINE, COMPACTION_LAG, DIRTY_RATIO, REQUESTED_MIN_ISR,
@@ -24,8 +24,8 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 pub(super) struct Setting {
     pub(super) name: &'static str,
     pub(super) kind: ValueType,
-    /// The built-in default. Empty where it depends on the node or the topic, `None` if the setting is listed only
-    /// once it is set.
+    /// The built-in default. It is empty if the default depends on the node or the topic. It is `None` if the setting
+    /// is listed only after it has been set.
     pub(super) default: Option<&'static str>,
     /// The broker setting that holds the default in Kafka.
     pub(super) synonym: Option<&'static str>,

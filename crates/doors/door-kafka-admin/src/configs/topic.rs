@@ -1,10 +1,11 @@
 //! Translates between a topic's configuration and the settings that Kafka's clients see.
 //!
-//! A setting that Hark has is stored in Hark's own field, so that all doors show and change the same value. All other settings
-//! are stored as properties of the topic.
+//! If Hark has an equivalent of a Kafka setting, the value is stored in Hark's own field, so that all doors show and
+//! change the same value. All other settings are stored as properties of the topic.
 //!
-//! A property also keeps the client's value where Hark's field holds a different one: a rounded value, or no retention limit
-//! while the cleanup policy lacks `delete`. Such a property is shown only as long as it agrees with the field.
+//! If Hark's field holds a different value than the client set, the client's value is also kept as a property. That
+//! happens when the value is rounded, and when a retention limit is disabled because the cleanup policy lacks `delete`.
+//! Such a property is shown only as long as it is consistent with the field.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -67,7 +68,7 @@ pub(crate) fn entries(topic: &ConfiguredTopic) -> impl Iterator<Item = Entry> {
     })
 }
 
-/// Returns the value of a setting for a topic with `replicas` replicas that does not override it.
+/// Returns the default of a setting, for a topic with `replicas` replicas.
 pub(super) fn default_of(
     setting: &Setting,
     defaults: &TopicSettings,
@@ -113,7 +114,8 @@ impl Overrides {
         Self(overrides.collect())
     }
 
-    /// Returns only Hark's own settings, which a client that replaces all settings must not change by omission.
+    /// Returns only the settings that are specific to Hark. A client that replaces all settings must not reset these by
+    /// omitting them.
     pub(crate) fn only_own(&self) -> Self {
         let own = [MODE, POLICY].into_iter();
         Self(
@@ -162,7 +164,7 @@ impl Overrides {
         Ok(())
     }
 
-    /// Stores the settings that differ from `before` in a configuration.
+    /// Writes the settings that differ from `before` into a topic's configuration.
     pub(crate) fn store(
         &self,
         before: &Self,
@@ -233,7 +235,8 @@ impl Overrides {
     }
 }
 
-/// Returns the cleanup policy that is in effect, as the client wrote it if that is still accurate. `None` is the default.
+/// Returns the cleanup policy that is in effect. Uses the client's `stored` text if that still describes the policy
+/// correctly. `None` stands for the default policy.
 fn policy(stored: Option<String>, is_compacted: bool, deletes: bool) -> Option<String> {
     let holds =
         |it: &String| (it.contains("compact"), it.contains("delete")) == (is_compacted, deletes);

@@ -35,8 +35,8 @@ async fn add(cx: &Context, request: &AddOffsetsToTxnRequest) -> Result<(), Respo
     Ok(())
 }
 
-/// Checks the rights on the transactional id and on the group separately, because Kafka has an error code for each. The broker
-/// checks both together.
+/// Checks the rights on the transactional id and on the group separately, because Kafka has a different error code for
+/// each. The broker's own check covers both together.
 pub(super) fn check_rights(
     cx: &Context,
     transaction: &TransactionContext,

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn, versions 0 to 3. Later versions are sent only by Kafka's brokers.
 //!
-//! A partition of a gossip topic is accepted here, and its batches are refused later. Only the Produce response has a field for
-//! an error message that gives the reason.
+//! A partition of a gossip topic is accepted here, and its batches are refused later. That is because only the Produce
+//! response has a field for an error message that can give the reason.
 
 use broker::{AddedPartitions, PartitionMap, PublishError};
 use kafka_protocol::ResponseError;
@@ -47,8 +47,8 @@ pub(super) async fn handle(
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
 }
 
-/// Adds the partitions to the transaction. Returns `None` if all were added. Otherwise returns the errors of the refused
-/// partitions that have a valid name and index.
+/// Adds the partitions to the transaction. Returns `None` if all were added. Otherwise returns the error of each
+/// refused partition, except for partitions whose topic name or index is invalid.
 async fn add(
     cx: &Context,
     request: &AddPartitionsToTxnRequest,
@@ -83,7 +83,8 @@ fn partition_code(error: Option<&PublishError>) -> ResponseError {
     match error.map(|it| KafkaError::from(it.clone()).code) {
         None => ResponseError::OperationNotAttempted,
         Some(code @ ResponseError::TopicAuthorizationFailed) => code,
-        // Clients retry after this code, but give up after the other codes that an unavailable topic could get.
+        // Use this code for all other errors, because clients retry after it. They give up after the other codes that
+        // an unavailable topic could get.
         Some(_) => ResponseError::UnknownTopicOrPartition,
     }
 }

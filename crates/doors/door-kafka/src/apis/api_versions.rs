@@ -1,7 +1,8 @@
 //! ApiVersions, versions 0 to 4.
 //!
-//! The consumer protocol (KIP-848) is hidden during a rolling upgrade, because some clients choose it whenever it is offered.
-//! librdkafka always sees it: it uses the protocol only on request, and would otherwise hang without an error.
+//! The consumer protocol (KIP-848) is not advertised during a rolling upgrade, because some clients choose it whenever
+//! it is offered. It is always advertised to librdkafka, which uses the protocol only if configured to, and then hangs
+//! without an error if it is not offered.
 
 use std::future::{Ready, ready};
 use std::sync::atomic::Ordering;
@@ -16,7 +17,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Api, ApiTable, DATA_APIS};
 use crate::session::Context;
 
-/// The client libraries that treat the base offset -1 as unknown for the whole batch. Others add each record's index to it.
+/// The client libraries that interpret the base offset -1 as "unknown" for every record of the batch. Other libraries
+/// add each record's index to the -1.
 const KNOW_UNKNOWN_OFFSETS: [&str; 2] = ["apache-kafka-java", "kafka-python"];
 /// The announced features, each with its level.
 const FEATURES: [(&str, i16); 3] = [
@@ -78,7 +80,8 @@ pub(crate) fn respond(
     .with_api_keys(apis)
 }
 
-/// Returns the response to a newer version, from which the client learns the version to use instead (KIP-511).
+/// Returns the response to an `ApiVersions` request whose version is too new. It tells the client which version to use
+/// instead (KIP-511).
 pub(crate) fn unsupported() -> ApiVersionsResponse {
     let own = DATA_APIS
         .iter()

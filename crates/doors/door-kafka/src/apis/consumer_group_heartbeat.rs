@@ -27,8 +27,8 @@ use crate::membership::{
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_OWN_IDS: i16 = 1;
-/// The heartbeat interval after the topics that match a member's pattern have changed, so that it soon fetches its new
-/// assignment.
+/// The short heartbeat interval that is used after the set of topics matching a member's pattern has changed, so that
+/// the member soon fetches its new assignment.
 const REMATCHED_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum length of a topic pattern, and of a rack id.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
@@ -211,7 +211,7 @@ fn assignment(reply: &ReconcileReply) -> Assignment {
 
 fn refused(error: ClassicError) -> KafkaError {
     match error {
-        // Kafka's code for a group that cannot be converted.
+        // Kafka uses `GROUP_ID_NOT_FOUND` for a group that cannot be converted to the consumer protocol.
         ClassicError::Refused(Error::InconsistentProtocol) => KafkaError::new(
             ResponseError::GroupIdNotFound,
             "the group is a queue, or has members that are not consumers or that use a custom assignor; use group.protocol=classic or another group id",

@@ -37,14 +37,15 @@ use crate::error::{CloseReason, read_error};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_STORAGE_ERRORS: i16 = 6;
-/// The first version that gets filler batches (see [`filler`]). The reader of kafka-go, which speaks up to version 10, would
-/// hand their control records to the application.
+/// The first version of Fetch whose responses may contain filler batches (see [`filler`]). The reader of kafka-go,
+/// which speaks up to version 10, would pass their control records to the application.
 const FIRST_VERSION_WITH_FILLERS: i16 = 11;
 const FIRST_VERSION_WITH_IDS: i16 = 13;
-/// The session epochs of a full request: one that needs no session, and one that would open it.
+/// The session epochs that mark a full fetch request: -1 uses no session, and 0 asks to open one.
 const FULL_REQUEST_EPOCHS: [i32; 2] = [-1, 0];
 
-/// A partition's position and its replica in the consumer's rack, or the error that keeps it from being read.
+/// The plan for one partition: the position to read from and the replica in the consumer's rack, or the error that
+/// prevents the read.
 type Planned = Result<(ChainPosition, Option<NodeId>), ResponseError>;
 
 pub(super) async fn handle(
@@ -86,7 +87,7 @@ pub(super) async fn handle(
     let me = cx.client().node();
     let nearby = || planned.iter().flatten().filter_map(|(_, node)| *node);
     read.reads_followers = nearby().next().is_some();
-    // An error or a referral to another node is returned at once, without waiting for records.
+    // If any partition has an error or is referred to another node, respond at once, without waiting for records.
     if planned.iter().any(Result::is_err) || nearby().any(|node| node != me) {
         read.wait = Duration::ZERO;
     }
@@ -94,7 +95,8 @@ pub(super) async fn handle(
     let mut parts = read_or_wait(cx, read).await?.into_iter();
     let rows = planned.into_iter().filter_map(|planned| match planned {
         Ok((position, nearby)) => Some(match (parts.next()?, nearby) {
-            // Refer the client only after the read has validated the offset, which a follower cannot do.
+            // Refer the client to the follower only after the read has validated the offset, because a follower cannot
+            // validate it.
             (Ok(part), Some(node)) if node != me => (referral(&part, node), Vec::new()),
             (part, _) => row(cx, position, part),
         }),
@@ -154,7 +156,8 @@ fn respond(
     all
 }
 
-/// Keeps each partition once, as Kafka does: in the place of its first mention, with the values of its last.
+/// Removes duplicate partitions as Kafka does: a partition keeps the position of its first mention, and takes the
+/// values of its last.
 fn distinct(topics: Vec<FetchTopic>) -> Vec<FetchTopic> {
     let mut all = Vec::<FetchTopic>::new();
     let mut places = HashMap::new();
@@ -230,7 +233,8 @@ fn plan(
     let listed = OnceCell::new();
     let nearby = |index: PartitionIndex| {
         let (node, (id, _)) = near_node(index).zip(near.as_ref())?;
-        // Behind a load balancer, all nodes have the same address.
+        // Refer the client only to a node that has an address of its own. Behind a load balancer, all nodes have the
+        // same address.
         let has_own_address = || {
             let listed = listed.get_or_init(|| brokers::brokers(cx).unwrap_or_default());
             brokers::live(listed, node)
@@ -257,8 +261,8 @@ fn plan(
     (Some(key), planned.collect())
 }
 
-/// Converts a requested position. A negative partition or offset becomes one that is too large. It then fails like any other
-/// out-of-range value, after the right to read has been checked.
+/// Converts a requested position. A negative partition or offset is mapped to a value that is too large. The read then
+/// fails as for any other out-of-range value, after the right to read has been checked.
 fn position(asked: &FetchPartition) -> ChainPosition {
     ChainPosition {
         partition: PartitionIndex(asked.partition.cast_unsigned()),
@@ -271,8 +275,8 @@ fn size(bytes: i32) -> usize {
     bytes.try_into().unwrap_or(0)
 }
 
-/// Runs the read as a long poll. If too many readers are waiting already, reads without waiting instead. The failed attempt to
-/// wait has then already slowed the client down.
+/// Runs the read as a long poll. If too many readers are waiting already, reads without waiting instead. The client
+/// still cannot spin, because the failed attempt to get a reader slot has already delayed it.
 async fn read_or_wait(
     cx: &Context,
     mut read: ChainReadRequest,
@@ -340,8 +344,8 @@ fn with_bounds(row: PartitionData, start: Offset, end: Offset) -> PartitionData 
         .with_last_stable_offset(end.to_wire())
 }
 
-/// Returns a control batch that moves a client to `next`. It covers one offset, because kafkajs advances only to the
-/// offset of its record.
+/// Returns a control batch that advances a client's position to `next`. The batch covers only the offset before `next`,
+/// because kafkajs advances only as far as the offset of the batch's record.
 fn filler(next: Offset) -> Option<Batch> {
     let last = Offset::new(next.get().checked_sub(1)?)?;
     let gap = CompactedRange {

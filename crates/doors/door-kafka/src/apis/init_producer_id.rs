@@ -1,7 +1,7 @@
 //! InitProducerId, versions 0 to 5.
 //!
-//! As in Kafka, a producer without a transactional id gets a new id with epoch 0 every time, also if it names its current one
-//! (version 3 and later). It may raise its epoch itself.
+//! As in Kafka, a producer without a transactional id gets a new id with epoch 0 every time, even if it sends its
+//! current id (version 3 and later). Such a producer may increment its epoch itself.
 //!
 //! Differences from Kafka:
 //! - A transaction's timeout may be an hour. The request waits for the abort of an open transaction, up to a second.
@@ -65,8 +65,9 @@ async fn init_transactions(
         }
         transaction_code(&error, cx.version >= FIRST_WITH_PRODUCER_FENCED)
     };
-    // Until transactions were prepared, this node named itself as the coordinator of every id. Make the client look up the real
-    // coordinator, or this node would have to forward all of its requests.
+    // Before the cluster was prepared for transactions, this node reported itself as the coordinator of every
+    // transactional id. Make the client look up the real coordinator now. Otherwise this node would have to forward all
+    // of the client's requests.
     if client.prepare_transactions(&id).await.map_err(code)?
         && client.transaction_coordinator(&id) != Ok(client.node())
     {

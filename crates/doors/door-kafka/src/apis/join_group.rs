@@ -1,7 +1,8 @@
 //! JoinGroup, versions 0 to 9.
 //!
-//! Any node accepts the request, as it does all group requests, and forwards it to the coordinator. A session timeout
-//! may be as short as a second. While the group has members of other doors, no Kafka member is its leader.
+//! Any node accepts this request, like all group requests, and forwards it to the coordinator. A session timeout may be
+//! as short as one second. While the group has members that joined through other doors, no Kafka member becomes the
+//! group's leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,8 +78,8 @@ fn response(version: i16, joined: JoinReply) -> JoinGroupResponse {
         .with_protocol_name(Some(text(joined.protocol.as_deref().unwrap_or_default())))
         .with_member_id(text(joined.member.as_str()));
     if joined.skip_assignment && version < FIRST_VERSION_WITH_SKIP_ASSIGNMENT {
-        // A restarted static leader must not compute the assignment again. This version has no `skip_assignment` field, so the
-        // response names another leader.
+        // A restarted static leader must not compute the assignment again. This version has no `skip_assignment` field,
+        // so the response names a different member id as the leader instead.
         return response.with_leader(format!("{}-replaced", joined.leader).into());
     }
     response

@@ -1,6 +1,7 @@
 //! LeaveGroup, versions 0 to 5.
 //!
-//! Instance ids and the consumer names of other doors are one namespace, so this removes such a consumer too.
+//! Instance ids share one namespace with the consumer names of other doors, so this API can also remove a consumer that
+//! joined through another door.
 
 use groups::{LeaveRequest, LeavingMember};
 use kafka_protocol::ResponseError;

@@ -84,8 +84,8 @@ pub(super) async fn handle(cx: &Context, request: ListOffsetsRequest) -> ListOff
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-/// Converts a request's timestamp to a query. The latest tiered offset does not exist, but is looked up like the latest offset,
-/// so that errors of the partition are still reported.
+/// Converts a request's timestamp to a query. Hark has no latest tiered offset, but a request for it is still looked up
+/// like the latest offset, so that errors of the partition are reported.
 fn query(version: i16, timestamp: i64) -> Result<OffsetQuery, ResponseError> {
     match (timestamp, version) {
         (LATEST, _) | (LATEST_TIERED, 9..) => Ok(OffsetQuery::Latest),

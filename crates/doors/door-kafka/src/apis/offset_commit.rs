@@ -1,7 +1,7 @@
 //! OffsetCommit, versions 2 to 9.
 //!
-//! The retention time is ignored. A negative offset other than -2 deletes the commit. If the coordinator
-//! assigned the partitions, a member's commit in another member's partition succeeds and is not stored.
+//! The retention time is ignored. A negative offset other than -2 deletes the commit. In a group whose coordinator
+//! assigns the partitions, a commit for a partition of another member is reported as successful, but is not stored.
 
 use broker::{ClassicError, CommittedOffset, OffsetError, PartitionMap};
 use groups::Error;
@@ -52,8 +52,8 @@ async fn commit(
     let offsets = offsets(&request.topics);
     let committed = cx.client().commit_offsets(group.clone(), member, offsets);
     match at_coordinator(cx, &request.group_id, committed).await? {
-        // Only an empty group accepts a commit without a generation. In any other group, the sender gets the error that its
-        // heartbeat would get.
+        // Only an empty group accepts a commit without a generation. For any other group, return the error that a
+        // heartbeat from the sender would get.
         Err(ClassicError::Refused(Error::GroupNotEmpty)) => {
             let error = cx.client().classic_heartbeat(group, fence).await.err();
             Err(error.map_or(ResponseError::UnknownMemberId, classic_code))

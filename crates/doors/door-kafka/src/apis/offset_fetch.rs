@@ -1,6 +1,6 @@
 //! OffsetFetch, versions 1 to 9.
 //!
-//! A group, or a partition of a group, that a request repeats is answered once.
+//! A group or a partition that the request names several times appears only once in the response.
 
 use std::collections::{HashMap, HashSet};
 
@@ -83,7 +83,7 @@ async fn fetch(
     wanted: Option<&Wanted>,
     must_be_stable: bool,
 ) -> Result<Found, ResponseError> {
-    // No group has an invalid name, and an unknown group has no commits.
+    // Treat an invalid group name like an unknown group, which has no commits.
     let Ok(name) = group_name(group) else {
         return Ok(Found::default());
     };

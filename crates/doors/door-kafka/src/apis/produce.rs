@@ -1,7 +1,7 @@
-//! Produce, versions 3 to 12. Version 12 adds the partition of a batch to its transaction (KIP-890).
+//! Produce, versions 3 to 12. From version 12 on, a batch implicitly adds its partition to its transaction (KIP-890).
 //!
-//! Versions 0 to 2 are advertised, because older releases of librdkafka compress only if version 0 is advertised. In a request
-//! of these versions, every partition gets `UNSUPPORTED_VERSION`.
+//! Versions 0 to 2 are advertised although they are not supported, because older releases of librdkafka compress only
+//! if version 0 is advertised. In a request of these versions, every partition gets `UNSUPPORTED_VERSION`.
 //!
 //! Differences from Kafka:
 //! - Every acknowledgement means that the batch is on disk. A partition below its minimum ISR size also refuses `acks=1`.
@@ -64,7 +64,7 @@ struct ProduceContext<'a> {
     acks: Result<Acks, KafkaError>,
     replication_timeout: Duration,
     transactional_id: Option<TransactionalId>,
-    /// Held while a batch is checked, so that a request takes one thread for decompression at most.
+    /// Held while a batch is validated, so that a request uses at most one thread for decompression.
     checking: tokio::sync::Mutex<()>,
     messages_left: AtomicUsize,
 }
@@ -73,7 +73,7 @@ struct ProduceContext<'a> {
 struct Entry<'a> {
     index: i32,
     records: Bytes,
-    /// `None` if the records are too short to be a batch.
+    /// The batch's place in the append order of its partition. `None` if the records are too short to be a batch.
     turn: Option<AppendTicket<'a>>,
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn handle(
     cx: &Context,
     AnyProduceRequest(request): AnyProduceRequest,
 ) -> Result<Option<AnyProduceResponse>, CloseReason> {
-    // The turns are taken before the first await, while requests are still in their order of arrival.
+    // Take the append tickets before the first await, while requests are still in their order of arrival.
     let topics = request.topic_data.into_iter();
     let (names, entries): (Vec<_>, Vec<_>) = topics.map(|it| enqueue(cx, it)).unzip();
 
@@ -99,7 +99,8 @@ pub(super) async fn handle(
     let mut rows = appends.run_all(&writers, entries).await.into_iter();
 
     if request.acks == 0 {
-        // Closing the connection is the only way to make such a client refresh its metadata.
+        // With `acks=0` the client gets no response, so closing the connection is the only way to make it refresh its
+        // metadata after an error.
         return match rows.find(|row| row.error_code != 0) {
             Some(row) => Err(CloseReason::Refused(unacknowledged(&row))),
             None => Ok(None),
@@ -141,7 +142,7 @@ fn parse_acks(acks: i16) -> Result<Acks, KafkaError> {
     match acks {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
-        // `Acks::All` would wait for every node of a gossip topic.
+        // Map -1 (all) to `Acks::Usual`, because `Acks::All` would wait for every node of a gossip topic.
         -1 => Ok(Acks::Usual),
         _ => Err(fixed(
             ResponseError::InvalidRequiredAcks,
@@ -228,8 +229,9 @@ impl ProduceContext<'_> {
         match self.append(writer, partition, batch, acks, &turn).await {
             Ok(Some(receipt)) => {
                 let append_time = has_append_time.then(|| receipt.timestamp.as_millis());
-                // The batch may be stored in another partition, which the response cannot name. Its offset is then withheld,
-                // because it would refer to another record in the requested partition.
+                // The batch may have been stored in a different partition than the requested one, which the response
+                // cannot express. In that case omit the offset, because in the requested partition it would refer to
+                // another record.
                 let offset = (receipt.partition == partition).then(|| receipt.offset.to_wire());
                 row.with_base_offset(offset.unwrap_or(unknown))
                     .with_log_append_time_ms(append_time.unwrap_or(-1))
@@ -287,7 +289,8 @@ impl ProduceContext<'_> {
         acks: Acks,
         turn: &AppendTicket<'_>,
     ) -> Result<Option<Receipt>, KafkaError> {
-        // With `acks=0` the client gets no response and never retries, so the batch is not refused for ordering or a redirect.
+        // With `acks=0` the client gets no response and never retries. So skip the checks that would refuse the batch
+        // to keep the order, or to redirect the client.
         if acks != Acks::None {
             self.admit(writer, partition, turn)?;
         }
@@ -310,7 +313,8 @@ impl ProduceContext<'_> {
         };
 
         appended.map_err(|error| {
-            // After these two errors the leader knows the producer, and enforces the order of its batches itself.
+            // After these two errors the leader already knows the producer, and enforces the order of its batches
+            // itself. After any other error, record the failure so that later batches cannot overtake this one.
             if !matches!(
                 error,
                 TransactionError::Publish(PublishError::OutOfOrder { .. } | PublishError::Fenced)
@@ -382,7 +386,8 @@ impl ProduceContext<'_> {
     }
 
     fn transaction_error(&self, error: &TransactionError) -> KafkaError {
-        // Without a disconnect, the client retries indefinitely at this node, although the partition may have a new leader.
+        // Disconnect if this node is cut off from the coordinator. Otherwise the client would retry at this node
+        // indefinitely, although the partition may have a new leader.
         let id = self
             .transactional_id
             .as_ref()

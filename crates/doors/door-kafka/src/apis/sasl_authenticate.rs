@@ -1,7 +1,7 @@
 //! SaslAuthenticate, versions 0 to 2, and the messages without a header that follow SaslHandshake 0.
 //!
-//! A session has a lifetime only if its token expires. Unlike Kafka, the door also ends a session as soon as its
-//! credential is changed or deleted.
+//! A session has a limited lifetime only if its token expires. Unlike Kafka, the door also ends a session as soon as
+//! its credential is changed or deleted.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ pub(super) async fn handle(
     Ok(Some(response))
 }
 
-/// Handles a message without a header. Its response has no error code, so a failure only closes the connection.
+/// Handles a SASL message that has no Kafka header. Its response has no error code, so a failure can only be reported
+/// by closing the connection.
 pub(crate) fn start_raw_sasl(session: Arc<Session>, frame: Frame) -> Job {
     Box::pin(async move {
         let reply = session.continue_sasl(&frame.bytes).await?;
@@ -44,7 +45,8 @@ pub(crate) fn start_raw_sasl(session: Arc<Session>, frame: Frame) -> Job {
     })
 }
 
-/// Returns 0 for a login that does not expire. Limited to 24 days, because clients overflow with long lifetimes.
+/// Returns the session's lifetime, or 0 for a login that does not expire. The value is capped at 24 days, because
+/// longer lifetimes cause an overflow in clients.
 fn lifetime_ms(cx: &Context) -> i32 {
     let door = cx.session.door();
     let left = door

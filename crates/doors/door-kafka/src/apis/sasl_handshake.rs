@@ -1,6 +1,7 @@
 //! SaslHandshake, versions 0 and 1. After version 0, the SASL messages come without a Kafka header.
 //!
-//! Unlike Kafka, every port takes clients with and without SASL, and a repeated login may use another mechanism.
+//! Unlike in Kafka, every port accepts clients with and without SASL, and a client may use another mechanism when it
+//! reauthenticates.
 
 use std::future::{Ready, ready};
 

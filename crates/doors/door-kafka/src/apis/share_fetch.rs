@@ -44,7 +44,8 @@ pub(super) async fn handle(cx: &Context, request: AnyShareFetchRequest) -> AnySh
     })
 }
 
-/// Converts a partition of a request. A negative index becomes one that is too large, and so fails like any unknown partition.
+/// Converts a partition of a request. A negative index is mapped to one that is too large, and so fails like any
+/// unknown partition.
 pub(super) const fn share_partition(topic: Uuid, index: i32) -> SharePartition {
     (topic_id(topic), PartitionIndex(index.cast_unsigned()))
 }

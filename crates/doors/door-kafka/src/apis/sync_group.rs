@@ -1,7 +1,8 @@
 //! SyncGroup, versions 0 to 5.
 //!
-//! While the group has members of other doors, the coordinator computes the assignment. The response then waits until
-//! those members have committed the records that they hold in its partitions.
+//! While the group has members that joined through other doors, the coordinator computes the assignment. The response
+//! is then delayed until those members have committed the records that they hold in the partitions assigned to this
+//! member.
 
 use std::sync::Arc;
 

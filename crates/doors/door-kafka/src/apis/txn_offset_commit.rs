@@ -1,7 +1,7 @@
 //! TxnOffsetCommit, versions 0 to 5. Version 5 adds the group to the transaction implicitly (KIP-890).
 //!
-//! A negative offset other than -2 is ignored. If the coordinator assigned the partitions, an offset in another member's
-//! partition gets `ILLEGAL_GENERATION`, so that the producer aborts.
+//! A negative offset other than -2 is ignored. In a group whose coordinator assigns the partitions, an offset for a
+//! partition of another member gets `ILLEGAL_GENERATION`, so that the producer aborts.
 
 use broker::{OffsetError, PartitionMap, TransactionContext, TransactionError};
 use groups::Error;
@@ -94,9 +94,9 @@ async fn stage(
             code => code,
         })?;
 
-    // A plain commit reports success for another member's partition. Here that would let the transaction commit its output
-    // without its offsets, so it is an error. A stale member epoch gets the same code, because producers do not know
-    // `STALE_MEMBER_EPOCH`.
+    // A non-transactional commit reports success for another member's partition. Here that would let the transaction
+    // commit its output without its offsets, so it is an error. A stale member epoch gets the same error code, because
+    // producers do not know `STALE_MEMBER_EPOCH`.
     for error in failures.0.values_mut().flat_map(|it| it.values_mut()) {
         if matches!(
             error,

@@ -23,7 +23,8 @@ use crate::session::Session;
 const BUFFER_BYTES: usize = 4096;
 /// The most memory that is allocated for a frame based only on its declared length, before its bytes have arrived.
 const FIRST_ALLOCATION_BYTES_MAX: usize = 16 << 10;
-/// The same limit for a frame that holds one of the door's preallocation permits. Such a frame need not be copied to grow.
+/// The higher allocation limit for a frame that holds one of the door's preallocation permits. Such a frame does not
+/// have to be copied as its bytes arrive.
 const PREALLOCATION_BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct Receiver<'a> {
@@ -31,7 +32,8 @@ pub(super) struct Receiver<'a> {
     session: &'a Arc<Session>,
     reader: BufReader<ReadHalf<Stream>>,
     started: UnboundedSender<InFlightMessage<Job>>,
-    /// A request holds one permit, or all if it runs alone, until its response is sent.
+    /// The permits for requests in flight. A request holds one permit until its response is sent. A request that must
+    /// run alone holds all permits.
     turns: Arc<Semaphore>,
     /// True if the last request runs alone.
     is_exclusive: bool,
@@ -57,7 +59,8 @@ impl<'a> Receiver<'a> {
     /// Starts requests until the connection ends, and then waits for those in flight.
     pub(super) async fn run(mut self) -> Result<(), CloseReason> {
         let ended = self.start_all().await;
-        // Appends are completed even if the client has disconnected. A long poll or a join is not worth waiting for.
+        // Give appends the full drain timeout, so that they complete even if the client has disconnected. A long poll
+        // or a join is not worth waiting for that long.
         let grace = if self.is_exclusive && !self.kafka.door.listener().is_closing() {
             LINGER
         } else {
@@ -69,8 +72,8 @@ impl<'a> Receiver<'a> {
 
     async fn start_all(&mut self) -> Result<(), CloseReason> {
         while self.has_next_request().await? {
-            // Take the permit before reading the frame. The frame then stays in the socket, and a pending login takes effect
-            // first.
+            // Take the permit before reading the frame. The frame then stays in the socket while it waits, and a login
+            // in progress takes effect before the frame is read.
             let mut turn = take(&self.turns, 1).await?;
             if let Some(rate) = self.session.exceeded_rate(self.reader.buffer()) {
                 let throttled = self.kafka.door.unless_closing(self.session.wait_for(rate));
@@ -85,7 +88,7 @@ impl<'a> Receiver<'a> {
                 Some(HeaderPrefix::parse(&frame.bytes)?)
             };
 
-            // A request that must not overlap with others takes all turns, so it waits for those in flight.
+            // A request that must run alone takes all permits, so it waits for the requests in flight.
             self.is_exclusive = prefix.is_none_or(|prefix| !apis::overlaps(prefix.key));
             if self.is_exclusive {
                 turn.merge(take(&self.turns, REQUESTS_IN_FLIGHT_MAX - 1).await?);
@@ -102,7 +105,8 @@ impl<'a> Receiver<'a> {
         Ok(())
     }
 
-    /// Waits for the first byte of a request. Returns false if the client closes or idles, or the node shuts down.
+    /// Waits for the first byte of a request. Returns false if the client closes the connection, the idle timeout
+    /// expires, or the node shuts down.
     async fn has_next_request(&mut self) -> Result<bool, CloseReason> {
         let idle = async {
             drop(take(&self.turns, REQUESTS_IN_FLIGHT_MAX).await);
@@ -160,8 +164,9 @@ impl<'a> Receiver<'a> {
 
             match read.map_err(|_| LimitError::BodyTimeout)?? {
                 0 => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
-                // A login must not wait for memory that other unauthenticated clients hold, so its bytes are not counted. A
-                // login request runs alone on its connection, so the connection limit bounds these bytes.
+                // Do not count a login request against the budget, because it must not wait for memory that other
+                // unauthenticated clients hold. A login request runs alone on its connection, so the connection limit
+                // bounds this memory.
                 _ if length <= TOKEN_MESSAGE_BYTES_MAX && self.session.is_login(&frame) => {}
                 _ => {
                     let grown = upload
@@ -179,8 +184,8 @@ impl<'a> Receiver<'a> {
     }
 }
 
-/// Returns the size limit of the next read. The bytes are reserved only after the read, so the limit is small when memory is
-/// short enough that the reservation may have to wait.
+/// Returns the size limit of the next read. Memory for the bytes is reserved only after the read. So the limit is small
+/// when memory is short, because the reservation may then have to wait.
 fn read_bytes_max(budget: &Budget) -> usize {
     let memory = budget.memory();
     if memory.requests.bytes() < memory.requests.bytes_max() / 4 {

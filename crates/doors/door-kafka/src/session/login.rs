@@ -1,7 +1,8 @@
 //! The login of a connection: by client certificate, by SASL, or as `anonymous`.
 //!
-//! SASL takes precedence over a certificate, and may be repeated for the same user (KIP-368). A connection whose login
-//! has ended is closed, because clients treat authorization errors as final but log in again after a disconnect.
+//! SASL takes precedence over a certificate, and a client may reauthenticate as the same user (KIP-368). When a login
+//! ends, the connection is closed, because clients treat authorization errors as final but log in again after a
+//! disconnect.
 
 use std::future::pending;
 use std::iter::empty;
@@ -26,7 +27,8 @@ const LOGIN_APIS: [ApiKey; 3] = [
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
 ];
-/// The requests with which a client may end its own login. It still gets their response.
+/// The requests with which a client may invalidate its own login. The client still receives the response to such a
+/// request.
 const ACCESS_APIS: [ApiKey; 2] = [ApiKey::DeleteAcls, ApiKey::AlterUserScramCredentials];
 /// The challenge with which OAUTHBEARER announces a refusal (RFC 7628, section 3.2.2).
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
@@ -64,7 +66,8 @@ pub(crate) enum Failure {
     /// Wrong or malformed credentials, which the broker has logged.
     Rejected(KafkaError),
     Refused(KafkaError),
-    /// The client should try again. It gets no response, because it would take any error as final.
+    /// A temporary failure, after which the client should retry. No response is sent, because the client would treat
+    /// any error as final.
     Temporary(KafkaError),
 }
 
@@ -107,8 +110,8 @@ impl Session {
         let door = self.door();
         let is_anonymous = !has_sasl && door.client().caller().principal.user().is_none();
         if is_anonymous && self.connection.certificate.is_some() {
-            // The certificate is used only now, not when the connection opens, because a client that logs in with SASL may have
-            // a certificate that names no user.
+            // Authenticate with the certificate only now, not when the connection opens, because a client that logs in
+            // with SASL may have a certificate that names no user.
             let door = door.authenticate(&self.visitor(&door, None)).await;
             self.identity.lock().door = door.map_err(Failure::from)?;
         } else if is_anonymous && door.client().has_all_rights().is_err() {
@@ -134,7 +137,8 @@ impl Session {
         let door = self.door();
         Box::pin(async move {
             let check = || session.check_login();
-            // `tokio::select!` may yield before it polls the request, and a later request would then take its turn to append.
+            // Do not use `tokio::select!`, which may yield before it first polls the request. A later request could
+            // then get ahead of this one in the append order.
             match select(request, pin!(door.client().until_denied(check))).await {
                 Either::Left((outcome, _)) => check().map_err(CloseReason::LoginEnded).and(outcome),
                 Either::Right((denied, _)) => Err(CloseReason::LoginEnded(denied)),
@@ -169,7 +173,8 @@ impl Session {
         let door = self.door();
         let is_anonymous =
             !door.client().has_all_rights()? && door.client().caller().principal.user().is_none();
-        // A SASL login left the client anonymous if the cluster had no users then. Now that it has users, log in again.
+        // If the cluster had no users at the time of a SASL login, the client stayed anonymous. Now that the cluster
+        // has users, the client must log in again.
         if is_anonymous && self.login.lock().has_sasl {
             Err(LoginError::Required.into())
         } else {

@@ -29,8 +29,8 @@ const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
 /// The longest pause before a failed fetch returns. Without a pause, clients would fetch again at once.
 const FAILURE_PAUSE_MAX: Duration = Duration::from_millis(500);
-/// The time that a node without a majority gives the coordinator. franz-go abandons a fetch after five seconds, and then asks
-/// the same node again instead of refreshing its metadata.
+/// The timeout for a call to the coordinator while this node has no majority. It is short, because franz-go abandons a
+/// fetch after five seconds, and then asks the same node again instead of refreshing its metadata.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ pub(crate) struct Row {
     pub(crate) batches: Vec<LeasedBatch>,
 }
 
-/// Serves a request. An error concerns the whole request.
+/// Serves a request. A returned error applies to the whole request, not to a single partition.
 pub(crate) async fn exchange(
     cx: &Context,
     request: ShareExchangeRequest,
@@ -119,8 +119,9 @@ pub(crate) async fn end_session(session: &Session) {
     }
 }
 
-/// Disconnects the client if this node has no majority, so that it asks another node for the leaders. A disconnect releases the
-/// member's records. So unless the fetch has failed, two checks in a row must find the node cut off.
+/// Disconnects the client if this node has no majority, so that the client asks another node for the leaders. A
+/// disconnect releases the member's records, so it normally requires two consecutive checks that find the node cut off.
+/// If the fetch has failed, one check is enough.
 fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: bool) {
     if has_failed || cx.session.cut_off.is_check_due(Instant::now()) {
         let is_cut_off = is_cut_off(cx.client());
@@ -131,7 +132,7 @@ fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: b
     }
 }
 
-/// Completes once a call with this long-poll `wait` is overdue, and the node has no majority.
+/// Completes once a call with the long-poll time `wait` is overdue while the node has no majority.
 async fn until_cut_off(client: &Client, wait: Duration) -> GroupError {
     sleep(wait + CUT_OFF_TIMEOUT).await;
     while !is_cut_off(client) {
@@ -169,7 +170,8 @@ async fn enter<'a>(
         let memory = client
             .share_session_memory(group)
             .map_err(|it| group_error(it.into()))?;
-        // A member that opens its session again may still acknowledge its records.
+        // Release the old session's records only if that session belongs to another member. A member that reopens its
+        // session may still acknowledge its records.
         release_all(client, slot.take_if(|it| !is_own(it))).await;
         let session = slot.get_or_insert_with(|| ShareSession::new(group, member, memory));
         session.epoch = OPENING_EPOCH;
@@ -209,8 +211,8 @@ fn find_acks(
     acks
 }
 
-/// Adds releases to `acks` for the records of forgotten partitions that another node leads now. Clients acknowledge those
-/// records neither here nor at the new leader.
+/// Adds releases to `acks` for the records of partitions that the request forgets and that another node now leads.
+/// Clients acknowledge those records neither here nor at the new leader.
 fn add_moved(
     client: &Client,
     session: &ShareSession,
@@ -234,7 +236,8 @@ fn add_moved(
     acks.extend(releases.filter(|it| !answered.contains(&it.lease)));
 }
 
-/// Groups the acknowledgements and the session's partitions by topic. Fails those of topics that cannot be read.
+/// Groups the acknowledgements and the session's partitions by topic. Those that belong to a topic that cannot be read
+/// get an error.
 fn plan(
     client: &Client,
     session: &mut ShareSession,
@@ -342,7 +345,8 @@ async fn run(
     Ok(())
 }
 
-/// Fetches without waiting if too many readers wait already, or if the node shuts down during the wait.
+/// Runs the fetch as a long poll. Falls back to a fetch without waiting if too many readers are waiting already, or if
+/// the node shuts down during the wait.
 async fn fetch_or_wait(
     cx: &Context,
     session: &ShareSession,
@@ -440,7 +444,8 @@ impl ShareExchangeOutcome {
                     ack.leases().filter(|it| topic.refused.contains(it)).count()
                 };
                 let is_renewed = ack.kind == AckKind::Renew && refused < ack.count;
-                // A record whose renewal was refused can still be acknowledged, if its lock has not expired.
+                // Keep the leases of a refused renewal in the session, because their records can still be acknowledged
+                // until their locks expire.
                 if ack.kind != AckKind::Renew || is_renewed {
                     session.settle(ack, is_renewed.then(|| now + response.lease));
                 }

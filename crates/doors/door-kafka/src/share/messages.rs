@@ -1,4 +1,5 @@
-//! The versions of share group messages that the protocol library lacks. Each adds fields of a fixed size to the one before.
+//! The versions of share group messages that the protocol library lacks. Each version adds fixed-size fields to the
+//! previous one.
 
 use bytes::Bytes;
 use kafka_protocol::error::Result;
@@ -11,14 +12,16 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 
 use crate::encode::put_length;
 
-/// The library's version of `ShareFetch` and `ShareAcknowledge`. The next one adds renewals (KIP-1222).
+/// The version of `ShareFetch` and `ShareAcknowledge` that the protocol library supports. The next version adds
+/// renewals (KIP-1222).
 const WITHOUT_RENEWALS: i16 = 1;
-/// The library's version of `DescribeShareGroupOffsets`. The next one adds the lag (KIP-1226).
+/// The version of `DescribeShareGroupOffsets` that the protocol library supports. The next version adds the lag
+/// (KIP-1226).
 const WITHOUT_LAG: i16 = 0;
 
 pub(crate) struct AnyShareFetchRequest {
     pub(crate) request: ShareFetchRequest,
-    /// True if the fetch must not exceed its number of records (KIP-1206).
+    /// True if the fetch must not return more than its requested number of records (KIP-1206).
     pub(crate) has_record_limit: bool,
     pub(crate) is_renewal: bool,
 }
@@ -41,7 +44,7 @@ pub struct AnyShareOffsetsRequest(pub DescribeShareGroupOffsetsRequest);
 #[derive(Debug)]
 pub struct AnyShareOffsetsResponse {
     pub response: DescribeShareGroupOffsetsResponse,
-    /// One for each partition of the response, in order.
+    /// The lag of each partition of the response, in order.
     pub lags: Vec<i64>,
 }
 

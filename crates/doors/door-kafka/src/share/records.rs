@@ -1,7 +1,8 @@
 //! Builds the records of a `ShareFetch` response.
 //!
-//! A response holds exactly the records that it acquires. A stored batch is sent as it is only if all its records are leased.
-//! Otherwise the leased records are encoded as a new batch, because delivering one job would transfer all the others too.
+//! A response contains exactly the records that it acquires. A stored batch is sent unchanged only if all its records
+//! are leased. Otherwise the leased records are encoded as a new batch, so that delivering one job does not transfer
+//! all the other records of its batch.
 
 use broker::{LeasedBatch, LeasedRecord};
 use bytes::Bytes;
@@ -16,8 +17,8 @@ const RECORD_OVERHEAD_BYTES: usize = 16;
 
 /// Builds a batch for each run of records whose offsets and leases are consecutive.
 ///
-/// Leaves out a record that is too large for an uncompressed batch. Its lock then expires at each attempt, until the record
-/// counts as failed.
+/// A record that is too large for an uncompressed batch is left out. Its lock then expires at each delivery attempt,
+/// until the record counts as failed.
 pub(super) fn batches_of(records: &[LeasedRecord]) -> impl Iterator<Item = LeasedBatch> {
     let follows = |a: &LeasedRecord, b: &LeasedRecord| {
         a.delivered.offset.checked_add(1) == Some(b.delivered.offset)

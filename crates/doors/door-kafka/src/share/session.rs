@@ -13,11 +13,13 @@ use tokio::time::Instant;
 use crate::error::{KafkaError, invalid_request};
 use crate::limits::{SHARE_LEASES_MAX, SHARE_PARTITIONS_MAX};
 
-/// The approximate memory of a partition or a lease in a session. A client can split a range into single leases.
+/// The approximate memory of a partition or a lease in a session. Each lease is counted separately, because a client
+/// can split a range into single leases.
 const ENTRY_BYTES: usize = 160;
-/// The partitions, and the leases, that a session may have even when the node's budget is used up.
+/// The number of partitions, and the number of leases, that a session may have even when the node's budget is used up.
 const ENTRIES_MIN: usize = 32;
-/// The time for which a lease is remembered after its end, because a failover of the coordinator restarts its timer.
+/// The time for which a lease is remembered after it has expired. It may still be valid, because a failover of the
+/// coordinator restarts its timer.
 const EXPIRY_GRACE: Duration = Duration::from_secs(60);
 
 /// Kafka's types of acknowledgement.
@@ -56,7 +58,8 @@ struct HeldRange {
     end: Instant,
 }
 
-/// The acknowledgements of a range of offsets: one type for each, or one for all.
+/// The acknowledgements of a range of offsets. It has either one acknowledgement type for each offset, or a single type
+/// for all of them.
 #[derive(Debug)]
 pub(crate) struct AckRange {
     pub(crate) first: i64,
@@ -119,8 +122,8 @@ impl ShareSession {
         fits
     }
 
-    /// Returns the number of further leases that the session may hold. Also forgets expired leases: normally after
-    /// [`EXPIRY_GRACE`], but at once if there is no room for `wanted` new ones.
+    /// Returns the number of further leases that the session may hold. Also forgets expired leases. Normally that
+    /// happens only after [`EXPIRY_GRACE`], but it happens at once if there is no room for `wanted` new leases.
     pub(super) fn room(&mut self, now: Instant, wanted: usize) -> usize {
         let room = |this: &Self| {
             let allowed = this.allowed(this.leases).min(SHARE_LEASES_MAX);
@@ -141,7 +144,8 @@ impl ShareSession {
         room(self)
     }
 
-    /// Adds the leases that valid ranges acknowledge to `acks`. Fails if they name a record that the session does not hold.
+    /// Looks up the leases that `ranges` acknowledge, and adds them to `acks`. The ranges must already have been
+    /// validated. Fails if they name a record that the session does not hold.
     pub(super) fn find_acks(
         &mut self,
         partition: SharePartition,
@@ -175,8 +179,8 @@ impl ShareSession {
         held.map(|(&(partition, offset), held)| held.ack(partition, offset, AckKind::Release))
     }
 
-    /// Forgets the leases of an acknowledgement that the coordinator has processed. With `renewed`, keeps them and sets their
-    /// end to that time instead.
+    /// Forgets the leases of an acknowledgement that the coordinator has processed. If `renewed` is set, keeps the
+    /// leases instead, and makes them expire at that time.
     pub(super) fn settle(&mut self, ack: &Ack, renewed: Option<Instant>) {
         let offsets = ack.offset..ack.offset.saturating_add(ack.count as u64);
         let keys = self.isolate(ack.partition, offsets);
@@ -202,7 +206,8 @@ impl ShareSession {
         self.account();
     }
 
-    /// Splits the held ranges that cross the bounds of `offsets`, and returns the keys of those within.
+    /// Splits the held ranges that cross the bounds of `offsets`, and returns the keys of the ranges that lie within
+    /// `offsets`.
     fn isolate(&mut self, partition: SharePartition, offsets: Range<Offset>) -> Range<Position> {
         for at in [offsets.start, offsets.end] {
             let earlier = (partition, Offset::ZERO)..(partition, at);
@@ -240,7 +245,8 @@ impl ShareSession {
     }
 }
 
-/// Checks that ranges ascend, and have known types in the right number.
+/// Checks that the ranges are in ascending order, and that each has a valid number of acknowledgement types, all of
+/// them known.
 pub(super) fn check_ranges(ranges: &[AckRange], may_renew: bool) -> Result<(), KafkaError> {
     let mut end = -1;
     let types = GAP..=if may_renew { RENEW } else { REJECT };
@@ -287,7 +293,8 @@ impl AckRange {
         }
     }
 
-    /// Returns the types of `count` offsets after the first `skipped`, each with the number of offsets in a row that have it.
+    /// Returns the acknowledgement types of the `count` offsets that follow the first `skipped` offsets, run-length
+    /// encoded as pairs of type and length.
     fn types_of(&self, skipped: u64, count: usize) -> Vec<(i8, usize)> {
         if let [all] = *self.types {
             return vec![(all, count)];
@@ -332,7 +339,8 @@ impl AckKind {
             ACCEPT => Self::Accept,
             REJECT => Self::Reject,
             RENEW => Self::Renew,
-            // A gap counts as a release too. Every lease has a record, so a client that reports a gap has not processed it.
+            // A gap counts as a release too. Every lease refers to a record, so a client that reports a gap at its
+            // offset has not processed that record.
             _ => Self::Release,
         }
     }

@@ -44,7 +44,7 @@ pub(crate) struct ConnectPacket {
     pub(crate) connect: MqttConnect,
 }
 
-/// Returns the version of a CONNECT from its first bytes, if it is one that the door speaks.
+/// Returns the protocol version of a CONNECT from its first bytes, or `None` if the door does not support that version.
 pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
     let frame = Frame::parse(input).ok()??;
     let body = input
@@ -98,7 +98,8 @@ pub(crate) fn decode_connect(
     convert(connect, version, is_bridge, is_clean)
 }
 
-/// Checks what the codec does not, and rewrites the valid values that it refuses. Returns the bridge flag and the clean flag.
+/// Performs the checks that the codec lacks, and rewrites valid values that the codec would refuse. Returns the bridge
+/// flag and the clean flag.
 fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     body.sized()?;
     let level = body.byte()?;
@@ -107,7 +108,7 @@ fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     let given = *flags;
     let has = |flag| given & flag != 0;
 
-    // The codec demands the clean flag if the client id is empty, although version 5 does not.
+    // Always set the clean flag for the codec, which requires it if the client id is empty, although MQTT 5 does not.
     *level &= !BRIDGE;
     *flags = given | CLEAN;
 
@@ -226,8 +227,9 @@ fn convert(
     })
 }
 
-/// Returns the login proof in a CONNECT. A user name without a password proves nothing, and leaves the login to the client's
-/// certificate. The exception is a user name that is a token, because some devices can set only that field.
+/// Returns the login proof in a CONNECT. A user name without a password proves nothing, so the client's certificate
+/// decides the login. The exception is a user name that is a token. It is accepted because some devices can set only
+/// that field.
 fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginProof> {
     let user = user.map_or("", |it| it);
     match password

@@ -13,10 +13,11 @@ use crate::fault::{
     INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR, ProtocolFault, QUOTA_EXCEEDED,
 };
 
-/// The size of all names that a connection's aliases stand for.
+/// The maximum total size of the names that a connection's topic aliases stand for.
 const ALIAS_BYTES_MAX: usize = 80 << 10;
-/// The maximum number of user properties in a packet. Each takes far more memory than its five bytes there. A record's limit is
-/// lower, but exceeding that one only refuses the message, and keeps the connection open.
+/// The maximum number of user properties in a packet. Each takes far more memory once decoded than the five bytes that
+/// it needs in the packet. A record has a lower limit, but a message that exceeds only that limit is refused without
+/// closing the connection.
 const USER_PROPERTIES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -58,7 +59,7 @@ impl Aliases {
 
         if !name.is_empty() {
             self.0.retain(|it| it.0 != alias);
-            // A copy, which does not keep the packet alive.
+            // Copy the name, so that it does not keep the packet's buffer alive.
             self.0.push((alias, name.into()));
             ProtocolFault::unless(
                 self.bytes() <= ALIAS_BYTES_MAX,

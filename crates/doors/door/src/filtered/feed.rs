@@ -1,9 +1,9 @@
 //! One read for all filtered readers that wait at the end of a topic on this node.
 //!
-//! The feed looks up each key that it reads among the waiting readers, and wakes only the readers whose filter matches. The
-//! other readers do no work: when their wait ends, their cursors move to the feed's head. After anything unusual, such as an
-//! error, a gap, an unavailable partition or a change of mode, the feed stops. Its readers then read independently until the
-//! feed has been started again.
+//! The feed looks up the key of each record among the waiting readers, and wakes only the readers whose filter matches.
+//! The other readers do no work: when their wait ends, their cursors move to the feed's head. The feed stops after
+//! anything unusual, such as an error, a gap, an unavailable partition or a change of mode. Its readers then read
+//! independently until the feed has been started again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use super::recent::{Chunk, RecentRecords};
 use crate::feeds::{FeedKey, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
-/// The long-poll timeout of each read of a feed, and the time for which a feed keeps running after its last reader has left. A
-/// client that long-polls sends its next poll sooner than that.
+/// The long-poll timeout of each read of a feed. It is also the time for which a feed keeps running after its last
+/// reader has left, which is long enough for a long-polling client to send its next poll.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
@@ -51,7 +51,7 @@ struct Feed {
 
 #[derive(Debug, Default)]
 struct State {
-    /// `None` unless the feed runs, and has found the end of the topic.
+    /// The feed's recent records. `None` unless the feed is running and has found the end of the topic.
     recent: Option<RecentRecords>,
     is_running: bool,
     stopped_at: Option<Instant>,
@@ -160,7 +160,8 @@ impl<'a> KeySubscriber<'a> {
             }
 
             let mut state = feed.state.lock();
-            // A cursor beyond the feed's head is accepted only if one of the poll's own reads has validated it.
+            // Accept a cursor that is beyond the feed's head only if the poll has already read with it outside the
+            // feed, which validates the cursor.
             let recent = state
                 .recent
                 .as_ref()
@@ -267,7 +268,7 @@ impl Feed {
         }
     }
 
-    /// Changes the state, and forgets the feed if it is unused afterwards.
+    /// Applies `change` to the feed's state, and unregisters the feed if it is unused afterwards.
     fn update(&self, door: &Door, change: fn(&mut State)) {
         let mut feeds = door.shared.key_feeds.0.lock();
         let mut state = self.state.lock();

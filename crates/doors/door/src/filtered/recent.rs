@@ -1,4 +1,5 @@
-//! The latest reads of a [feed](super::feed), indexed by key. They serve the readers that are between two polls.
+//! The latest reads of a [feed](super::feed), indexed by key. A reader gets from them the records that arrived between
+//! two of its polls.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ impl RecentRecords {
         }
     }
 
-    /// Moves the head past a chunk. If memory is short, forgets all chunks.
+    /// Appends a chunk, and advances the head past it. If memory is short, drops all chunks.
     pub(super) fn append(&mut self, mut chunk: Chunk, pool: &Pool) {
         self.head = Arc::clone(&chunk.after);
         let records = memory_cost(chunk.records.iter().map(|(_, it)| it.record.size()));
@@ -85,7 +86,8 @@ impl RecentRecords {
         max_records: usize,
         max_bytes: usize,
     ) -> Option<Vec<Delivered>> {
-        // A cursor of several topics omits the partitions that have had no record.
+        // A multi-topic cursor omits the partitions that have never had a record, so such a partition counts as being
+        // at offset 0.
         for &(partition, next) in self.head.positions() {
             let is_omitted = next == Offset::ZERO
                 && self.head.topic() == cursor.topic()

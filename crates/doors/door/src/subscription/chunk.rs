@@ -22,7 +22,7 @@ const POSITION_BYTES: usize = 32;
 pub struct Encoding {
     /// False if the door sends the cursor separately.
     pub has_cursors: bool,
-    /// Appends an item, with the cursor after it if one is due.
+    /// Appends an encoded item to the buffer. The last argument is the cursor after the item, if one is to be sent.
     pub write: fn(&mut Vec<u8>, &Delivery, Option<String>),
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Chunk {
     pub(super) after: Cursor,
     items: Vec<Delivery>,
     pub(super) size: DeliverySize,
-    /// True for a record that each subscriber sends at its own pace, instead of from a shared encoding.
+    /// True for a record so large that each subscriber sends it at its own pace, instead of from a shared encoding.
     pub(super) is_large: bool,
     pub(super) read_at: Instant,
     encoded: Vec<(&'static Encoding, Bytes)>,
@@ -78,7 +78,7 @@ impl Chunk {
         Some(chunks)
     }
 
-    /// Returns the items in an encoding. Only the first caller encodes them.
+    /// Returns the chunk's items in this encoding. The first call encodes them, and later calls reuse the result.
     pub(super) fn encoded(&mut self, encoding: &'static Encoding, pool: &Pool) -> Bytes {
         if let Some((_, bytes)) = self
             .encoded
@@ -111,7 +111,7 @@ impl Chunk {
         bytes
     }
 
-    /// Returns the items that a subscriber at `cursor` lacks.
+    /// Returns the items of this chunk that a subscriber at `cursor` has not received yet.
     pub(super) fn page_after(&self, cursor: &Cursor) -> Page {
         let at = |partition| cursor.position(partition).unwrap_or_default();
         let lacking = self.items.iter().filter_map(|item| match item {

@@ -1,9 +1,9 @@
 //! One read for all subscribers that follow the end of a topic on this node.
 //!
-//! A feed reads whenever a subscriber has received all of its [chunks](super::chunk), so the fastest subscriber sets the pace.
-//! A subscriber that falls behind the oldest chunk reads independently until it has caught up. All subscribers read
-//! independently after anything unusual, such as an error, an unavailable partition or a change of mode. The right to read is
-//! checked for each subscriber.
+//! A feed reads more whenever a subscriber has received all of the feed's [chunks](super::chunk), so the fastest
+//! subscriber sets the pace. A subscriber that falls behind the oldest chunk reads independently until it has caught
+//! up. All subscribers read independently after anything unusual, such as an error, an unavailable partition or a
+//! change of mode. The right to read is checked for each subscriber.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -28,9 +28,10 @@ use crate::feeds::{FeedKey, KEPT_BYTES_MAX, KEPT_FOR, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
 const READ_WAIT: Duration = Duration::from_secs(30);
-/// The number of reads after which a subscriber that is still ahead moves the feed to its own position.
+/// If a subscriber is still ahead of the feed after this many reads, it moves the feed to its own position.
 const CATCH_UP_READS_MAX: usize = 4;
-/// The number of subscribers that are woken before other tasks run, so that a publisher does not queue behind all of them.
+/// The number of subscribers that are woken at a time before other tasks get to run, so that a publisher does not queue
+/// behind all subscribers.
 const WAKE_AT_ONCE: usize = 32;
 
 #[derive(Debug, Default)]
@@ -81,7 +82,7 @@ struct State {
     due: usize,
 }
 
-/// Counts a subscriber as waiting until it is dropped.
+/// A guard that counts a subscriber as waiting until the guard is dropped.
 struct WaiterGuard<'a>(&'a Feed, u64);
 
 impl Subscriber {
@@ -163,7 +164,7 @@ impl Subscriber {
         }
     }
 
-    /// Returns about `bytes_max` of the encoded items after `cursor`, and moves the cursor past them.
+    /// Returns about `bytes_max` bytes of the encoded items after `cursor`, and moves the cursor past them.
     pub(super) fn take_encoded(
         &self,
         cursor: &mut Cursor,
@@ -317,7 +318,7 @@ impl Feed {
         }
     }
 
-    /// Wakes the subscribers that have waited longest. Returns true if more are due.
+    /// Wakes some of the subscribers that have waited longest. Returns true if more subscribers remain to be woken.
     fn wake_some(&self, state: &mut State) -> bool {
         let count = state.due.min(WAKE_AT_ONCE);
         (0..count).for_each(|_| self.changed.notify_one());
@@ -327,7 +328,7 @@ impl Feed {
 }
 
 impl State {
-    /// Returns `None` if a subscriber at `cursor` must wait for the next read.
+    /// Looks up the items after `cursor`. Returns `None` if the subscriber must wait for the next read.
     fn find(&self, cursor: &Cursor) -> Option<FeedOutcome> {
         let found = self.chunks.with(|chunks| {
             while chunks

@@ -1,4 +1,4 @@
-//! Fills a subscription's buffer from the shared feed or by a poll of its own, and keeps it in its group.
+//! Fills a subscription's buffer, from the shared feed or with a poll of its own, and keeps its group membership alive.
 
 use std::future::pending;
 use std::time::Duration;
@@ -18,18 +18,19 @@ use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, Subscription};
 
 /// Maximum number of records that are prefetched and buffered for the client.
 const PREFETCH_RECORDS_MAX: usize = 1024;
-/// The pause between two polls for each entry of a long cursor of several topics, which limits how often the cursor is sent.
-/// There is no pause if the records are larger than the cursor. Records that arrive during a pause share the next cursor.
+/// The pause between two polls of several topics, per entry of a long cursor. It limits how often that cursor is sent:
+/// the records that arrive during a pause share the next cursor. There is no pause if the records are larger than the
+/// cursor.
 const CURSOR_INTERVAL_PER_ENTRY: Duration = Duration::from_micros(100);
 const CURSOR_INTERVAL_MAX: Duration = Duration::from_millis(200);
-/// The approximate length of one entry in such a cursor.
+/// The approximate length of one entry in a cursor of several topics.
 const CURSOR_ENTRY_BYTES: usize = 16;
 /// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
 const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Subscription {
-    /// Waits until [`pop_encoded`](Self::pop_encoded) or else [`pop`](Self::pop) has an item. Returns false if `wait` elapses
-    /// first, or the assignment changes. Cancel safe.
+    /// Waits until [`pop_encoded`](Self::pop_encoded) or [`pop`](Self::pop) can return an item. Returns false if `wait`
+    /// elapses first, or if the group assignment changes. Cancel safe.
     pub async fn fill(&mut self, wait: Duration) -> Result<bool, GroupError> {
         self.door.budget().take_turns(&mut self.sent).await;
         if self.has_more() {
@@ -124,7 +125,8 @@ impl Subscription {
         })
     }
 
-    /// Polls, and reserves memory for the records. If none is free, drops them, waits for memory and polls again.
+    /// Polls, and reserves memory for the records. If no memory is free, drops the records, waits for memory and polls
+    /// again.
     fn prefetch(&mut self, mut wait: Duration) -> BoxFuture<'_, Result<(), GroupError>> {
         if !self.unavailable.is_empty() {
             wait = wait.min(UNAVAILABLE_RECHECK_INTERVAL);

@@ -1,4 +1,4 @@
-//! A poll's response and its cursor, in one form for one topic and for several.
+//! A common representation of a poll's response and its cursor, whether the poll reads one topic or several.
 
 use std::collections::VecDeque;
 
@@ -15,9 +15,9 @@ use super::{Delivery, memory_cost};
 #[derive(Debug, Clone)]
 pub(super) enum Position {
     One(Cursor),
-    /// A cursor of several topics, with the number of its entries, which is slow to count.
+    /// A cursor of several topics, and the number of its entries. The number is cached because counting is slow.
     Several(Box<MultiCursor>, usize),
-    /// The position of a member with several topics before its first poll.
+    /// The position of a group member that reads several topics, before its first poll.
     Unknown,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Page {
     pub(super) items: VecDeque<Delivery>,
     /// The topics of `items`. Empty for a poll of one topic.
     pub(super) runs: VecDeque<TopicRun>,
-    /// The position before the items, if it can differ from the position that the poll started at.
+    /// The position before the first item. It is set only if it can differ from the position at which the poll started.
     pub(super) start: Option<Position>,
     pub(super) end: Position,
     pub(super) unavailable: Vec<(Option<TopicName>, PartitionOutage)>,
@@ -79,7 +79,7 @@ impl Position {
         }
     }
 
-    /// Moves past an item. Only a cursor of several topics needs its `topic`.
+    /// Advances the position past an item. `topic` is needed only for a cursor of several topics.
     pub(super) fn advance(&mut self, topic: Option<TopicId>, item: &Delivery) {
         let Some((partition, next)) = item.end() else {
             return;
@@ -152,7 +152,8 @@ fn rewound(polled: &PollResponse) -> Cursor {
     cursor
 }
 
-/// Puts each gap before the next record of its partition, so that no cursor skips an unreported gap.
+/// Appends records and gaps to `items`, with each gap before the next record of its partition, so that no cursor skips
+/// an unreported gap.
 fn append_in_order(items: &mut VecDeque<Delivery>, records: Vec<Delivered>, mut gaps: Vec<Gap>) {
     gaps.order_by_key(|gap| (gap.partition, gap.from));
     items.reserve_exact(records.len() + gaps.len());

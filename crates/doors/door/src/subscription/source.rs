@@ -12,8 +12,8 @@ use super::MemberSettings;
 use super::page::{Page, Position};
 use crate::{Door, ReadOptions};
 
-/// The template for each poll, without the position, the record limit and the wait. The rarer kinds are boxed, to keep
-/// idle streams small.
+/// The template for each poll, without the position, the record limit and the wait. The less common variants are boxed,
+/// to keep idle streams small.
 #[derive(Debug)]
 pub(super) enum Source {
     Topic(PollRequest, ReadOptions),

@@ -1,8 +1,9 @@
 //! Repairs an invalid `:authority` in a header block (HPACK, RFC 7541).
 //!
-//! gRPC clients send their target as the authority: a list such as `10.0.0.1:7070,10.0.0.2:7070`, or a socket's path. gRPC
-//! servers accept that, but the HTTP/2 library resets the stream. The replacement has the same length, so the dynamic
-//! tables of both sides evict the same entries, and later references to the entry need no change.
+//! gRPC clients send their target as the authority, which may be a list such as `10.0.0.1:7070,10.0.0.2:7070`, or a
+//! socket's path. gRPC servers accept that, but the HTTP/2 library resets the stream. The repaired value has the same
+//! length as the original, so the dynamic tables of both sides evict the same entries, and later references to the
+//! entry need no change.
 
 use std::borrow::Cow;
 
@@ -18,8 +19,9 @@ struct Literal<'a> {
     is_huffman: bool,
 }
 
-/// Returns the block with each special character of an invalid authority replaced by `-`. Returns `None` if the block
-/// has no such literal, or is malformed, which `h2` then reports.
+/// Returns the header block with each special character of an invalid authority replaced by `-`. Returns `None` if the
+/// block has no literal with an invalid authority. Also returns `None` if the block is malformed, which `h2` then
+/// reports.
 pub(super) fn repair(block: &[u8]) -> Option<Vec<u8>> {
     let mut rest = block;
     while !skip_to_authority(&mut rest)? {}
@@ -37,7 +39,8 @@ pub(super) fn repair(block: &[u8]) -> Option<Vec<u8>> {
     Some(repaired)
 }
 
-/// Skips one field (section 6) and returns false, or stops before the value of the authority and returns true.
+/// Reads one header field (section 6). If it is the authority, stops before its value and returns true. Otherwise skips
+/// the field and returns false.
 fn skip_to_authority(rest: &mut &[u8]) -> Option<bool> {
     let (prefix_bits, has_value) = match *rest.first()? {
         0x80.. => (7, false),

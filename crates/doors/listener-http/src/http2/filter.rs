@@ -1,6 +1,6 @@
-//! Filters a client's frames (RFC 9113, section 4.1) before `h2` reads them, to work around two behaviours that it has
-//! no setting for. Drops empty DATA frames, because `h2` closes the connection after 100 of them, and repairs an
-//! invalid `:authority`.
+//! Filters a client's frames (RFC 9113, section 4.1) before `h2` reads them, to work around two behaviours of `h2` that
+//! cannot be configured. It drops empty DATA frames, because `h2` closes the connection after 100 of them. It also
+//! repairs an invalid `:authority`.
 
 use bytes::{Buf as _, BufMut, BytesMut};
 

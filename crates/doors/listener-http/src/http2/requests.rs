@@ -10,9 +10,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// If no streaming call has started for this long, no slot is expected to free up, so waiting calls are refused.
+/// If no streaming call has started for this long, no slot is expected to become free, so the calls that wait for a
+/// slot are refused.
 const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum wait for a slot: a call that the client has just cancelled may still hold one.
+/// The minimum time that a call waits for a slot. A call that the client has just cancelled may still hold its slot for
+/// a moment.
 const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
 
 pub(super) struct Requests {
@@ -36,13 +38,14 @@ pub(super) struct RequestGuard {
 
 /// An extension of every HTTP/2 request. A door acquires it before it starts a call that may stay open indefinitely.
 ///
-/// gRPC clients silently queue calls beyond the HTTP/2 stream limit. If subscriptions held all streams, that queue would never
-/// move.
+/// The slots are limited because gRPC clients silently queue calls beyond the HTTP/2 stream limit. If subscriptions
+/// held all streams, those queued calls would never start.
 #[derive(Debug, Clone)]
 pub struct StreamingSlot(pub(super) Arc<RequestGuard>);
 
 impl StreamingSlot {
-    /// Holds one of the connection's streaming slots until the request ends. Waits while other calls free slots.
+    /// Acquires one of the connection's streaming slots, and holds it until the request ends. If none is free, waits as
+    /// long as other calls keep freeing slots, and fails otherwise.
     pub async fn acquire(self) -> Result<(), LimitError> {
         let calls = &self.0.streaming;
         let earliest = Instant::now() + SLOT_WAIT_MIN;

@@ -32,8 +32,8 @@ const CONNECTION_HEADERS: [&str; 5] = [
 
 /// An extension of an HTTP/2 response: the future that produces its body. It runs in the response's own task.
 ///
-/// It is polled before each poll of the body, which therefore needs no waker. It also runs while the client is not reading, and
-/// must complete once the body is dropped.
+/// The producer is polled before each poll of the body, so the body needs no waker. The producer also runs while the
+/// client is not reading. It must complete once the body is dropped.
 #[derive(Clone)]
 pub struct BodyProducer(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
@@ -73,7 +73,8 @@ pub(super) async fn send(
             }
         };
         match producer {
-            // A busy producer may use up the task's budget, but its frames must still be sent.
+            // Exempt the sending from tokio's cooperative budget. A busy producer may use up the task's budget, but its
+            // frames must still be sent.
             Some(producer) => join(producer, unconstrained(sending)).await.1,
             None => sending.await,
         }
@@ -128,8 +129,8 @@ async fn send_body(
             // Some clients limit the number of empty frames.
             Some(Ok(Ok(bytes))) if bytes.is_empty() => {}
             Some(Ok(Ok(bytes))) => {
-                // One chunk may always wait in `h2` without a check, because asking for capacity wakes this task even if there
-                // is room.
+                // Wait for capacity only if an earlier chunk is still unwritten. Asking for capacity wakes this task
+                // even if there is room, so one chunk may always be queued in `h2` without asking.
                 if Arc::strong_count(&unwritten) > 1 {
                     wait_for_capacity(&mut stream).await?;
                 }

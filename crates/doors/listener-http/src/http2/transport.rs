@@ -1,7 +1,7 @@
 //! The socket as `h2` sees it: filtered, metered, and read a limited number of frames at a time (a "turn").
 //!
-//! Without the limit, `h2` reads all frames in the kernel buffer before it yields a request. After a stall of the node
-//! these can be thousands, and `h2`'s flood protection would close the connection.
+//! Without this limit, `h2` reads all frames in the kernel buffer before it returns a request. After a stall of the
+//! node there can be thousands of frames, and `h2`'s flood protection would then close the connection.
 
 use std::io;
 use std::pin::{Pin, pin};

@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::requests::RequestGuard;
 
 /// The receiving side of a request body. This future completes when the door has dropped the body and the client has
-/// finished sending. It discards unread data for a while, because some clients lose the response if their stream is
-/// reset.
+/// finished sending. After the door has dropped the body, the future discards incoming data for a while instead of
+/// resetting the stream, because some clients lose the response after a reset.
 pub(super) struct Upload {
     stream: RecvStream,
     queue: Arc<Mutex<Queue>>,
@@ -141,7 +141,7 @@ impl Queue {
         }
     }
 
-    /// Removes the next chunk, and returns its size to the client's flow-control window.
+    /// Removes the next chunk, and releases that many bytes of the client's flow-control window.
     fn pop(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.pop_front()?;
         // This fails only for a stream whose window no longer matters.

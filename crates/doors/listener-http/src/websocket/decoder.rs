@@ -1,5 +1,5 @@
-//! Extracts a byte stream from a client's binary frames, in place and without I/O. The boundaries of frames and messages
-//! have no meaning, so no message is ever assembled.
+//! Extracts a byte stream from a client's binary frames, in place and without I/O. Frame and message boundaries have no
+//! meaning for that stream, so messages are never reassembled.
 
 use super::frame::{self, BINARY, CLOSE, CONTINUATION, Frame, HEAD_BYTES_MAX, PING, TEXT};
 
@@ -25,7 +25,8 @@ pub enum InputEnd {
 }
 
 impl BinaryDecoder {
-    /// Consumes all of `bytes`, moves the stream's bytes among them to the front, and returns their number.
+    /// Consumes all of `bytes`, moves the payload bytes of binary frames to the front of the slice, and returns their
+    /// number.
     pub fn decode(&mut self, bytes: &mut [u8]) -> usize {
         let mut read = 0;
         let mut decoded = 0;
@@ -61,7 +62,7 @@ impl BinaryDecoder {
         self.end
     }
 
-    /// Continues the next header, and returns the number of bytes consumed.
+    /// Continues reading the next frame header from `input`, and returns the number of bytes consumed.
     fn read_head(&mut self, input: &[u8]) -> usize {
         let before = self.head_bytes;
         for (to, from) in self.head.iter_mut().skip(before).zip(input) {
@@ -93,7 +94,7 @@ impl BinaryDecoder {
         }
     }
 
-    /// Unmasks the part of the frame's payload with which `input` starts, and returns its length.
+    /// Unmasks the payload bytes of `frame` that are at the start of `input`, and returns their number.
     fn read_payload(&mut self, mut frame: Frame, input: &mut [u8]) -> usize {
         let count = usize::try_from(frame.left).map_or(input.len(), |left| left.min(input.len()));
         let (payload, _) = input.split_at_mut(count);

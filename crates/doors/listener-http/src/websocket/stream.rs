@@ -1,4 +1,4 @@
-//! A WebSocket connection as a stream of bytes. It has a buffer only while the socket does not accept a frame.
+//! A WebSocket connection as a stream of bytes. It holds a buffer only while the socket has not accepted a whole frame.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -24,8 +24,9 @@ const UNSUPPORTED_DATA: u16 = 1003;
 
 /// The payload of a connection's binary frames, in both directions. It has no read timeout.
 ///
-/// Reading responds to pings, so one task must do both the reading and the writing. A close frame ends the input, and a text
-/// frame or an invalid one fails it. Writes need a flush, and shutdown sends the close frame.
+/// Reading also writes the responses to pings, so the same task must do both the reading and the writing. A close frame
+/// ends the input. A text frame or an invalid frame causes a read error. Writes need a flush, and shutdown sends the
+/// close frame.
 #[derive(Debug)]
 pub struct BinaryStream {
     stream: Stream,
@@ -96,7 +97,7 @@ impl AsyncRead for BinaryStream {
                 Some(InputEnd::InvalidFrame) => return invalid("a WebSocket frame is invalid"),
                 None => {}
             }
-            // Sends a pending pong. A full socket does not hold up the input.
+            // Send any pending pong. Ignore `Pending`, so that a full socket does not block reading.
             let _ = self.as_mut().poll_flush(cx)?;
             ready!(self.poll_input(cx, buf))?;
             let received = buf.filled_mut().get_mut(start..).unwrap_or_default();

@@ -42,7 +42,8 @@ impl UserBudgets {
         }
         let table = &mut *self.table.write();
         if table.by_name.len() >= table.prune_at {
-            // A response may outlive its request's reference to the budget.
+            // A response may still hold memory after its request has dropped its reference to the budget, so check the
+            // pools as well as the reference count.
             let is_used = |it: &Arc<Budget>| {
                 Arc::strong_count(it) > 1
                     || !it.memory.requests.is_unused()

@@ -155,7 +155,8 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
         })?;
         count += step.count;
 
-        // Messages that fail again during the command do not raise the goal, or the command might never end.
+        // Never raise the target count. Otherwise messages that fail again during the command could keep it running
+        // forever.
         let goal = max.unwrap_or(u64::MAX).min(count + step.remaining);
         max = Some(goal);
         if count >= goal || step.count == 0 {

@@ -8,9 +8,9 @@ use terminal::text::{excerpt, or_unknown};
 use terminal::time::{ago, now, rough};
 use terminal::units::Span;
 
-/// The number of characters that the table of messages shows of a reason.
+/// The maximum number of characters of a failure reason that the table of messages shows.
 const REASON_CHARS: usize = 80;
-/// The number of characters that the table shows of a key or message.
+/// The maximum number of characters of a key or message that the table shows.
 const CONTENT_CHARS: usize = 30;
 
 pub(super) fn list(queues: &[&GroupAnswer]) -> Table {
@@ -64,7 +64,7 @@ pub(super) fn settings(name: &str, queue: &QueueAnswer) -> Table {
     with_settings(table, queue)
 }
 
-/// Appends the settings, under the names of their options.
+/// Appends the queue's settings to the table, each under the name of its command-line option.
 pub(super) fn with_settings(mut table: Table, queue: &QueueAnswer) -> Table {
     let config = &queue.config;
     let span = |millis| match millis {

@@ -37,8 +37,9 @@ pub(super) fn preview(topic: &str, now: &GroupAnswer, after: &GroupAnswer) -> Ta
     table
 }
 
-/// Formats the number of messages between two positions. It is derived from the lags, because offsets may have gaps. Each
-/// lag is subtracted from its own end offset, because the end may have moved between the two descriptions.
+/// Formats the number of messages between two positions. It is derived from the lags, because offsets may have gaps.
+/// Each lag is subtracted from the end offset that was reported with it, because the end may have moved between the two
+/// descriptions of the group.
 fn messages_between(from: Option<&GroupCommitAnswer>, to: &GroupCommitAnswer) -> String {
     let read = |it: &GroupCommitAnswer| Some(it.end?.saturating_sub(it.lag?));
     match from.and_then(read).zip(read(to)) {
@@ -94,7 +95,8 @@ pub(super) fn members(group: &GroupAnswer) -> Table {
     table
 }
 
-/// Returns warnings about duplicate consumer names and idle members, each with a remedy, unless the diagnosis has them.
+/// Returns warnings about duplicate consumer names and idle members, each with a remedy. Omits the problems that the
+/// server's diagnosis already reports.
 pub(super) fn remarks(group: &GroupAnswer) -> Vec<String> {
     let is_new = |reason: &str| group.diagnosis.iter().all(|it| it.reason != reason);
     let members = group.members.iter();

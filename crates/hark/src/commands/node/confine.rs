@@ -46,7 +46,8 @@ pub(super) async fn run(args: ConfineArgs, mut context: Context) -> Outcome {
     let cluster: ClusterAnswer = context.client.call(&request).await?;
     context.out.show(&cluster, || nodes_table(&cluster))?;
 
-    // The change has succeeded. If the users or topics cannot be listed, only the warnings are skipped.
+    // The change has already succeeded. So if the users or topics cannot be listed, skip the warnings instead of
+    // failing.
     if !users.is_empty()
         && let Ok(stored) = user::users(&context).await
     {

@@ -1,6 +1,6 @@
 //! `hark node invite`: writes one file with which another machine joins this cluster.
 //!
-//! The authority signs on this machine, and no secret passes through a node.
+//! Certificates are signed on this machine, so no secret passes through a node.
 
 pub(crate) mod fleet;
 mod issuer;

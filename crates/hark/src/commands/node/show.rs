@@ -102,7 +102,7 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     table
 }
 
-/// Adds a row for each node that is confined, but has not joined.
+/// Adds a row for each node that has a confinement in the catalog, but has not joined yet.
 fn add_awaited(table: &mut Table, header: &[&str], cluster: &ClusterAnswer) {
     for awaited in cluster
         .confinements

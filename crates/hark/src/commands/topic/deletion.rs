@@ -79,7 +79,8 @@ pub(super) async fn confirm_change(
     if !may_delete {
         return Ok(());
     }
-    // An earlier release has no preview, and the change itself reports any other error.
+    // Ignore a failed preview. An earlier release does not support previews, and the change itself will report any
+    // other error.
     let answer = context
         .client
         .call::<PreviewAnswer>(&preview(name, changes))

@@ -62,7 +62,8 @@ fn heard(node: &NodeProgressAnswer, now: i64) -> String {
     }
 }
 
-/// Returns the records that a node lacks in all logs. A `+` marks a total that excludes logs of unknown state.
+/// Formats the total number of records that a node is missing in all logs. A `+` marks a total that excludes logs of
+/// unknown state.
 fn behind(node: &NodeProgressAnswer) -> String {
     let known: u64 = node.logs.iter().filter_map(|log| log.behind).sum();
     if node.logs.iter().all(|log| log.behind.is_some()) {

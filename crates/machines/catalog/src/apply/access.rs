@@ -15,7 +15,7 @@ use crate::{
     USERS_BEFORE_IMPORTS_MAX, User, VERSION_OF_IMPORTS, VERSION_OF_MQTT, parse_mqtt_filter,
 };
 
-/// The maximum total size of the users, which keeps a snapshot below its own limit.
+/// The maximum total size of all users. It keeps a snapshot below the size limit for snapshots.
 const USER_BYTES_MAX: usize = 48 << 20;
 
 impl Catalog {
@@ -47,8 +47,8 @@ impl Catalog {
             None => check_count("users", self.user_count(), count_max).map(|()| 0)?,
         };
         let bytes = self.user_bytes - replaced + user.size();
-        // A cluster may have exceeded the limit before it was introduced. Accept changes that do not add bytes, so that
-        // tokens can still be revoked there.
+        // A cluster may have exceeded the limit before the limit was introduced. Accept changes that do not add bytes,
+        // so that such a cluster can still revoke tokens.
         if bytes > bytes_max.max(self.user_bytes) {
             return Err(limit(format!(
                 "the users of a cluster have at most {bytes_max} bytes of names, keys and tokens; delete users or revoke tokens that are no longer needed"
@@ -94,7 +94,7 @@ impl Catalog {
         if self.user_count() == 1 && !may_be_last {
             return Err(Refusal::LastUser);
         }
-        // A later user of the same name must not inherit these rules.
+        // Remove the user's rules too, so that a later user of the same name does not inherit them.
         let rules = self.rules_of(name).cloned().collect();
         self.acls.remove(rules);
         if self.quotas.contains_key(name) {

@@ -15,7 +15,8 @@ impl Catalog {
             return Ok(());
         }
         let held = self.sole_isr_topics(id);
-        // The internal topic of consumer groups cannot be deleted, so it gets a different error.
+        // The usual error suggests deleting the affected topics. The internal topic of consumer groups cannot be
+        // deleted, so it gets a different error.
         let of_users = held.iter().filter(|topic| topic.name.holds_user_records());
         match (of_users.count(), held.len()) {
             (0, 0) => Ok(()),
@@ -100,8 +101,9 @@ impl Catalog {
     }
 }
 
-/// Removes a replica that lost its data from the ISR. If it was the only member, another replica starts a new leader
-/// epoch with the records it has (an unclean election). Without another replica, the same node restarts empty.
+/// Removes a replica that has lost its data from the ISR. If it was the only member, another replica starts a new
+/// leader epoch with the records that it has (an unclean election). If there is no other replica, the partition
+/// restarts empty on the same node.
 fn leave_isr(state: &mut PartitionState, id: NodeId) {
     let was_in = state.isr.contains(&id);
     state.isr.retain(|replica| *replica != id);

@@ -63,14 +63,16 @@ impl Catalog {
         lose_partitions: bool,
     ) -> Result<CommandOutcome, Refusal> {
         let node = self.existing_node(id)?;
-        // The node has registered since. A delayed retry of this command must not discard its replacement disk.
+        // The node has registered again since this command was proposed. A delayed retry of the command must not
+        // discard the node's replacement disk.
         if node.incarnation != seen {
             return Err(Refusal::Stale);
         }
         if node.awaits_disk {
             return Ok(CommandOutcome::Done);
         }
-        // An edge node is not fenced while it is away, so for an edge node the proposer checks that it is not running.
+        // An edge node is never fenced, even while it is offline. So for an edge node, it is the proposer that checks
+        // that the node is not running.
         if !node.fenced && !node.is_edge() {
             return Err(Refusal::Running(id));
         }

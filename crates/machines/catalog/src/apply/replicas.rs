@@ -20,7 +20,8 @@ impl Catalog {
         CommandOutcome::Done
     }
 
-    /// Checks that `replicas` is a valid replica set of known nodes with room for another partition.
+    /// Checks that `replicas` is a valid replica set, and that each of its nodes is known and has room for another
+    /// partition.
     pub(super) fn check_replica_set(&self, replicas: &[NodeId]) -> Result<(), Refusal> {
         if replicas.is_empty() || replicas.len() > REPLICAS_MAX || !are_distinct(replicas) {
             return Err(Refusal::InvalidPartition);
@@ -113,8 +114,8 @@ impl Catalog {
         Some(next)
     }
 
-    /// Removes a fenced node from every ISR that has another member, and elects new leaders where it led. Returns true
-    /// if anything changed.
+    /// Removes a fenced node from every ISR that has another member, and elects new leaders for the partitions that it
+    /// led. Returns true if anything changed.
     pub(super) fn leave_isrs(&mut self, id: NodeId) -> bool {
         let is_shared = |state: &PartitionState| state.isr.contains(&id) && state.isr.len() > 1;
         let shared = self.held_by(id).filter(|(_, _, state)| is_shared(state));

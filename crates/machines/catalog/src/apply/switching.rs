@@ -32,7 +32,8 @@ impl Catalog {
         id: TopicId,
         next: Successor<'_>,
     ) -> Result<CommandOutcome, Refusal> {
-        // The topic is already superseded. Only a retry of that command succeeds.
+        // The topic already has a successor. The command succeeds only if it is a retry of the command that created
+        // that successor.
         if let Some(after) = self.succession(id) {
             let successor = self.topic_by_id(after.next).filter(|it| it.id == next.id);
             return successor.map_or(Err(Refusal::Stale), |it| {
@@ -111,7 +112,7 @@ impl Catalog {
 
         self.put_topic(Topic {
             name,
-            // The revision that the caller is about to reach by creating the successor.
+            // Use the next revision, which the catalog reaches when the caller creates the successor.
             changed: self.revision.saturating_add(1),
             ..topic.clone()
         });
@@ -191,7 +192,8 @@ impl Catalog {
         }
     }
 
-    /// Marks a superseded topic as changed in a new revision, together with the successors whose starts depend on it.
+    /// Marks a superseded topic as changed in a new revision. Also marks the successors whose start offsets depend on
+    /// that topic's end offsets.
     fn touch_links_from(&mut self, id: TopicId) {
         let changed = self.changed();
         let dependent = self.after(id).filter(|it| {

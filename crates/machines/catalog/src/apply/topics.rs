@@ -400,7 +400,8 @@ impl NewTopic<'_> {
     }
 }
 
-/// Handles a creation whose topic id exists: a retry if the name matches, otherwise an id collision.
+/// Handles a request to create a topic whose id already exists. If the name matches, the request is a retry. Otherwise
+/// it is an id collision.
 fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<CommandOutcome, Refusal> {
     if present.name == *new.name {
         Ok(CommandOutcome::Topic(Arc::clone(present)))

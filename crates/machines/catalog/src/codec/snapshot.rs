@@ -107,8 +107,8 @@ impl Coded<CatalogFormat> for Properties {
 }
 
 impl Catalog {
-    /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
-    /// possible.
+    /// Returns the oldest format that can represent this catalog, so that older releases can read the snapshot for as
+    /// long as possible.
     pub(super) fn format(&self) -> u8 {
         if !self.deleted_by_creator.is_empty() {
             FORMAT_DELETIONS
@@ -139,7 +139,7 @@ impl Catalog {
         }
     }
 
-    /// Writes the fields that formats after the first have added.
+    /// Writes the fields that were added after the first format version.
     pub(super) fn write_additions(&self, format: u8, to: &mut Writer) {
         self.version.write(to);
         self.copies.size().write(to);

@@ -196,8 +196,8 @@ impl Coded<CatalogFormat> for TopicCommand {
     }
 }
 
-/// Encoded as the message alone, as in all releases. Decoding recognizes a topic limit by the words before the `;`, so
-/// those must not change.
+/// Encoded as the message text only, without a variant tag, as in all releases. The decoder recognizes a topic limit by
+/// the wording before the `;`, so that wording must not change.
 impl Coded<CatalogFormat> for ExceededLimit {
     fn write(&self, to: &mut Writer) {
         let (Self::Topics(message) | Self::Other(message)) = self;

@@ -35,7 +35,7 @@ impl EdgeRights<'_> {
                 require(registration.id == Some(self.node) && is_edge_boot(registration.boot))
             }
             Command::AddKey { id, .. } => self.check_own(*id),
-            // A former hub fences itself at shutdown, and passes on its partitions.
+            // A hub that has become an edge node may fence itself at shutdown, and hand over its partitions.
             Command::Fence { id, fenced, .. } => require(*id == self.node && *fenced),
             Command::ChangePartitions { changes } => {
                 require(changes.iter().all(|it| self.holds(it.partition)))
@@ -154,8 +154,8 @@ impl EdgeRights<'_> {
         require(nodes.all(|id| *id != self.node && !self.catalog.is_edge(*id)))
     }
 
-    /// Checks that the node may close a log at `end`. Readers wait for the records before `end`, so a log whose records the
-    /// hubs do not accept may only be closed as empty.
+    /// Checks that the node may close a log at `end`. If the hubs do not accept the log's records, the node may only
+    /// close it as empty. Otherwise readers would wait for records before `end` that never arrive.
     fn check_close(self, partition: PartitionId, end: Offset) -> Result<(), EdgeRefusal> {
         if self.holds(partition) {
             return Ok(());

@@ -17,21 +17,22 @@ pub const VERSION_OF_CONFINEMENT: u8 = 21;
 
 const EVERYTHING: &str = "*";
 const PATTERNS_PER_LIST_MAX: usize = 128;
-/// The limit on the patterns of all confinements together, which keeps a snapshot below its own limit.
+/// The maximum total number of patterns in all confinements. It keeps a snapshot below the snapshot size limit.
 const PATTERNS_MAX: usize = 65_536;
 
-/// The limits of one edge node. A pattern is a name, or a prefix with a final `*`.
+/// The topics and users to which one edge node is restricted. A pattern is a name, or a prefix followed by `*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Confinement {
     /// The topics that the node may use.
     pub topics: Vec<String>,
     /// The stored users whose credentials the node receives.
     pub users: Vec<String>,
-    /// The revision that last changed `users`. Once it is set, hubs [redact](Self::redact_command) what they send the node.
+    /// The revision that last changed `users`. Once this is set, hubs [redact](Self::redact_command) the catalog data
+    /// that they send to the node.
     pub users_changed: Option<u64>,
 }
 
-/// A change of a [`Confinement`]. `None` keeps a list.
+/// An update of a [`Confinement`]. `None` leaves a list unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfinementChanges {
     pub topics: Option<Vec<String>>,
@@ -93,7 +94,7 @@ impl Catalog {
         all.filter(|(_, it)| !it.is_lifted())
     }
 
-    /// Returns false if a node is confined to other users.
+    /// Returns true unless the node has a confinement that excludes `user`.
     pub fn serves_user(&self, node: NodeId, user: &str) -> bool {
         self.confinement(node).is_none_or(|it| it.has_user(user))
     }
@@ -103,8 +104,8 @@ impl Catalog {
         self.node(id).is_none() && !self.is_removed(id) && self.confinement(id).is_none()
     }
 
-    /// Returns the node that writes the origin logs of `slot`, if it is confined to topics. A removed node stays confined,
-    /// because its logs stay.
+    /// Returns the node that writes the origin logs of `slot`, if that node is restricted to certain topics. The
+    /// confinement of a removed node still applies, because its logs still exist.
     pub fn confined_writer(&self, slot: Slot) -> Option<NodeId> {
         let slot_of = |id: &NodeId| {
             let present = self.node(*id).map(|it| it.slot);

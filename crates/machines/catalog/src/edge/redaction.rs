@@ -1,7 +1,8 @@
-//! Removes the credentials of other users from what a confined edge node receives.
+//! Redacts the catalog data that a confined edge node receives: removes the credentials of the users that the node does
+//! not serve.
 //!
-//! Credentials are the catalog's only secrets: issuers and signed topics have public keys. A withheld user keeps its name,
-//! so the node applies the same rules and counts the same revisions as the hubs.
+//! Credentials are the catalog's only secrets: issuers and signed topics have only public keys. A user whose credential
+//! is withheld keeps its name, so the edge node applies the same rules and reaches the same revisions as the hubs.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,7 +10,7 @@ use alloc::vec::Vec;
 use crate::{Catalog, Command, CommandBatch, CommandOutcome, Confinement, Refusal, User};
 
 impl User {
-    /// Returns true if this node may not have the user's credential.
+    /// Returns true if the user's credential is withheld from this node.
     pub const fn is_withheld(&self) -> bool {
         self.credential.is_empty()
     }
@@ -37,8 +38,8 @@ impl Confinement {
 
     /// Returns the command that has the same effect on a redacted catalog as `command` had on the complete one.
     ///
-    /// `command` must have taken effect, because its conditions are dropped. That includes its guard, whose hash of a
-    /// credential would let an attacker with access to the node test passwords.
+    /// `command` must already have taken effect, because redaction drops its preconditions. Its guard is dropped too:
+    /// the guard contains a hash of a credential, which would let an attacker with access to the node test passwords.
     #[must_use]
     pub fn redact_command(&self, command: &Command) -> Command {
         let command = command.unguarded();

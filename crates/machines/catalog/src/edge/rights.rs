@@ -46,10 +46,10 @@ impl Catalog {
         }
     }
 
-    /// Returns the limits on a node's calls to brokers, or `None` for a hub.
+    /// Returns the rights that restrict a node's calls to brokers, or `None` for a hub, which is unrestricted.
     ///
-    /// A former hub has no limits while it still has replicas, because it still leads partitions and coordinates groups. An
-    /// unknown node is limited, because it may be an edge node.
+    /// A former hub is unrestricted as long as it has replicas, because it still leads partitions and coordinates
+    /// groups. An unknown node is restricted, because it may be an edge node.
     pub fn limits_of(&self, node: NodeId) -> Option<EdgeRights<'_>> {
         let known = self.node(node);
         let is_limited = known.is_none_or(|it| it.is_edge() && self.load(node).holds == 0);

@@ -103,7 +103,7 @@ impl ExtraPartitions {
         extras
     }
 
-    /// Gives extras to preferred members, starting with those that have the fewest.
+    /// Gives extras to the preferred members, starting with the members that have the fewest extras.
     fn give_preferred(&mut self, demand: &TopicDemand) {
         let ranked = demand
             .preferred
@@ -119,7 +119,7 @@ impl ExtraPartitions {
         self.of_topic.push(chosen);
     }
 
-    /// Gives the remaining extras to the members that have the fewest.
+    /// Gives the remaining extras to the members that have the fewest extras so far.
     fn give_rest(&mut self, place: usize, demand: &TopicDemand) {
         let Some(receivers) = self.of_topic.get_mut(place) else {
             return;
@@ -134,9 +134,9 @@ impl ExtraPartitions {
         chosen.into_iter().for_each(|member| self.change(member, 1));
     }
 
-    /// Moves one extra from the member with the most to the member with the fewest, if they differ by at least two.
-    /// Picks the topic that reassigns the fewest partitions. Each move lowers the sum of squares, so repeating it
-    /// terminates.
+    /// Moves one extra from the member with the most extras to the member with the fewest, if their counts differ by at
+    /// least two. Picks the topic for which the move reassigns the fewest partitions. Each move lowers the sum of the
+    /// squared counts, so repeated calls terminate.
     fn even_out(&mut self, demands: &[TopicDemand]) -> Option<()> {
         let (fewest, taker) = *self.ranking.first()?;
         let (most, giver) = *self.ranking.last()?;

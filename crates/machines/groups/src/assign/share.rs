@@ -134,8 +134,8 @@ fn give_rest(of_topic: &mut [ClassQuota], count: u32, loads: &mut [Load]) {
     }
 }
 
-/// Moves a topic's partitions from the most to the least loaded class, until their members differ by at most one. Each
-/// move lowers the sum of the squared loads, so the loop terminates.
+/// Moves a topic's partitions from the most to the least loaded class, until the partition counts of their members
+/// differ by at most one. Each move lowers the sum of the squared loads, so the loop terminates.
 fn even_out(of_topic: &mut [ClassQuota], loads: &mut [Load]) -> bool {
     let mut moved = false;
     while move_one(of_topic, loads).is_some() {

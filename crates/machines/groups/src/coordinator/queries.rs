@@ -27,7 +27,7 @@ impl Coordinator {
         readers
     }
 
-    /// Returns the topics that keep records for a group.
+    /// Returns the topics that retain records until this group has consumed them.
     pub fn topics_waiting_for(
         &self,
         group: &GroupName,
@@ -59,8 +59,8 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Returns the partitions that a reconciling member waits for. Each comes with the partitions of the same index in all
-    /// topics of its chain.
+    /// Returns the partitions that a reconciling member is waiting to receive. Each is paired with the partitions that
+    /// have the same index in all topics of its chain.
     pub fn pending_partitions(
         &self,
         group: &GroupName,
@@ -72,7 +72,7 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Describes a group that has reconciling members, or that is empty and last had such members.
+    /// Describes a group that has reconciling members, or an empty group whose last members were reconciling members.
     pub fn targets(&self, group: &GroupName) -> Option<GroupTargets> {
         self.groups.get(group)?.targets(&self.topics)
     }

@@ -11,8 +11,8 @@ use super::Coordinator;
 use crate::{GroupName, LeaveRequest, MemberId, Request};
 
 impl Coordinator {
-    /// Sets the sender of the next request. Returns the tenant whose quota limits the request: the group's tenant if the
-    /// request may grow an existing group, and otherwise the sender.
+    /// Sets the sender of the next request, and returns the tenant whose quota limits that request. This is the group's
+    /// tenant if the request may grow an existing group, and otherwise the sender.
     pub fn set_sender(&mut self, request: &Request, sender: Tenant) -> Tenant {
         let grown = request.grown_group();
         let tenant = grown.and_then(|name| self.adopt(name, &sender));
@@ -50,7 +50,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns the leave requests that remove these users' members, and with them every reference to the users.
+    /// Returns the leave requests that remove all group members of these users. Once they are handled, no group refers
+    /// to the users.
     pub fn leaves_of(&self, users: &SortedSet<String>) -> Vec<LeaveRequest> {
         let leaves = self.groups.values().map(|it| it.leave_of(users));
         leaves.filter(|it| !it.members.is_empty()).collect()

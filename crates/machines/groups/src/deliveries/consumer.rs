@@ -15,7 +15,8 @@ use crate::topics::partitions_of;
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Consumer {
     pub(super) holds: SortedMap<PartitionId, UncommittedRange>,
-    /// The batch in progress and its cursor. `None` if the consumer polls before it has finished its batches.
+    /// The batch that the consumer is processing, and its cursor. `None` for a consumer that reads ahead, which polls
+    /// again before it has finished a batch.
     pub(super) batch: Option<(Batch, Cursor)>,
     /// The adapted batch limit and session timeout. Set once a session in this group has timed out.
     pub(super) pace: Option<ConsumerPace>,
@@ -37,7 +38,7 @@ pub(super) struct Consumer {
 #[derive(Debug)]
 pub(super) struct UncommittedRange {
     pub(super) offsets: Range<Offset>,
-    /// The time at which the partition's new owner first claimed it.
+    /// The time at which the partition's new owner first tried to claim the partition.
     pub(super) wanted: Option<Instant>,
 }
 
@@ -69,7 +70,8 @@ impl Consumer {
         is_awaited
     }
 
-    /// Removes the committed records from a hold. Returns true if a waiting poll can now proceed.
+    /// Removes the committed records from the consumer's uncommitted range in a partition. Returns true if a waiting
+    /// poll can now proceed.
     pub(super) fn commit(&mut self, partition: PartitionId, next: Offset) -> bool {
         let hold = self.holds.get_mut(&partition);
         let Some(hold) = hold.filter(|hold| next > hold.offsets.start) else {
@@ -86,7 +88,8 @@ impl Consumer {
 
     /// Records that another member claims a held partition. Returns true if that member must keep waiting.
     pub(super) fn blocks_handover(&mut self, now: Instant, partition: PartitionId) -> bool {
-        // A consumer that has never committed may never do so, so the new owner waits only one session for it.
+        // A consumer that has never committed may never do so, so the new owner waits at most one session timeout for
+        // it.
         let timeout = if self.will_commit {
             self.session.max(HANDOVER_TIMEOUT)
         } else {

@@ -1,4 +1,4 @@
-//! Batch size and session timeout of a consumer that has been too slow for its session.
+//! The adaptive batch size and session timeout of a consumer that has been too slow for its session timeout.
 //!
 //! Smaller batches help when the processing time grows with the number of records. They do not help when a single record
 //! takes longer than the session, or when the consumer pauses between polls. So the time of the fastest paced batch counts
@@ -13,7 +13,7 @@ use model::limits::{POLL_RECORDS_MAX, SESSION_TIMEOUT_MAX};
 const TAKEOVER_RECORDS: usize = 16;
 /// The maximum factor by which the batch limit grows from one batch to the next.
 const GROWTH_MAX: usize = 8;
-/// An extended session stays in effect for this many times its length.
+/// An extended session timeout stays in effect for this multiple of its own duration.
 const EXTENSION_LIFETIME: u32 = 10;
 
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +46,7 @@ impl Default for ConsumerPace {
 }
 
 impl ConsumerPace {
-    /// Returns the session timeout to use instead of `requested`, which may be longer.
+    /// Returns the session timeout to use: `requested`, or a longer one if the consumer's batches need it.
     pub(super) fn session(&self, now: Instant, requested: Duration) -> Duration {
         let needed = self.extended(now).max(2 * self.expected);
         if needed <= requested {
@@ -73,7 +73,8 @@ impl ConsumerPace {
         self.records_max = self.records_max.min(records);
     }
 
-    /// Adapts to a batch that outlasted the session. The next batch is small, to measure the fixed cost.
+    /// Adapts the pace after a batch took longer than the session timeout. The next batch is small, to measure the
+    /// fixed cost of a batch.
     pub(super) fn time_out(
         &mut self,
         now: Instant,
@@ -87,7 +88,7 @@ impl ConsumerPace {
         self.expected = took / u32::try_from(batch.records.max(1)).unwrap_or(u32::MAX);
     }
 
-    /// Adapts to a batch that ended within the session.
+    /// Adapts the pace after a batch finished within the session timeout.
     pub(super) fn finish(
         &mut self,
         now: Instant,
@@ -105,7 +106,8 @@ impl ConsumerPace {
         self.records_max = if took > target {
             fitting
         } else {
-            // The batch finished in time, so never lower the limit: it may have been small for lack of records.
+            // The batch finished in time, so never lower the limit. The batch may have been small only because few
+            // records were available.
             fitting.clamp(self.records_max, GROWTH_MAX * self.records_max)
         };
         self.expected = target;
@@ -124,8 +126,8 @@ impl ConsumerPace {
     }
 }
 
-/// Returns the number of records that can be processed in `target`, given that `records` needed `took`. Rounds to the
-/// nearest.
+/// Returns the number of records that can be processed in the time `target`, given that `records` records took the time
+/// `took`. Rounds to the nearest integer.
 fn fitting(records: usize, took: Duration, target: Duration) -> usize {
     let took = took.as_nanos().max(1);
     let fitting = (records as u128 * target.as_nanos() + took / 2) / took;

@@ -15,7 +15,8 @@ pub struct PartitionStall {
     pub offset: Offset,
     /// The consumer that last claimed the partition.
     pub consumer: InstanceId,
-    /// The time since the record's first delivery, or since the commit that reached it. Redeliveries do not reset it.
+    /// The time since the record was first delivered, or since a commit made it the first uncommitted record.
+    /// Redeliveries do not reset it.
     pub age: Duration,
     /// True if another member has claimed the partition, and waits for the commit.
     pub is_awaited: bool,

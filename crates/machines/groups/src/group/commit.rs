@@ -175,7 +175,8 @@ impl Group {
         }
     }
 
-    /// Checks the sender of a commit. The epoch of a reconciling member may be old, and is checked for each partition.
+    /// Checks the sender of a commit. A reconciling member may send an old epoch, which is checked separately for each
+    /// partition.
     pub(super) fn check_commit_fence(&self, fence: &MemberFence) -> Result<(), Error> {
         let Some(state) = self.members.state_of(&fence.member) else {
             return self.check(fence);
@@ -206,7 +207,8 @@ impl Group {
         }
     }
 
-    /// Returns true if the member owns the partition, or if a client assigned partitions, so that owners are unknown.
+    /// Returns true if the member owns the partition. Also returns true if a client computed the assignment, because
+    /// the coordinator then does not know the owners.
     fn may_commit(&self, cx: &Context<'_>, fence: &MemberFence, partition: PartitionId) -> bool {
         let Some(member) = self.members.get(&fence.member) else {
             return self.expired.held(fence, partition);

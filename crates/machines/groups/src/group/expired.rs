@@ -35,7 +35,8 @@ impl ExpiredMembers {
         self.get(fence).is_some()
     }
 
-    /// Returns true if the sender owned the partition, or if a client assigned partitions, so that owners are unknown.
+    /// Returns true if the sender owned the partition. Also returns true if a client computed the assignment, because
+    /// the coordinator then does not know the owners.
     pub(super) fn held(&self, fence: &MemberFence, partition: PartitionId) -> bool {
         self.get(fence).is_some_and(|member| {
             let held = member.assignment.partitions();

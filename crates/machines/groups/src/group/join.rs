@@ -144,7 +144,7 @@ impl Group {
             self.leader = Some(new.clone());
         }
 
-        // Only a rebalance assigns the partitions that the old process had yet to give up.
+        // If the old process still had revoked partitions, a rebalance is needed, because nothing else reassigns them.
         let keeps_assignment = same_subscription && before.revoked.is_empty();
         if self.state == State::Stable && keeps_assignment && self.vote() == self.protocol {
             let answer = self.joined(&new, led);

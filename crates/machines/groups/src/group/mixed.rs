@@ -4,9 +4,9 @@
 //! assignment is partition *n* of the whole *chain*, and is named after the chain's newest topic.
 //!
 //! A cooperative member (KIP-429) keeps reading its partitions until it sees an assignment without them. Such a revoked
-//! partition stays unassigned in this generation. The member commits it and rejoins, and the next rebalance assigns it.
-//! Likewise, when a reconciling member's partition moves to a rejoining member, it is assigned in a further rebalance, after
-//! the reconciling member has given it up.
+//! partition stays unassigned in this generation. The member commits its offset and rejoins, and the next rebalance
+//! assigns the partition. Likewise, a partition that moves from a reconciling member to a non-reconciling member is
+//! assigned in a second rebalance, after the reconciling member has given it up.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -45,9 +45,9 @@ impl Group {
         shares.eq(self.plan_shares(topics))
     }
 
-    /// Returns the assignor that most reconciling members ask for. If none asks for one, `ByClient` members keep the range
-    /// assignor if they use it. The exception is a group with members that read through the coordinator, because those
-    /// expect an even share of all topics.
+    /// Returns the assignor that most reconciling members request. If none requests one, the group keeps the range
+    /// assignor if its `ByClient` members use it. That fallback does not apply if any member reads through the
+    /// coordinator, because such members expect an even share of all topics.
     pub(super) fn assignor(&self) -> Assignor {
         let asked = || {
             self.members
@@ -67,7 +67,7 @@ impl Group {
         }
     }
 
-    /// Notes the partitions that each member still reads although its assignment lacks them.
+    /// Records each member's revoked partitions: those that it still reads, but that are no longer in its assignment.
     pub(super) fn note_revoked(&mut self, topics: &Topics) {
         let revoked = |member: &Member| {
             let mut owned = self.owned_by(member, topics);
@@ -194,7 +194,7 @@ impl Group {
         }
         let metadata = member.subscription.metadata(COOPERATIVE_ASSIGNOR);
         for (name, indexes) in decode_subscription(&metadata).unwrap_or_default().owned {
-            // The host has checked the member's right only for the topics that it subscribes to.
+            // The host has checked the member's read right only for the topics that the member subscribes to.
             let is_subscribed = member.subscription.topics().contains(&name);
             if let Some((id, _)) = topics.get(&name).filter(|_| is_subscribed) {
                 let topic = topics.newest(id);

@@ -25,7 +25,8 @@ impl Group {
         let members = &self.members;
         let had_reconciling = members.reconciling() > 0;
         let adds_nothing = if members.needs_server_assignment() {
-            // Most members subscribe to the same topics. Comparing with one member then avoids a pass over all of them.
+            // Fast path: most members subscribe to the same topics, so comparing with one member usually avoids a pass
+            // over all members.
             let known = replaced.map_or_else(|| members.iter().next(), |it| members.get(it));
             (had_reconciling || !is_reconciling)
                 && known.is_some_and(|it| joiner.topics().is_subset(it.subscription.topics()))
@@ -70,7 +71,8 @@ impl Group {
     }
 }
 
-/// Returns the memory of all subscribed partitions. Any of them may pass to a reconciling member, if the group has one.
+/// Returns the memory needed for all subscribed partitions. If the group has a reconciling member, any of the
+/// partitions may be assigned to it.
 fn memory_of<'a>(
     topics: &Topics,
     subscriptions: impl Iterator<Item = &'a MemberSubscription>,

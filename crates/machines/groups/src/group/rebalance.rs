@@ -24,7 +24,8 @@ const GENERATION_MAX: u32 = i32::MAX as u32;
 /// The pause after a failed write before reconciling members get new targets. Unlike other members they do not rejoin, so
 /// nothing else would slow down the retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A rebalance waits this long for each hundred reconciling members, so that one computation serves a burst of changes.
+/// The delay of a rebalance per hundred reconciling members, so that one assignment computation covers a burst of
+/// changes.
 const BATCHING_DELAY: Duration = Duration::from_millis(10);
 
 impl Group {
@@ -49,7 +50,7 @@ impl Group {
         self.complete_if_joined(cx);
     }
 
-    /// Starts a rebalance, unless one is in its join phase.
+    /// Starts a rebalance, unless a rebalance is already in its join phase.
     pub(super) fn prepare(&mut self, cx: &mut Context<'_>) {
         let initial = match self.state {
             State::Preparing { .. } => return,
@@ -203,7 +204,8 @@ impl Group {
         self.store(cx, Vec::new());
     }
 
-    /// Assigns partitions on the coordinator. Names a `ByServer` member as leader, so that no client assigns.
+    /// Computes the assignment on the coordinator. Makes a `ByServer` member the group leader, so that no client
+    /// computes an assignment.
     fn assign_all(&mut self, cx: &mut Context<'_>) {
         self.state = State::Stable;
         self.assigner = match self.members.reconciling() {
@@ -263,7 +265,8 @@ impl Group {
         }
     }
 
-    /// Returns the protocol that all clients support and most prefer. Ties go to the first by name.
+    /// Returns the protocol that most clients prefer, among those that all clients support. Ties go to the first by
+    /// name.
     pub(super) fn vote(&self) -> Option<Arc<str>> {
         let mut votes: SortedMap<&Arc<str>, usize> = self
             .members

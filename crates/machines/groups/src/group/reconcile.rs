@@ -24,7 +24,7 @@ use crate::{
     ReconcileRequest, ReconcilingMember, TimingSetting,
 };
 
-/// The heartbeat interval of a member that waits for a change.
+/// The heartbeat interval for a member that is waiting for its assignment to change.
 const WAITING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member whose heartbeat was accepted.
@@ -52,7 +52,8 @@ impl Group {
             Ok(sender) => {
                 self.note_user(cx, &sender.id);
                 let reply = self.advance(cx, &sender, request, handed_over);
-                // Reply only once the member's latest write is on disk. For a member that has left, that is its tombstone.
+                // Reply only once the member's latest write is on disk. For a member that has left, the latest write is
+                // its tombstone.
                 let write = self.records.latest_write(&sender.id);
                 let reply = (token, GroupReply::Reconciled(reply));
                 cx.out.reply_after(write, reply);
@@ -61,8 +62,8 @@ impl Group {
         }
     }
 
-    /// Returns the partitions that a member waits for. Each comes with the partitions of the same index in all topics of its
-    /// chain.
+    /// Returns the partitions that a member is waiting to receive. Each is paired with the partitions that have the
+    /// same index in all topics of its chain.
     pub(crate) fn pending(
         &self,
         topics: &Topics,
@@ -119,7 +120,7 @@ impl Group {
             self.store_member(cx, id, Vec::new());
         }
         self.renew_session(id, cx.now);
-        // Only a rebalance passes partitions to members of other kinds.
+        // Non-reconciling members receive partitions only in a rebalance.
         if (*is_changed || kept < before.held.len()) && self.members.rejoining() > 0 {
             self.on_topics_changed(cx);
         }
@@ -155,16 +156,17 @@ impl Group {
         state.held.order_by_key(|it| it.partition);
     }
 
-    /// Returns true if no partition in a target is owned by a non-reconciling member, or could return to one after a crash.
+    /// Returns true if the targets are safe to assign: no partition in them is owned by a non-reconciling member, or
+    /// could return to such a member after a crash.
     fn has_firm_targets(&self) -> bool {
         let stores_others = self.stored.value().is_some_and(|it| !it.members.is_empty());
         let is_current = self.state == State::Stable || self.members.rejoining() == 0;
         is_current && (self.unwritten.is_none() || !stores_others)
     }
 
-    /// Returns true if the member has its target, and need not expect another soon. While a rebalance of only reconciling
-    /// members is pending, this still holds for members that have a target. So in a large group that changes often, only the
-    /// members without one wait for the rebalance.
+    /// Returns true if the member holds exactly its target, and no new target is expected soon. A member with a
+    /// non-empty target counts as settled even during a pending rebalance, provided that the group has only reconciling
+    /// members. So in a large group that changes often, only members without a target wait for the rebalance.
     fn is_settled(&self, state: &ReconcilingMember) -> bool {
         let can_wait = self.members.rejoining() == 0 && !state.target.is_empty();
         (self.state == State::Stable || can_wait)
@@ -172,7 +174,7 @@ impl Group {
             && state.has_target()
     }
 
-    /// Replaces a member's state in memory, and starts or stops the timer of its revocation.
+    /// Replaces a member's state in memory, and starts or stops its revocation timer.
     fn set_state(&mut self, cx: &Context<'_>, id: &MemberId, state: ReconcilingMember) {
         if let Some(deadline) = self.members.set_state(id, Arc::new(state), cx.now) {
             self.wake_at(deadline);
@@ -213,7 +215,8 @@ impl Group {
     }
 }
 
-/// Revokes the partitions outside the target, and frees the revoked ones that the member no longer reports.
+/// Revokes the partitions outside the member's target. Frees the revoked partitions that the member no longer reports
+/// as owned.
 fn revoke(state: &mut ReconcilingMember, owned: Option<&SortedSet<PartitionId>>) {
     for held in &mut state.held {
         held.is_revoked |= state.target.binary_search(&held.partition).is_err();

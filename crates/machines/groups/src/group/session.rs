@@ -94,8 +94,8 @@ impl Group {
         let members_before = self.members.len();
         self.reserved.retain(|_, until| *until > cx.now);
         for id in self.members.ids_where(|member| member.is_expired(cx.now)) {
-            // Remember only members that read through the coordinator. Clients of the classic protocol need a refused commit
-            // to learn that they have lost their partitions.
+            // Remember an expired member only if it reads through the coordinator. Clients of the classic protocol rely
+            // on a refused commit to learn that they have lost their partitions.
             let member = self.take_out(cx, &id);
             if let Some(member) = member.filter(Member::reads_through_coordinator) {
                 self.expired.add(self.generation, member);
@@ -136,8 +136,8 @@ impl Group {
     fn expire(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.expired.forget();
-        // The state machine does not know access rights, so it assumes that every topic may be read. Keeping a group too
-        // long loses nothing.
+        // The state machine does not know access rights, so it assumes that the group may read every topic. At worst,
+        // this keeps the group too long, which loses no data.
         let awaited = self.reads(cx.topics, &cx.topics.waiting_for_groups, &|_, _| true);
         if self.staged.0.is_empty() && awaited.is_empty() {
             self.erase(cx, Vec::new());

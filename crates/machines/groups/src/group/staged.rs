@@ -1,7 +1,7 @@
 //! Keeps the offsets that transactions have staged, and commits or drops them when a transaction ends.
 //!
-//! Membership is checked when offsets are staged, and never at the end: by then the transaction's records are committed. A
-//! plain commit in between replaces the staged offset.
+//! Membership is checked when offsets are staged, not when the transaction ends, because by then its records are
+//! already committed. A non-transactional commit between staging and the end replaces the staged offset.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ use crate::{
     Transaction,
 };
 
-/// The memory of a transaction's entry beside its offsets.
+/// The fixed memory cost of a transaction's entry, excluding its offsets.
 const TRANSACTION_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl StagedOffsets {
             .sum()
     }
 
-    /// Handles the end of a write, by calling `change` on the transaction's staged offsets.
+    /// Handles the completion of a write, by calling `change` on the transaction's staged offsets.
     pub(super) fn end_write(
         &mut self,
         transaction: Transaction,
@@ -85,16 +85,16 @@ impl Group {
         self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
-    /// Commits or drops a transaction's staged offsets. Also drops any offsets that the producer's earlier transactions
-    /// staged after they had ended.
+    /// Commits or drops a transaction's staged offsets. Also drops offsets that were staged late, for transactions of
+    /// the same producer that had already ended.
     pub(crate) fn end_transaction(
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
         end: EndTransaction,
     ) {
-        // A write in flight may be a plain commit that replaces a staged offset. Refuse the marker, which will be sent
-        // again.
+        // A write in flight may be a non-transactional commit that replaces a staged offset. Refuse the transaction
+        // marker, which will be retried.
         if self
             .staged
             .0
@@ -122,8 +122,8 @@ impl Group {
             });
         }
 
-        // The tombstones follow the commits. If the write is cut short, the offsets are then still staged, and a repeated
-        // marker commits them.
+        // Write the tombstones after the commits. If the write is only partly persisted, the offsets are still staged,
+        // and a retried marker commits them.
         records.extend(self.unstage(|transaction, _| transaction.is_ended_by(end.transaction)));
         self.write_commits(cx, token, records, GroupReply::Committed(Vec::new()));
     }
@@ -148,7 +148,7 @@ impl Group {
             .collect()
     }
 
-    /// Adds the tombstones of the staged offsets that the commits among `records` replace.
+    /// Appends a tombstone to `records` for each staged offset that a commit in `records` replaces.
     pub(super) fn replace_staged(&mut self, records: &mut Vec<StateRecord>) {
         if !self.staged.0.is_empty() {
             let committed = records.iter().filter_map(|record| match record {

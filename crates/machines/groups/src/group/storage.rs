@@ -93,8 +93,8 @@ impl Group {
             .chain(self.staged_records())
     }
 
-    /// Persists the membership. `replies`, and the replies to joins and syncs that arrive before it is stored, wait for
-    /// the write.
+    /// Persists the membership. `replies` are held until the write completes, and so are the replies to any joins and
+    /// syncs that arrive in the meantime.
     pub(super) fn store(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) -> WriteId {
         let membership = Membership {
             generation: self.generation,
@@ -104,7 +104,8 @@ impl Group {
             leader: self.leader.clone(),
             members: self.members.iter().filter_map(Member::store).collect(),
         };
-        // The tombstones come first, because the membership may pass their partitions to other members.
+        // Write the tombstones of departed members first, because the new membership may assign their partitions to
+        // other members.
         let mut records = self.departures();
         records.push(StateRecord::Membership {
             group: self.name.clone(),
@@ -139,7 +140,7 @@ impl Group {
         self.write_deletions(cx, records, Vec::new());
     }
 
-    /// Deletes the durable subscription to the name of a deleted topic.
+    /// Deletes the durable subscription that names a deleted topic.
     pub(crate) fn erase_subscription(&mut self, cx: &mut Context<'_>, name: &TopicName) {
         let (partition, _) = DurableSubscription::to_name(name.clone()).to_commit();
         if self.commits.contains(partition) {
@@ -148,7 +149,8 @@ impl Group {
         }
     }
 
-    /// Deletes commits in topics that no longer exist after a restart, because their tombstones were never persisted.
+    /// After a restart, deletes the commits in topics that no longer exist. Such commits remain if their tombstones
+    /// were never persisted.
     pub(crate) fn erase_lost_topics(
         &mut self,
         cx: &mut Context<'_>,

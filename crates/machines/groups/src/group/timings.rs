@@ -38,7 +38,7 @@ impl Timings {
         own.unwrap_or_else(|| timing.default_value())
     }
 
-    /// Handles the end of a write, by calling `change` on the setting's slot.
+    /// Handles the completion of a write, by calling `change` on the setting's slot.
     pub(super) fn end_write(
         &mut self,
         timing: TimingSetting,

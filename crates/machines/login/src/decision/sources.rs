@@ -10,8 +10,8 @@ use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX};
 /// A share group's queue name of at least this length may have been truncated, and so may lack the end of its topic's name.
 const CUT_NAME_BYTES: usize = GROUP_NAME_BYTES_MAX - ".99999".len() - 3;
 
-/// The MQTT topic whose messages a topic holds. For a companion that is the topic it belongs to, and otherwise the topic
-/// itself.
+/// The MQTT topic whose messages a topic holds. For a companion, this is the main topic that it belongs to. For any
+/// other topic, it is the topic itself.
 pub(super) struct MqttSource<'a> {
     pub(super) topic: Cow<'a, TopicName>,
     /// `None` for the default topic.

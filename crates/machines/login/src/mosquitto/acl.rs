@@ -73,7 +73,7 @@ impl<'a> ImportedAccess<'a> {
         has_passwords: bool,
     ) -> Vec<Entry<'a>> {
         let mut entries = Vec::new();
-        // The principal of the `topic` lines, or the reason to leave them out.
+        // The principal to which the following `topic` lines apply, or the reason for skipping those lines.
         let mut section = if settings.allows_anonymous {
             Ok(ANONYMOUS)
         } else {
@@ -163,7 +163,8 @@ impl<'a> ImportedAccess<'a> {
         }
     }
 
-    /// Finds the `topic` lines that override a denying pattern. The denial stays if it restricts another pattern.
+    /// Reports the `topic` lines that override a `deny` pattern in Mosquitto. Keeps a `deny` pattern only if it
+    /// restricts another pattern.
     fn resolve_denials(&mut self, patterns: &mut Vec<Entry<'_>>, topics: &[Entry<'_>]) {
         let is_allowance = |it: &&Entry<'_>| it.effect == Allow;
         let allowed = Vec::from_iter(
@@ -207,13 +208,15 @@ impl Entry<'_> {
         rule(user, self.operation, self.effect, &filter)
     }
 
-    /// Returns a filter for all names that the line can match, with any client id, and with any user unless one is given.
+    /// Returns a filter for all names that the line can match for any client id. It covers every user, unless `user` is
+    /// given.
     fn widest(&self, user: Option<&str>) -> Option<Filter> {
         filter_for(&self.filter, user.into(), Deny)
     }
 }
 
-/// Returns true for a name that Mosquitto 2.0 inserts as several levels, and that `{user}` does not match.
+/// Returns true for a user name that Mosquitto 2.0 expands to several levels of an MQTT name. Hark's `{user}` does not
+/// match such a name.
 fn spans_levels(user: &str) -> bool {
     user.contains('/')
         && !user.contains(ONE_LEVEL)

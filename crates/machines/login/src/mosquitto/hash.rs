@@ -14,7 +14,8 @@ use crate::ScramMechanism::Sha512;
 use crate::scram::{SALT_BYTES_MAX, SINGLE_DIGEST};
 use crate::{PasswordKeys, ScramCredential, ValidationError};
 
-/// The limit on iterations. Any client can make a node compute a hash, and other logins wait meanwhile.
+/// The maximum iteration count. Any client can make a node compute a hash, and other logins wait during that
+/// computation.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 struct HashParts {

@@ -11,7 +11,8 @@ use crate::{AclEntry, Pattern, ValidationError, user_in_names};
 #[derive(Debug, Default)]
 pub(super) struct ResourceRules {
     pub(super) common: NameIndex,
-    /// The rules with `{user}`: each text before it, with an index of the texts after it.
+    /// The rules that contain `{user}`, grouped by the text before the placeholder. Each group has an index of the
+    /// texts after the placeholder.
     personal: Vec<(String, NameIndex)>,
 }
 
@@ -82,7 +83,8 @@ impl ResourceRules {
         verdicts.fold(common, Verdict::and)
     }
 
-    /// Returns each index, with the text that precedes its keys in the names of this user.
+    /// Returns each name index with its prefix for this user. The full resource name is the prefix followed by a key of
+    /// the index.
     pub(super) fn indexes(&self, user: Option<&str>) -> Vec<(String, &NameIndex)> {
         let mut indexes = vec![(String::new(), &self.common)];
         if let Some(own) = user.map(user_in_names) {

@@ -1,4 +1,4 @@
-//! Decides whether the rules allow an operation on some topic name, or on all.
+//! Decides whether the rules allow an operation on at least one topic name, or on all topic names.
 
 use model::TopicName;
 
@@ -54,7 +54,8 @@ impl Rules {
         })
     }
 
-    /// Returns whether any denial applies to a user. Without one, [`allow`](Self::allow) decides about a whole resource.
+    /// Returns whether any `deny` rule applies to a user. If none does, the result of [`allow`](Self::allow) holds for
+    /// the whole resource.
     #[must_use]
     pub fn has_denials(&self, subject: Subject<'_>) -> bool {
         self.rights_of(subject).any(|rights| rights.has_denial)

@@ -11,7 +11,7 @@ use crate::limits::LIST_BYTES_MAX;
 use crate::{ClientId, PacketIdState, StoredSession};
 
 impl Coordinator {
-    /// Returns a page of the sessions that outlive their connections.
+    /// Returns a page of the persistent sessions.
     pub(super) fn back_up(&self, after: Option<&str>) -> Reply {
         let all = self.table.sessions(after);
         let all = all.filter(|(_, it)| it.header.expiry.is_persistent());
@@ -46,13 +46,13 @@ impl Coordinator {
             return self.import(client, saved, false);
         };
 
-        // The session still exists, and only its topics are restored. An offline one continues from the backup's cursors. A
-        // connected client has already had those messages.
+        // The session still exists, so restore only its positions in the topics. An offline session continues from the
+        // backup's cursors. An online session is left alone, because its client has already received those messages.
         if !present.header.is_online() {
             let mut session = Box::new(present.clone());
             for (topic, cursor) in &saved.progress.cursors {
-                // A repeated request finds the cursor that the first one stored together with the open packets, and leaves
-                // it alone.
+                // Skip a cursor that already equals the backup's. An earlier attempt of this request has stored it
+                // together with the open packets, so a retry must not change it.
                 if topics.contains(topic) && !session.progress.has_cursor(topic, cursor) {
                     let cursor = saved.progress.before_open(cursor);
                     session.progress.set_cursor(topic, cursor);

@@ -1,4 +1,4 @@
-//! The requests of a connection: it takes a session, updates it, and leaves it (sections 3.1.2.4 and 3.1.4).
+//! Handles the requests with which a connection acquires, updates and releases a session (sections 3.1.2.4 and 3.1.4).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,13 +15,15 @@ use crate::{
     SharedSubscription, StoredSession, SubscriptionChange, Tombstone,
 };
 
-/// The time that a client has to connect again after its node has closed its connection for that purpose.
+/// The time that a client has to reconnect after its node has closed the connection to force a reconnect.
 pub const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 const CLOSED_PER_GENERATION: usize = 4096;
 
-/// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
+/// The seeds of the most recently closed connections, in two generations. They prevent a late retry of a connect
+/// request from reviving a closed connection.
 ///
-/// They are not stored, because a node sends the connects of one connection id to one coordinator only.
+/// The seeds are not persisted, because a node sends all connect requests for one connection id to the same
+/// coordinator.
 #[derive(Debug, Default)]
 pub(super) struct ClosedConnections([SortedSet<u64>; 2]);
 
@@ -62,7 +64,8 @@ impl Coordinator {
             return Reply::Full;
         }
 
-        // A local log may have a session that this connection ends, also after a change to leader mode.
+        // Write a tombstone, because a node's local log may still hold a session that this connection ends. That is
+        // possible even after a change to leader mode.
         if let Some(mut tombstone) = Tombstone::implied_by(&header) {
             tombstone.is_confirmed = was_persistent;
             self.write_tombstone(&client, tombstone);
@@ -87,7 +90,8 @@ impl Coordinator {
         let is_persistent = session.header.expiry.is_persistent();
         let mut added = added_by(&update, session);
 
-        // Ignore an update without a newer revision. It is a repeat, or a request that its own retry has overtaken.
+        // Ignore an update whose revision is not newer. It is a duplicate, or a request that was overtaken by its own
+        // retry.
         if update.revision > session.header.revision {
             let header = session.header.clone();
             if let Some(bytes) = growth_beyond_window(&session.progress, &update.progress)
@@ -99,15 +103,16 @@ impl Coordinator {
                 added.clear();
             }
 
-            // Other progress is never refused: the windows bound it, and a backlog could not be drained without it.
+            // Drop the new subscriptions that exceed the quota. The rest of the update is never refused: the flow
+            // control windows bound its size, and a client could not drain its backlog without it.
             update
                 .edits
                 .retain(|it| !matches!(it, SubscriptionChange::Subscribe(it) if added.contains_key(&it.filter)));
             self.write(StateRecord::Updated(client.clone(), update));
         }
 
-        // A session that ends with its connection stores unshared subscriptions only for operators to see, so the client need not
-        // learn that they were refused.
+        // A non-persistent session stores its unshared subscriptions only so that operators can see them. Its client
+        // therefore need not be notified that they were refused.
         let refused = Vec::from_iter(
             added
                 .into_keys()
@@ -135,7 +140,8 @@ impl Coordinator {
         disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
-            // The connection counts as lost already, but its will can still be cancelled, or made due.
+            // The connection already counts as lost, but the disconnect can still cancel its will, or make the will
+            // due.
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
             if self.table.get(client).is_some_and(has_will) {
@@ -211,7 +217,8 @@ impl Coordinator {
         });
     }
 
-    /// Ends the session's previous connection. Returns the reply if the new one cannot have the session now.
+    /// Ends the session's previous connection. Returns the reply to send if the new connection cannot take over the
+    /// session now.
     fn vacate(&mut self, connect: &ConnectRequest) -> Option<Reply> {
         let client = &connect.client;
         let old = &self.table.get(client)?.header;
@@ -279,8 +286,8 @@ fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter
     added
 }
 
-/// Returns the growth of a session whose client opens more QoS 2 publishes than the Receive Maximum, as MQTT 3 allows. Refusing
-/// that is safe, because their messages are stored only after the save.
+/// Returns the memory that a session gains when its client opens more QoS 2 publishes than the Receive Maximum, which
+/// MQTT 3 allows. Refusing this growth is safe, because the messages are stored only after the session is saved.
 fn growth_beyond_window(before: &SessionProgress, after: &SessionProgress) -> Option<usize> {
     let open = |it: &SessionProgress| {
         let is_unstored =

@@ -1,6 +1,7 @@
 //! Moves whole sessions between the coordinator of a node's local log and the coordinators of the cluster.
 //!
-//! [`SessionCopies`] decides what the session is afterwards. This file stores that, and says which connection must close.
+//! [`SessionCopies`] computes the merged session. This module stores the result, and reports which connection must be
+//! closed.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -12,9 +13,9 @@ use crate::{
     StoredSession, Tombstone,
 };
 
-/// The number of copies up to which the parts of a merged session are kept.
+/// The maximum number of parts (original copies) that are kept for a merged session.
 const PARTS_MAX: usize = 8;
-/// The total size up to which those parts are kept, so that their record fits in one batch.
+/// The maximum total size of the kept parts of a merged session, so that their record fits in one batch.
 const PARTS_BYTES_MAX: usize = 12 << 20;
 
 impl Coordinator {
@@ -41,7 +42,7 @@ impl Coordinator {
             return refusal;
         }
 
-        // The copy may lack exchanges that this coordinator has begun.
+        // Treat the packet ids as unknown, because the copy may lack QoS 2 exchanges that this coordinator has started.
         if copy.progress.packet_ids != PacketIdState::Inherited {
             copy.progress.packet_ids = PacketIdState::Unknown;
         }
@@ -51,8 +52,8 @@ impl Coordinator {
             return Reply::Fenced;
         };
 
-        // An open connection does not see what a merge has added to its session, and its next save would overwrite that. So its
-        // client must resume the session.
+        // An open connection does not see what a merge has added to its session, and its next save would overwrite
+        // those additions. So its client must reconnect and resume the session.
         if has_changed && current.is_online() && !offered.is_held_by(current.connection) {
             self.dismiss(&client, current.connection);
             return Reply::Merged(current.connection);
@@ -74,7 +75,8 @@ impl Coordinator {
             return Reply::Missing;
         };
 
-        // A local log only gives up its copy, which may live on in the cluster.
+        // A local log only drops its own copy, and writes no tombstone, because the session may still exist in the
+        // cluster.
         let is_final = !self.table.is_local() && header.expiry.is_persistent();
         if is_final && !header.has_ended(self.time) {
             let tombstone = Tombstone::of_deletion(&header, self.liveness.own());
@@ -90,7 +92,8 @@ impl Coordinator {
             if header.is_closed_to(tombstone.user.as_deref(), self.time) {
                 return Reply::Done;
             }
-            // The sender has dropped the will, because this coordinator publishes it.
+            // The tombstone's sender has dropped the will because this coordinator is publishing it, so keep the
+            // session until that is done.
             if header.connection == tombstone.connection && self.publishing.contains(client) {
                 self.write_tombstone(client, tombstone);
                 self.change_header(client, |it| it.expiry = SessionExpiry::AT_DISCONNECT);
@@ -114,7 +117,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the reply to a copy that must not be merged.
+    /// Returns the refusal to send if a copy must not be merged.
     fn refuse_copy(&mut self, client: &str, copy: &StoredSession, is_known: bool) -> Option<Reply> {
         let offered = &copy.header;
         let awaits_will = offered.will.is_some() && (offered.is_online() || is_known);
@@ -126,7 +129,8 @@ impl Coordinator {
             if is_known && awaits_will {
                 return Some(Reply::Lost);
             }
-            // Another coordinator has accepted the session, so no quota refuses it.
+            // Pass a count of 0: another coordinator has already accepted the session, so the quota on the number of
+            // sessions must not refuse it. The memory budget still applies.
             let fits = self.admit_session(client, offered, 0, size(client, copy));
             return (!fits).then_some(Reply::Full);
         };
@@ -186,8 +190,8 @@ impl Coordinator {
         }
     }
 
-    /// Gives a merged header the current state of its connection: whether it is open, and its will. That state changes without a
-    /// new revision, and the connection's own node knows it best.
+    /// Updates a merged header with the current state of its connection: whether the connection is open, and its will.
+    /// This state changes without a new revision, so the connection's own node is the best source for it.
     fn update_connection(
         &self,
         client: &str,
@@ -206,7 +210,8 @@ impl Coordinator {
         let current = reported.unwrap_or(stored);
         merged.offline_since = current.offline_since;
         merged.expiry = current.expiry;
-        // The sender has dropped a will that this coordinator is publishing.
+        // If this coordinator is publishing the will, take it from the stored header, because the copy's sender has
+        // dropped it.
         let is_publishing = self.publishing.contains(client);
         let holder = if is_publishing { stored } else { current };
         merged.will.clone_from(&holder.will);
@@ -221,7 +226,7 @@ pub(super) fn total_size(client: &str, copies: &[StoredSession]) -> usize {
     copies.iter().map(|it| size(client, it)).sum()
 }
 
-/// Returns the reply that names the connection of an ended session, if it is still open.
+/// Returns the reply for an ended session. It names the session's connection if that is still open.
 const fn closing(ended: &SessionHeader) -> Reply {
     if ended.is_online() {
         Reply::Occupied(ended.connection)

@@ -31,7 +31,7 @@ pub struct SessionFilter {
     pub is_online: Option<bool>,
     pub user: Option<String>,
     pub node: Option<NodeId>,
-    /// The least time since the session's connection has ended.
+    /// The minimum time for which the session must have been offline.
     pub offline_for: Option<Duration>,
 }
 
@@ -69,7 +69,7 @@ impl SessionSummary {
 impl Coordinator {
     pub(super) fn list(&self, prefix: &str, after: Option<&str>, max: usize) -> Reply {
         let after = after.filter(|it| *it >= prefix);
-        // The table's range excludes its start, which may be a client id itself.
+        // Look up `prefix` separately: it may itself be a client id, and the table's range excludes its start key.
         let first = self.table.get(prefix).filter(|_| after.is_none());
         let first = first.map(|it| SessionSummary::of(&ClientId::from(prefix), it));
         let others = self

@@ -1,6 +1,7 @@
-//! Notices connections that have ended without a request, above all those of a dead node.
+//! Detects connections that have ended without a disconnect request, mainly those of a dead node.
 //!
-//! Silence is counted in rounds, not in time, so that a stall of the coordinator itself does not declare a whole fleet offline.
+//! A node's silence is counted in rounds rather than in elapsed time, so that a stall of the coordinator itself does
+//! not mark a whole device fleet as offline.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -15,18 +16,19 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of silent rounds after which a node that seems down, or has restarted, loses its connections.
 const ROUNDS_IF_DOWN: u32 = 10;
-/// The number of silent rounds for any other node, whose heartbeats may be waiting on a slow link.
+/// The number of silent rounds after which any other node loses its connections. Its heartbeats may be delayed on a
+/// slow link.
 const ROUNDS_IF_UP: u32 = 60;
 
 #[derive(Debug)]
 pub(super) struct Liveness {
     own: NodeRun,
     silent_rounds: SortedMap<NodeRun, u32>,
-    /// The boot of each node that was heard last, and the time of that.
+    /// For each node, the boot that was most recently heard from, and when.
     boots: SortedMap<NodeId, (u64, Timestamp)>,
 }
 
-/// Summarises the numbers of a node's connections, in any order.
+/// Returns an order-independent digest of a node's connection numbers.
 pub fn digest(numbers: impl Iterator<Item = u64>) -> u64 {
     numbers.fold(0, |sum, number| sum.wrapping_add(mix(!number)))
 }
@@ -54,7 +56,7 @@ impl Liveness {
         heard.filter(|it| it.0 == owner.boot).map(|it| it.1)
     }
 
-    /// Counts a round of silence, and returns true if it is one too many.
+    /// Counts one more silent round for a node, and returns true if its connections now count as lost.
     fn is_lost(&mut self, owner: NodeRun, down: &[NodeId]) -> bool {
         let has_restarted = self
             .boots

@@ -1,4 +1,4 @@
-//! The inputs and outputs of the coordinator. Every request is safe to repeat.
+//! The inputs and outputs of the coordinator. Every request is safe to retry.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -28,25 +28,27 @@ pub enum Input {
     Request(CallId, Request),
     /// This write and all earlier ones are on disk.
     Persisted(WriteId),
-    /// A will is stored, or was refused for good.
+    /// A will message was stored, or was permanently refused.
     WillPublished(ClientId, ConnectionId),
     /// Writes a session's header again, so that the host can store a new annotation with it.
     Restate(ClientId),
-    /// Ends a connection that its node closes so that the client connects again. The will is published only if the client stays
-    /// away for [`RETURN_TIMEOUT`](super::RETURN_TIMEOUT).
+    /// Ends a connection that its node is closing to force the client to reconnect. The will is published only if the
+    /// client does not reconnect within [`RETURN_TIMEOUT`](super::RETURN_TIMEOUT).
     Dismiss {
         client: ClientId,
         connection: ConnectionId,
         update: Option<SessionUpdate>,
     },
-    /// Forgets the open QoS 2 publishes of a session's last connection, which its client may have completed at another node. A
-    /// resend is then stored as a new message. If the connection is open it counts as lost, because it could save them again.
+    /// Forgets the open QoS 2 publishes of a session's last connection, because its client may have completed them at
+    /// another node. A resend is then stored as a new message. If the connection is still open, it is marked as lost,
+    /// because it could otherwise save those publishes again.
     ForgetIncoming(ClientId, ConnectionId),
-    /// Ends the copies that a tombstone covers, as an import of it does.
+    /// Ends the session copies that a tombstone covers. This has the same effect as importing the tombstone.
     End(ClientId, Tombstone),
     /// Forgets a tombstone that the cluster has stored, unless a later one has replaced it.
     TombstoneUploaded(ClientId, Tombstone),
-    /// Due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. Names those that seem down.
+    /// A liveness round, due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. It
+    /// lists the nodes that seem to be down.
     Round {
         down: Vec<NodeId>,
     },
@@ -74,7 +76,7 @@ pub struct DueWill {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Replied to with `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
+    /// The reply is `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
     Connect(Box<ConnectRequest>),
     /// Replied to with `Done`, `Refused` or `Fenced`.
     Save {
@@ -89,20 +91,23 @@ pub enum Request {
         update: Option<SessionUpdate>,
         disconnection: Disconnection,
     },
-    /// Shows that a node is alive. The `Verdict` says whether the [`digest`](super::digest) of its connections is as stored.
+    /// Signals that a node is alive. The reply is a `Verdict`: whether the [`digest`](super::digest) of the node's
+    /// connections matches the stored connections.
     Heartbeat { owner: NodeRun, digest: u64 },
-    /// Lists all open connections of a node whose numbers are below `below`. The others count as lost. Replied to with `Unknown`.
+    /// Reports all open connections of a node whose numbers are less than `below`. Any other connection in that range
+    /// counts as lost. The reply is `Unknown`.
     Reconcile {
         owner: NodeRun,
         below: u64,
         open: Vec<u64>,
     },
-    /// The `Verdict` says whether a session has this shared subscription.
+    /// The reply is a `Verdict`: whether any session has this shared subscription.
     HasShare(Filter),
-    /// Replied to with `Session` or `Missing`. A session that has ended is returned as its [tombstone](Tombstone::to_session).
+    /// The reply is `Session` or `Missing`. A session that has ended is returned as its
+    /// [tombstone](Tombstone::to_session).
     Export(ClientId),
-    /// Offers the copy of a session from another coordinator, or a tombstone. `is_known` says that a copy from the same connection
-    /// was accepted before. Replied to with:
+    /// Offers a tombstone, or a copy of a session from another coordinator. `is_known` is true if a copy from the same
+    /// connection was accepted before. The possible replies are:
     ///
     /// - `Done`, or `Occupied` if the copy has replaced a connection that must be closed;
     /// - `Fenced` if the session has ended, is from a later connection, or is another user's;
@@ -114,22 +119,22 @@ pub enum Request {
         session: Box<StoredSession>,
         is_known: bool,
     },
-    /// Ends a session without its will. With `connection`, it does so only if the session belongs to that connection. A local log
-    /// only drops its copy. Replied to with `Done`, `Occupied` or `Missing`.
+    /// Ends a session without publishing its will. If `connection` is given, the session ends only if it belongs to
+    /// that connection. A local log only drops its own copy. The reply is `Done`, `Occupied` or `Missing`.
     Delete {
         client: ClientId,
         connection: Option<ConnectionId>,
     },
-    /// Lists the sessions whose client ids begin with `prefix` and follow `after`. Replied to with `Sessions`.
+    /// Lists the sessions whose client ids begin with `prefix` and sort after `after`. The reply is `Sessions`.
     List {
         prefix: String,
         after: Option<String>,
         max: usize,
     },
-    /// Reads the persistent sessions whose client ids follow `after`. Replied to with `Backup`.
+    /// Reads the persistent sessions whose client ids sort after `after`. The reply is `Backup`.
     Backup { after: Option<String> },
-    /// Offers a session from a backup, and is replied to like `Import`. If the session still exists, it only continues from the
-    /// backup in the restored `topics`.
+    /// Offers a session from a backup. The replies are the same as for `Import`. If the session still exists, only its
+    /// cursors in the restored `topics` are taken from the backup.
     Restore {
         client: ClientId,
         session: Box<StoredSession>,
@@ -145,11 +150,11 @@ pub struct ConnectRequest {
     pub is_clean: bool,
     pub expiry: SessionExpiry,
     pub will: Option<Arc<Will>>,
-    /// A connection that was asked to close. If it still has the session, it counts as lost.
+    /// A connection that was asked to close. If it still holds the session, it counts as lost.
     pub evicted: Option<ConnectionId>,
 }
 
-/// The effect of a DISCONNECT packet. The default is that of a lost connection.
+/// The effect of a DISCONNECT packet. The default value describes a lost connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Disconnection {
     pub discards_will: bool,
@@ -185,7 +190,7 @@ pub enum Reply {
     /// The numbers of the listed connections that have no session.
     Unknown(Vec<u64>),
     Missing,
-    /// The connection counted as lost, and its will was published.
+    /// The connection was considered lost, and its will has been published.
     Lost,
     Sessions {
         sessions: Vec<SessionSummary>,
@@ -208,8 +213,9 @@ pub enum StateRecord {
     Header(ClientId, SessionHeader),
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
-    /// The copies of which a merged session consists. They stay valid until the session's next record, unless that is a header of
-    /// the same connection. Release 0.4.0 cannot decode this kind, so it is stored beside a [placeholder](Self::placeholder).
+    /// The copies from which a session was merged. The session's next record invalidates them, unless that record is a
+    /// header for the same connection. Release 0.4.0 cannot decode this kind of record, so it is stored alongside a
+    /// [placeholder](Self::placeholder).
     Parts(ClientId, Vec<StoredSession>),
 }
 

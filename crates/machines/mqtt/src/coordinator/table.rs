@@ -1,4 +1,4 @@
-//! The stored sessions, and the indexes that follow from them.
+//! The stored sessions, and the indexes derived from them.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -19,7 +19,7 @@ use crate::{
     SessionUpdate, StoredSession, Subscription, SubscriptionChange, Tombstone,
 };
 
-/// The size of a session besides its variable parts, with its entries in the indexes.
+/// The fixed memory cost of a session, including its index entries and excluding its variable-size parts.
 const SESSION_BYTES: usize = 512;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,10 +36,11 @@ pub struct SessionTable {
     kind: LogKind,
     sessions: SortedMap<ClientId, Box<StoredSession>>,
     tombstones: Tombstones,
-    /// The copies of which a merged session consists, until a client resumes it. A later copy or tombstone may replace one.
+    /// The copies from which each merged session was built, kept until a client resumes the session. A later copy or
+    /// tombstone may replace one of them.
     parts: SortedMap<ClientId, Vec<StoredSession>>,
     parts_bytes: usize,
-    /// The time of each offline session's will, or else of its end.
+    /// One timer per offline session: the time when its will is due, or, if it has no will, when the session expires.
     timers: SortedSet<(Timestamp, ClientId)>,
     /// The open connections of each node, by number.
     connections: SortedMap<NodeRun, SortedMap<u64, ClientId>>,
@@ -62,14 +63,15 @@ impl SessionTable {
         }
     }
 
-    /// Counts the sessions towards their users. Call it while the table is empty.
+    /// Charges each session to its user's quota. Must be called while the table is empty.
     #[must_use]
     pub fn with_tenants(mut self, tenants: Arc<dyn TenantRegistry>) -> Self {
         self.holdings.tenants = Some(tenants);
         self
     }
 
-    /// Lets merges compare positions from before and after a change of a topic.
+    /// Sets the order of each topic's links, so that a merge can compare positions from before and after a change of
+    /// the topic.
     #[must_use]
     pub fn with_links(mut self, links: Arc<dyn LinkOrder>) -> Self {
         self.links = Some(links);
@@ -99,7 +101,7 @@ impl SessionTable {
             StateRecord::Ended(client) => self.remove(&client),
             StateRecord::Parts(client, parts) => self.insert_parts(client, parts),
         }
-        // The index shares the text of the known key.
+        // Reuse the table's existing key, so that the index shares its allocation.
         let known = self.sessions.get_key_value(&client);
         let client = known.map_or(client, |it| it.0.clone());
         let growth = self.bytes.wrapping_sub(before);
@@ -119,7 +121,7 @@ impl SessionTable {
         self.tombstones.iter().map(|(client, _)| client)
     }
 
-    /// Returns the sessions whose client ids follow `after`, in their order.
+    /// Returns the sessions whose client ids sort after `after`, ordered by client id.
     pub fn sessions(
         &self,
         after: Option<&str>,
@@ -130,7 +132,7 @@ impl SessionTable {
         range.map(|(client, session)| (client, &**session))
     }
 
-    /// Returns the client whose present or last connection this is.
+    /// Returns the client whose current or last connection is `connection`.
     pub fn client_of(&self, connection: ConnectionId) -> Option<&ClientId> {
         let mut following = (self.last_connections).range((connection, ClientId::from(""))..);
         let (found, client) = following.next()?;
@@ -178,7 +180,8 @@ impl SessionTable {
         copies.fold(ended.unwrap_or_default(), SessionCopies::merged)
     }
 
-    /// Returns the copies of which a client's session consists. Returns none unless it is a merged one.
+    /// Returns the copies from which a client's session was merged. Returns an empty slice if the session is not a
+    /// merged one.
     pub(super) fn parts_of(&self, client: &str) -> &[StoredSession] {
         self.parts.get(client).map_or(&[], Vec::as_slice)
     }

@@ -1,4 +1,4 @@
-//! Counts sessions towards their users, and ends empty ones to make room.
+//! Charges sessions to their users' quotas, and ends empty sessions to make room.
 
 use alloc::sync::Arc;
 
@@ -35,7 +35,8 @@ impl SessionQuotaUsage {
         }
     }
 
-    /// Updates the user's holdings after a session has changed. `growth` is the wrapping difference of the session's size.
+    /// Updates the user's quota usage after a session has changed. `growth` is the change in the session's size, as a
+    /// wrapping difference.
     pub(super) fn after_change(
         &mut self,
         client: ClientId,
@@ -67,8 +68,8 @@ impl SessionQuotaUsage {
 }
 
 impl Coordinator {
-    /// Like [`Self::admit`], but a small session that ends with its connection always fits, so that stored ones cannot lock all
-    /// clients out. The limit of connections bounds their number.
+    /// Like [`Self::admit`], but always admits a small non-persistent session, so that stored sessions cannot lock out
+    /// all clients. The connection limit bounds the number of such sessions.
     pub(super) fn admit_session(
         &mut self,
         client: &str,
@@ -80,8 +81,8 @@ impl Coordinator {
             || self.admit(client, header, count, bytes)
     }
 
-    /// Returns true if the user in `header` may have `count` more sessions and `bytes` more memory. Ends empty sessions other than
-    /// that of `client` if that helps.
+    /// Returns true if the user in `header` may have `count` more sessions and `bytes` more memory. If it helps to make
+    /// room, ends empty sessions other than that of `client`.
     pub(super) fn admit(
         &mut self,
         client: &str,

@@ -1,8 +1,9 @@
 //! Ensures that the last message a subscriber gets for a name is its retained value, even if several nodes write that name.
 //!
-//! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber gets for a name may have lost
-//! against an earlier arrival. An *audit* compares the retained messages that each subscriber has taken with the index, and sends
-//! the winner again. Dropping the loser instead would lose an acknowledged message. The same happens to the messages that a node
+//! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber receives for a
+//! name may be older than one that arrived earlier, and so not be the retained value. An *audit* compares the retained
+//! messages that each subscriber has taken with the retained index, and resends the winning message. Dropping the
+//! losing message instead would lose an acknowledged message. The audit also covers the messages that a node
 //! republishes after it has missed a change to leader mode.
 
 use alloc::sync::Arc;
@@ -20,12 +21,13 @@ use crate::{
     SharedMessage,
 };
 
-/// The time between two audits. A message is audited in the second one after its delivery.
+/// The interval between audits. A message is checked in the second audit after its delivery.
 pub const AUDIT_INTERVAL: Duration = Duration::from_millis(500);
-/// The time by which a message may be dated after its copy in the companion, which is written first. A value that is older by more
-/// than this is in the index only because that copy has not arrived.
+/// The maximum time by which a message's timestamp may be later than that of its copy in the companion, which is
+/// written first. If the value in the index is older than the message by more than this, the message's copy has simply
+/// not arrived yet.
 const COPY_LEAD_MAX: Duration = Duration::from_secs(2);
-/// The size of a [`TakenValue`] and its key, with the unused part of the map's nodes.
+/// The memory of a [`TakenValue`] and its key, including unused space in the map's nodes.
 const VALUE_BYTES: usize = 128;
 
 /// The last retained message of each name that a subscriber has taken, until it is audited.
@@ -44,10 +46,11 @@ struct TakenValue {
 enum Source {
     OriginLog {
         origin: PartitionIndex,
-        /// `None` for a will, whose copy may be dated long before it.
+        /// `None` for a will, whose copy in the companion may have a much earlier timestamp.
         timestamp: Option<Timestamp>,
     },
-    /// A partition with a leader. The time is that of the message's copy in the companion.
+    /// A possibly republished message in a partition with a leader. Holds the timestamp of the message's copy in the
+    /// companion.
     Late(Timestamp),
 }
 
@@ -63,7 +66,8 @@ impl Source {
     }
 }
 
-/// A subscriber that may lack the retained value at a position of the companion.
+/// A subscriber whose last message for a name may not be the retained value. `winner` is the position of that value in
+/// the companion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Conflict {
     pub subscriber: SubscriberId,
@@ -131,7 +135,8 @@ impl Fanout {
         all.any(|it| !it.values.0.is_empty())
     }
 
-    /// Forgets the taken values that the index confirms, and returns the conflicts of the subscribers that have taken everything.
+    /// Runs an audit. Forgets the taken values that match the index, and returns the conflicts. Conflicts are reported
+    /// only for subscribers that have taken all their messages.
     pub fn audit(&mut self, index: &RetainedIndex, time: Timestamp) -> Vec<Conflict> {
         let mut conflicts = Vec::new();
         for (id, subscriber) in self.subscribers.iter_mut().enumerate() {
@@ -156,7 +161,7 @@ impl Fanout {
                     return false;
                 };
 
-                // The message of a new value may still be on its way.
+                // Ignore a very recent value, because its own message may still be on its way to the subscriber.
                 if is_current && rival.timestamp.after(AUDIT_INTERVAL) <= time {
                     conflicts.push(Conflict {
                         subscriber: SubscriberId(id),
@@ -169,7 +174,8 @@ impl Fanout {
         conflicts
     }
 
-    /// Sends the winner of a conflict, unless the subscriber has got another message of its name since the audit.
+    /// Sends the winner of a conflict, unless the subscriber has received another message with the same name since the
+    /// audit.
     pub fn correct(&mut self, id: SubscriberId, winner: &Arc<SharedMessage>) -> Option<Waker> {
         let subscriber = self.subscribers.get_mut(id.0)?.as_mut()?;
         let message = &winner.message;
@@ -186,7 +192,7 @@ impl Fanout {
         let all = subscriber.filters.values().map(Arc::as_ref);
         let matching = all.filter(|it| it.filter.matches(name));
         let mut grant = DeliveryOptions::combined(winner, &subscriber.client, matching)?;
-        // The subscriber may have had this message before, and QoS 2 forbids a repeat.
+        // Downgrade to QoS 1: the subscriber may have received this message before, and QoS 2 forbids duplicates.
         grant.qos = grant.qos.min(Qos::AtLeastOnce);
         let entry = Arc::clone(winner);
         subscriber.push_correction(Delivery { entry, grant }, &self.meter)

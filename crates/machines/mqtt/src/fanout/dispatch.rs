@@ -14,12 +14,12 @@ use super::tree::FilterTree;
 use super::{DispatchOutcome, Fanout, ReadChunk, SubscriberId};
 use crate::{Delivery, DeliveryOptions, Position, Qos, SharedMessage, Subscription};
 
-/// The cost of adding a filter to a tree, in matches.
+/// The cost of inserting a filter into a tree, expressed as the equivalent number of matches.
 const MATCHES_PER_INSERTION: usize = 32;
 
 impl Fanout {
-    /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. A subscriber that has no room for a
-    /// record lags from that record on.
+    /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. A subscriber that has no
+    /// room for a record starts to lag at that record.
     pub(super) fn dispatch(
         &mut self,
         chunk: &ReadChunk<'_>,
@@ -29,8 +29,9 @@ impl Fanout {
         let is_live = members.is_none();
 
         let own_tree = OnceCell::new();
-        // A catch-up read starts with the shared filter tree, which also matches subscribers that are not its members. Once
-        // those wasted matches have cost as much as building a tree for the members alone, it builds one.
+        // A catch-up read starts with the shared filter tree, which also matches subscribers that the read does not
+        // serve. Once those wasted matches have cost as much as building a separate tree for the read's members, the
+        // read builds that tree.
         let mut waste_left = members.map_or(usize::MAX, |it| {
             MATCHES_PER_INSERTION * self.filter_count(it)
         });
@@ -131,7 +132,7 @@ impl Fanout {
     }
 }
 
-/// Combines a subscriber's matching subscriptions. Returns `None` if none of them gets the entry.
+/// Combines a subscriber's matching subscriptions. Returns `None` if the entry is not to be delivered for any of them.
 fn grant(
     subscriber: &Subscriber,
     matches: &[(SubscriberId, &Subscription)],

@@ -12,14 +12,15 @@ use wire::Cursor;
 use super::audit::TakenValues;
 use crate::{ClientId, Delivery, Filter, MemoryMeter, Position, SharedMessage, Subscription};
 
-/// The size of an inbox while the node has ample memory. One message always fits.
+/// The maximum size of an inbox while the node has ample memory. An inbox always accepts at least one message.
 const INBOX_BYTES_MAX: usize = 1 << 20;
 /// The size of an inbox otherwise.
 const INBOX_BYTES_MIN: usize = 16 << 10;
-/// The size of a message that a subscriber gets even if the node's memory is used up.
+/// The maximum size of a message that a subscriber can receive even when the node's memory is exhausted.
 const SMALL_ENTRY_BYTES: usize = 2 << 10;
 const TAKE_BYTES_MAX: usize = 64 << 10;
-/// The distance from the live read within which a catch-up is so cheap that the subscriber does not wait to share it with others.
+/// The maximum lag, in records, at which a subscriber gets a catch-up read without waiting to share it with other
+/// subscribers. Such a short read is cheap.
 const NEAR_RECORDS: u64 = 4_000;
 
 #[derive(Debug)]
@@ -32,10 +33,12 @@ pub(super) struct Subscriber {
     taken: Cursor,
     inbox: VecDeque<Delivery>,
     inbox_bytes: usize,
-    /// The number of deliveries at the front of the inbox that are from the companion, and so do not move the position.
+    /// The number of deliveries at the front of the inbox that come from the companion topic. They do not advance the
+    /// subscriber's position.
     corrections: usize,
     pub(super) values: TakenValues,
-    /// The position after the inbox. `None` while that is the position of the live read.
+    /// The position after the last message in the inbox, while the subscriber lags. `None` while it follows the live
+    /// read.
     pub(super) lag: Option<Cursor>,
     /// True while a catch-up read is being distributed to this subscriber.
     pub(super) is_in_read: bool,
@@ -133,7 +136,7 @@ impl Subscriber {
             if self.corrections > 0 {
                 self.corrections -= 1;
             } else if is_before(delivery.entry.position, &self.taken) {
-                // A subscriber that rejoins may be ahead of the live read.
+                // Do not move the position back: a subscriber that has rejoined may be ahead of the live read.
                 continue;
             } else {
                 pass(&mut self.taken, delivery.entry.position);
@@ -155,7 +158,7 @@ impl Subscriber {
         &self.taken
     }
 
-    /// Empties the inbox, and lags from its first message on.
+    /// Empties the inbox. The subscriber then lags, starting at the first message that was dropped.
     pub(super) fn clear(&mut self, meter: &MemoryMeter) {
         meter.remove(self.inbox.iter().map(cost).sum());
         self.inbox = VecDeque::new();
@@ -164,7 +167,8 @@ impl Subscriber {
         self.lag = Some(self.taken.clone());
     }
 
-    /// Notes that no message lies between the taken ones and `next`, so that [`Self::clear`] does not go back far.
+    /// Advances the taken position to `next` if the inbox is empty, so that a later [`Self::clear`] does not rewind
+    /// far.
     pub(super) fn skip_to(&mut self, next: &Cursor) {
         if self.inbox.is_empty() {
             advance(&mut self.taken, next);
@@ -172,7 +176,7 @@ impl Subscriber {
     }
 }
 
-/// Moves a cursor forward to `to`, which is in its topic or in a later one.
+/// Moves a cursor forward to `to`, which is in the cursor's topic or in one of its successors.
 pub(super) fn advance(cursor: &mut Cursor, to: &Cursor) {
     if cursor.topic() == to.topic() {
         cursor.advance_to(to);
@@ -181,7 +185,7 @@ pub(super) fn advance(cursor: &mut Cursor, to: &Cursor) {
     }
 }
 
-/// Moves a cursor past a record of its topic or of a later one.
+/// Moves a cursor past a record, which is in the cursor's topic or in one of its successors.
 pub(super) fn pass(cursor: &mut Cursor, record: Position) {
     if cursor.topic() != record.link {
         *cursor = Cursor::new(record.link, []);
@@ -196,7 +200,7 @@ pub(crate) fn is_before(record: Position, cursor: &Cursor) -> bool {
             .is_some_and(|it| record.offset < it)
 }
 
-/// Returns the memory of a delivery besides its entry. A queue may have twice the capacity that it needs.
+/// Returns the memory of a delivery, excluding its entry. Allows for a queue whose capacity is twice its length.
 fn cost(delivery: &Delivery) -> usize {
     2 * size_of::<Delivery>() + size_of_val(&*delivery.grant.subscription_ids)
 }

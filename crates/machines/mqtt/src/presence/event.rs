@@ -12,7 +12,8 @@ use wire::mqtt::is_disallowed;
 use super::{Endpoint, Reason};
 use crate::ClientId;
 
-/// The bytes of a client id that a key shows. A hash stands for the rest, so that the key stays a valid name.
+/// The maximum number of bytes of a client id that appear in a key. The rest is replaced by a hash, so that the key
+/// stays a valid MQTT name.
 const KEY_ID_BYTES_MAX: usize = 1024;
 
 /// The beginning or the end of a connection.
@@ -43,7 +44,7 @@ pub enum RefusedPacket {
 pub struct RefusalEvent<'a> {
     pub packet: RefusedPacket,
     pub reason: Reason,
-    /// Before the login, the client id and the user are only claims.
+    /// The client id. Before the login has succeeded, the client id and the user are unverified.
     pub client: Option<&'a str>,
     pub user: Option<&'a str>,
     pub address: Option<SocketAddr>,
@@ -154,7 +155,8 @@ impl Json {
     }
 }
 
-/// Returns an MQTT name whose last level is the client id, with percent-encoding where a level cannot hold it.
+/// Returns an MQTT name whose last level is the client id. Characters that are not allowed in a level are
+/// percent-encoded.
 fn key(kind: &str, client: &str) -> String {
     let mut key = format!("$SYS/events/{kind}/");
     let (shown, rest) = client.split_at(client.floor_char_boundary(KEY_ID_BYTES_MAX));

@@ -13,7 +13,7 @@ const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub struct EventQueue {
-    /// Each with the write that must be on disk before it is published.
+    /// The queued events, each with the write that must be on disk before the event is published.
     waiting: VecDeque<(WriteId, Event)>,
     bytes: usize,
     bytes_max: usize,
@@ -33,8 +33,8 @@ impl EventQueue {
         }
     }
 
-    /// Queues an event, and returns the number of events that were dropped to make room. It first drops all but the latest
-    /// event of each client, and then the oldest ones.
+    /// Queues an event, and returns the number of events that were dropped to make room. To make room, it first drops
+    /// all but the latest event of each client, and then the oldest events.
     pub fn push(&mut self, write: WriteId, event: Event) -> usize {
         self.bytes += event.size();
         self.waiting.push_back((write, event));
@@ -43,7 +43,7 @@ impl EventQueue {
         }
         let before = self.waiting.len();
         self.drop_superseded();
-        // Leaves room, so that the next events do not repeat the scan.
+        // Free more than is needed now, so that the next events do not each repeat the scan.
         while self.bytes > self.bytes_max / 4 * 3 {
             self.pop();
         }

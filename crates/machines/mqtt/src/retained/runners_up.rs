@@ -1,4 +1,5 @@
-//! The records of a name that are the last in their logs, but have lost against another log's.
+//! Runners-up: the records of a name that are the last in their own logs, but have lost against a record in another
+//! log.
 //!
 //! Such a runner-up becomes the name's value if the winner is deleted, or is replaced by a record with an earlier timestamp. Each
 //! takes as much memory as a name, but does not count as a retained message.
@@ -38,7 +39,8 @@ impl RetainedIndex {
         });
     }
 
-    /// Makes the best runner-up the value of a name that has none. They are all of one generation.
+    /// Promotes the highest-ranking runner-up to be the value of a name that has no value. All runners-up of a name
+    /// have the same generation.
     pub(super) fn promote_runner_up(&mut self, name: &str) {
         let mut others = self.take_runners_up(name);
         let Some(mut value) = others.pop() else {

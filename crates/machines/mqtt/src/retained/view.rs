@@ -12,17 +12,19 @@ use model::Timestamp;
 use super::{RetainedEntry, RetainedIndex};
 use crate::{Filter, Position};
 
-/// The names that one page examines, so that a filter with a leading wildcard does not hold the index for long.
+/// The maximum number of names that one page examines, so that a filter with a leading wildcard does not hold the index
+/// for long.
 const PAGE_NAMES_MAX: usize = 10_000;
 const PAGE_BYTES_MAX: usize = 256 << 10;
-/// Sorts after all characters, and is in no name. So a page that ends with a branch continues after all names below it.
+/// The suffix that marks a branch. It sorts after all other characters, and occurs in no name. So if a page ends with a
+/// branch, the next page starts after all names below that branch.
 const BRANCH_END: char = char::MAX;
 
 #[derive(Clone, Copy)]
 pub struct RetainedView<'a> {
     pub own: Option<&'a RetainedIndex>,
-    /// For a topic with a claim, the index of the default topic. A publish removes its name from there, so a value that is still
-    /// there is the later one.
+    /// For a topic with a claim, the retained index of the default topic. A publish removes its name from that index,
+    /// so a value that is still there is newer than the claiming topic's value.
     pub inherited: Option<&'a RetainedIndex>,
     /// Selects the names that belong to the topic, and that the client may read.
     pub is_wanted: &'a dyn Fn(&str) -> bool,
@@ -45,7 +47,7 @@ pub struct RetainedSummary {
 }
 
 impl RetainedSummary {
-    /// Returns the beginning of the names below, if this entry of [`RetainedView::children`] is a branch.
+    /// If this entry of [`RetainedView::children`] is a branch, returns the common prefix of the names below it.
     pub fn branch(&self) -> Option<&str> {
         self.name.strip_suffix(BRANCH_END)
     }
@@ -149,7 +151,7 @@ impl RetainedView<'_> {
         RetainedPage { items, after: None }
     }
 
-    /// Merges the names of both indexes that begin as the filter does.
+    /// Merges the names from both indexes that start with the filter's literal prefix.
     fn candidates<'a>(
         &'a self,
         filter: &'a Filter,

@@ -1,10 +1,11 @@
 //! Frees the QoS 2 packet ids that a failure may have left with a client, before the session uses one of them.
 //!
-//! The session releases them all, and its publishes wait for the PUBCOMPs. If a PUBREL and the next PUBLISH with its id were lost
-//! together, the client would take the resend for a repeat.
+//! The session sends a PUBREL for each such id, and holds back its publishes until the PUBCOMPs arrive. Otherwise, if a
+//! PUBREL and the next PUBLISH with the same id were both lost, the client would mistake the resent PUBLISH for a
+//! duplicate.
 //!
-//! Some clients send no PUBCOMP for an id that they do not hold, so the wait has a timeout. The ids that follow are in doubt until
-//! the first PUBREC, and a later connection sends their messages as new ones.
+//! Some clients send no PUBCOMP for an id that they do not hold, so the wait has a timeout. After a timeout, the ids
+//! used next are in doubt until the first PUBREC arrives, and a later connection sends their messages as new ones.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -48,7 +49,7 @@ impl HeldIds {
         }))
     }
 
-    /// Returns the publishes that may be sent now, if this PUBCOMP was the last one missing.
+    /// Handles a PUBCOMP. If it was the last one missing, returns the publishes that may now be sent.
     pub(super) fn on_completion(&mut self, id: PacketId) -> Option<Vec<OutboundPublish>> {
         let unconfirmed = match self {
             Self::Releasing(release) => &mut release.unconfirmed,
@@ -65,7 +66,8 @@ impl HeldIds {
         }
     }
 
-    /// Notes the PUBREC of an open message. If its id was released, the client has handled all PUBRELs, which were sent before it.
+    /// Handles the PUBREC of an in-flight message. A PUBREC for an id that was released proves that the client has
+    /// handled all the PUBRELs, because they were sent before the message.
     pub(super) fn on_receipt(&mut self, id: PacketId) {
         if matches!(self, Self::InDoubt(released) if released.contains(&id)) {
             *self = Self::Known;

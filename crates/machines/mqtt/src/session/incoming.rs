@@ -1,4 +1,5 @@
-//! The client's requests, which take effect in their order. Consecutive publishes are stored together, as one *round*.
+//! Handles the client's requests, which take effect in order. Consecutive publishes are stored together, as one
+//! *round*.
 //!
 //! A QoS 2 message of a persistent session is stored once across any crash:
 //!
@@ -7,10 +8,12 @@
 //! PUBREL ──► save that the packet id is free ─► PUBCOMP
 //! ```
 //!
-//! If the client repeats a PUBLISH whose intent is open, the host first searches the topic for that id.
+//! If the client resends a PUBLISH whose intent is still open, the host first searches the topic for the intent's
+//! message id.
 //!
-//! In gossip mode a PUBREL may go to another coordinator, and the client may then use the packet id for a new message. So the intent
-//! stays until PUBREL, and the checksum in its id tells a new message from a repeat.
+//! In gossip mode a PUBREL may go to another coordinator, and the client may then reuse the packet id for a new
+//! message. So the intent is kept until PUBREL, and the checksum in its message id distinguishes a new message from a
+//! duplicate.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -29,7 +32,7 @@ use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, R
 #[derive(Debug)]
 pub(super) struct Receiver {
     queue: VecDeque<InboundPacket>,
-    /// The time until which the queue waits. It then has only publishes with QoS 0.
+    /// The time until which the queued requests are held back. While this is set, the queue holds only QoS 0 publishes.
     pub(super) lingers_until: Option<Instant>,
     /// The memory of the queue and of the current step.
     queued_bytes: usize,
@@ -65,7 +68,8 @@ pub(super) enum NextWork {
     Unsubscribe(PacketId, Vec<Filter>),
 }
 
-/// Publishes in their order. A repeat of a stored QoS 2 message has no publication.
+/// The publishes that are stored together, in order. A duplicate of an already stored QoS 2 message has no
+/// `Publication`.
 type Round = Vec<(PublishAck, Option<Publication>)>;
 
 #[derive(Debug, Clone, Copy)]
@@ -100,7 +104,8 @@ impl Receiver {
         }
     }
 
-    /// Makes a publish with one of the stored ids count as a repeat only if it has the DUP flag and the same checksum.
+    /// Marks the stored packet ids as unverified. A publish with such an id then counts as a duplicate only if it has
+    /// the DUP flag and the same checksum.
     pub(super) fn distrust_stored_ids(&mut self) {
         self.keeps_intents = true;
         self.unverified = self
@@ -134,7 +139,8 @@ impl Receiver {
         saver: &mut SaveScheduler,
     ) {
         match &request {
-            // A PUBREL bypasses the queue. It need not wait for unrelated publishes, and would split their round.
+            // A PUBREL bypasses the queue. It need not wait for unrelated publishes, and queuing it would split them
+            // into separate rounds.
             InboundPacket::PubRel(id) if !self.unanswered.contains_key(id) => {
                 return self.release(*id, saver);
             }
@@ -170,7 +176,7 @@ impl Receiver {
         self.lingers_until = None;
     }
 
-    /// Queues a publish with QoS 0, which delays no request that is already queued.
+    /// Queues a QoS 0 publish that may be held back until `until`. This never delays a request that is already queued.
     pub(super) fn linger(&mut self, message: Message, until: Instant, saver: &mut SaveScheduler) {
         let until = if self.queue.is_empty() {
             Some(until)
@@ -285,7 +291,8 @@ impl Receiver {
         )
     }
 
-    /// Returns true if `count` QoS 2 exchanges are open. The repeat of a stored message is both received and unanswered.
+    /// Returns true if at least `count` QoS 2 exchanges are open. A duplicate of a stored message is in both `received`
+    /// and `unanswered`, and is counted once.
     fn has_open(&self, count: usize) -> bool {
         let unstored = self
             .unanswered
@@ -307,7 +314,7 @@ impl Receiver {
         while let Some(InboundPacket::Publish(id, message)) = next {
             ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));
             round.push(self.plan(id, message));
-            // The answer to a repeat depends on the outcome of its original.
+            // The reply to a duplicate publish depends on the outcome of the original.
             next = self.pop_if(|it| matches!(it, InboundPacket::Publish(id, _) if id.is_none_or(|id| !ids.contains(&id))));
         }
         if saver.is_persistent() {

@@ -1,13 +1,13 @@
-//! The publishes towards the client that are not complete: packet ids, flow control (section 4.9) and resends (section 4.4).
+//! The in-flight publishes to the client: packet ids, flow control (section 4.9) and resends (section 4.4).
 //!
-//! With QoS 2, the packet id and position are saved before PUBLISH, and the receipt before PUBREL. So no crash sends the message
-//! under another id, or after its release.
+//! With QoS 2, the packet id and position are saved before PUBLISH is sent, and the PUBREC is saved before PUBREL is
+//! sent. So after a crash, the message is never resent under another id, or resent after its PUBREL.
 //!
-//! The open QoS 2 messages of a session that was handed over keep their ids. After a failure its client may have continued with a
-//! different copy, so they are sent as new ones, and may arrive twice.
+//! After an orderly handover of a session, its in-flight QoS 2 messages keep their ids. After a failure, the client may
+//! have continued with a different copy of the session, so these messages are sent as new ones, and may arrive twice.
 //!
-//! An acknowledgement of the wrong type ends the connection, and leaves its message open. One for an id that this connection
-//! has not used is no error, because it may answer a packet of an earlier connection.
+//! An acknowledgement of the wrong type closes the connection, and leaves its message in flight. An acknowledgement for
+//! an id that this connection has not used is not an error, because it may answer a packet of an earlier connection.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -34,7 +34,8 @@ pub(super) struct Window {
     size: usize,
     ids: PacketIds,
     held: HeldIds,
-    /// True once a PUBREL was repeated, or sent without an exchange. Its PUBCOMP may arrive after the id is used again.
+    /// True once a PUBREL has been resent, or sent for an id with no open exchange. The PUBCOMP for it may arrive after
+    /// the id has been reused.
     has_extra_releases: bool,
 }
 
@@ -42,10 +43,12 @@ pub(super) struct Window {
 struct Slot {
     id: PacketId,
     stage: PublishStage,
-    /// Set for a shared message. It is not saved: another member gets it after a disconnect.
+    /// The lease of a message from a shared subscription. Such a message is not saved with the session, because another
+    /// member receives it after a disconnect.
     lease: Option<LeaseId>,
     is_sent: bool,
-    /// True while a QoS 2 message keeps its place under an id for QoS 1, which the client never sees.
+    /// True while a QoS 2 message holds its slot under a temporary id from the QoS 1 range. The client never sees that
+    /// id.
     is_provisional: bool,
 }
 
@@ -91,7 +94,7 @@ impl Window {
         window
     }
 
-    /// Narrows the window to the ids that messages with this QoS can have.
+    /// Shrinks the window to the number of packet ids that are available for this QoS.
     pub(super) fn prepare_for(&mut self, qos: Qos) {
         if qos == Qos::ExactlyOnce {
             self.size = self.size.min(self.ids.exact_count());
@@ -166,7 +169,7 @@ impl Window {
         saver: &mut SaveScheduler,
     ) {
         for (id, entry) in entries {
-            // The client may have acknowledged the message while it was read.
+            // The client may have acknowledged the message while the host was reading it again.
             let slot = self.slots.iter().find(|it| it.id == id && !it.is_sent);
             let has_id = slot.is_some_and(|it| !it.is_provisional);
             let Some(PublishStage::Published(_, grant)) = slot.map(|it| it.stage.clone()) else {
@@ -273,7 +276,8 @@ impl Window {
         self.transmit(publish, saver);
     }
 
-    /// Sends a publish, unless it must wait for a release. A new one with QoS 2 gets its final id here.
+    /// Sends a publish, unless it must wait for the client's packet ids to be released. A new QoS 2 publish gets its
+    /// final id here.
     fn transmit(&mut self, mut publish: OutboundPublish, saver: &mut SaveScheduler) {
         let needs_id = publish.delivery.grant.qos == Qos::ExactlyOnce && !publish.is_duplicate;
         if needs_id && matches!(self.held, HeldIds::Unknown) {
@@ -308,7 +312,7 @@ impl Window {
         }
     }
 
-    /// Releases the ids of stored QoS 2 messages, so that these are sent as new ones.
+    /// Releases the ids of stored QoS 2 messages, so that the messages are sent as new ones.
     fn give_up_ids(&mut self, is_doubtful: impl Fn(PacketId) -> bool, saver: &mut SaveScheduler) {
         let open = (self.slots.iter()).filter(|it| has_qos(&it.stage, Qos::ExactlyOnce));
         for old in Vec::from_iter(open.map(|it| it.id).filter(|id| is_doubtful(*id))) {
@@ -322,7 +326,8 @@ impl Window {
         }
     }
 
-    /// Ends the connection, and returns true, if it has sent a publish with this id that awaits another type of packet.
+    /// Checks an acknowledgement's type. If the sent publish with this id expects another type of packet, closes the
+    /// connection and returns true.
     fn refuse_unless(
         &self,
         is_expected: fn(&PublishStage) -> bool,

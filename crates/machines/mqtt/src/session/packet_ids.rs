@@ -1,7 +1,8 @@
 //! Chooses the ids of the publishes towards a client.
 //!
-//! A client drops a QoS 2 publish if it holds that id from an earlier one (section 4.3.3). In gossip mode, several coordinators
-//! can have diverging copies of a session. So each coordinator has its own range of QoS 2 ids, and knows which of them are held.
+//! A client drops a QoS 2 publish if it still holds the packet id from an earlier publish (section 4.3.3). In gossip
+//! mode, several coordinators can have diverging copies of a session. So each coordinator has its own range of QoS 2
+//! ids, and tracks which of them the client holds.
 
 use core::ops::RangeInclusive;
 
@@ -11,7 +12,7 @@ use crate::limits::{LOCAL_WINDOW_MAX, WINDOW_MAX};
 use crate::{ConnectionId, PacketId, PacketIdState};
 
 const CLUSTER_IDS: RangeInclusive<u16> = 1..=WINDOW_MAX;
-/// For QoS 1, and for sessions that cannot be resumed.
+/// The packet ids for QoS 1, and for all publishes of sessions that cannot be resumed.
 const COMMON_IDS: RangeInclusive<u16> = WINDOW_MAX + 1..=FIRST_NODE_ID - 1;
 const FIRST_NODE_ID: u16 = 4096;
 /// The node slot whose range of ids is shared by all higher slots.
@@ -33,7 +34,8 @@ pub(super) struct PacketIds {
 }
 
 impl SessionHome {
-    /// Returns true if a stored session in this state lists all ids of this home that its client may hold.
+    /// Returns true if a stored session in `state` lists every id from this coordinator's range that its client may
+    /// hold.
     pub(super) fn knows_held_ids(self, state: PacketIdState) -> bool {
         match (self, state) {
             (_, PacketIdState::Inherited | PacketIdState::Unknown) => false,
@@ -43,7 +45,7 @@ impl SessionHome {
         }
     }
 
-    /// Returns true if an open QoS 2 message of a stored session in this state is resent under its id.
+    /// Returns true if an in-flight QoS 2 message of a stored session in `state` is resent with its original packet id.
     pub(super) fn keeps_id(self, state: PacketIdState, id: PacketId) -> bool {
         self.knows_held_ids(state)
             || self != Self::Cluster && state != PacketIdState::Unknown && issuer_of(id).is_some()
@@ -60,13 +62,14 @@ impl SessionHome {
 }
 
 impl PacketIds {
-    /// A session without a home ends with its connection.
+    /// `home` is the coordinator that stores the session, or `None` for a session that ends with its connection.
     pub(super) fn new(
         home: Option<SessionHome>,
         state: PacketIdState,
         connection: ConnectionId,
     ) -> Self {
-        // A late acknowledgement from the previous connection should not match a new publish.
+        // Choose the first id so that a late acknowledgement from the previous connection is unlikely to match a new
+        // publish.
         let last_id = match state {
             PacketIdState::Unsaved => 0,
             PacketIdState::Known(last) => last.get(),
@@ -94,7 +97,8 @@ impl PacketIds {
     }
 
     pub(super) fn next_exact(&mut self, is_free: impl Fn(PacketId) -> bool) -> PacketId {
-        // An earlier release may have left open QoS 1 publishes with all these ids.
+        // Fall back to a common id, because an earlier release may have used all the QoS 2 ids for QoS 1 publishes that
+        // are still in flight.
         next_in(&self.exact, &mut self.last_exact, &is_free)
             .unwrap_or_else(|| self.next_common(is_free))
     }
@@ -105,13 +109,14 @@ impl PacketIds {
     }
 }
 
-/// Returns the only node that gives this id to QoS 2 messages.
+/// Returns the slot of the node whose QoS 2 range contains this id, if the range belongs to only one node.
 pub(crate) fn issuer_of(id: PacketId) -> Option<Slot> {
     let slot = id.get().checked_sub(FIRST_NODE_ID)? / LOCAL_WINDOW_MAX;
     (slot < LAST_SLOT).then_some(Slot(slot.into()))
 }
 
-/// Returns the ids for QoS 1. A stored QoS 2 message with one of them is sent as a new one, unless the session's ids are known.
+/// Returns the packet ids for QoS 1. A stored QoS 2 message that has one of these ids is resent as a new message,
+/// unless the ids that the client holds are known.
 pub(crate) fn common_ids() -> impl Iterator<Item = PacketId> {
     COMMON_IDS.filter_map(PacketId::new)
 }

@@ -32,7 +32,8 @@ pub enum InboundPacket {
     PubComp(PacketId),
     Subscribe(PacketId, Vec<SubscriptionRequest>),
     Unsubscribe(PacketId, Vec<Filter>),
-    /// Not a packet: this publish exceeds the client's Maximum Packet Size, and counts as delivered (section 3.1.2.11.4).
+    /// Not a real packet. Reports that this publish exceeds the client's Maximum Packet Size, and so counts as
+    /// delivered (section 3.1.2.11.4).
     TooLarge(PacketId),
 }
 
@@ -81,8 +82,8 @@ pub struct OutboundPublish {
 #[derive(Debug)]
 pub enum Input {
     Packet(InboundPacket),
-    /// A publish with QoS 0 that is stored at this time. It is stored earlier if the client sends another kind of request,
-    /// or if the connection ends.
+    /// A QoS 0 publish whose storage is deferred until the given time. It is stored earlier if the client sends another
+    /// kind of request, or if the connection ends.
     Lingering(Message, Instant),
     /// Answers [`Output::FindEnds`].
     EndsFound(Vec<Arc<Cursor>>),
@@ -90,7 +91,7 @@ pub enum Input {
     Stored(Vec<Result<(), Refusal>>),
     /// Answers [`Output::Locate`].
     Located(Vec<Result<StartCursors, Refusal>>),
-    /// Answers [`Output::Reread`], for at least one message. `None` means that it is gone.
+    /// Answers [`Output::Reread`], for at least one message. `None` means that the message no longer exists.
     Reread(Vec<(PacketId, Option<Arc<SharedMessage>>)>),
     /// Answers [`Output::ReadRetained`]. The replay continues after the name `after`, if there is one.
     Retained {
@@ -100,21 +101,22 @@ pub enum Input {
     },
     /// Answers [`Output::Save`].
     Saved,
-    /// Answers [`Output::Save`], which is stored without these new subscriptions.
+    /// Answers [`Output::Save`]: the session was saved, but these new subscriptions were refused.
     SavedWithout(Vec<Filter>, Refusal),
     /// At most [`wanted`](super::Session::wanted) messages. `Advanced` must follow before the next poll.
     Deliver(Vec<Delivery>),
     DeliverShared(Delivery, LeaseId),
     /// All messages of a topic before this cursor were delivered. `None` means that the topic is no longer read.
     Advanced(TopicName, Option<Cursor>),
-    /// Says whether messages from the time offline are still to be delivered.
+    /// Reports whether messages from the session's offline backlog remain to be delivered.
     Behind(bool),
     /// The connection is ending. Received packets are still handled, but no more messages are sent.
     Closing,
     Tick,
 }
 
-/// A job for the host. At most one of `FindEnds`, `Store` and `Locate` is in flight, at most one read, and at most one save.
+/// A job for the host. At most three jobs are in flight: one of `FindEnds`, `Store` and `Locate`, one read, and one
+/// save.
 #[derive(Debug)]
 pub enum Output {
     /// Find the end of the topic of each name.
@@ -138,6 +140,6 @@ pub enum Output {
 pub struct Publication {
     pub message: Message,
     pub id: Option<MessageId>,
-    /// Set if an earlier connection may have stored the message: it would then lie after this cursor.
+    /// Set if an earlier connection may already have stored the message. If it did, the message is after this cursor.
     pub search_from: Option<Arc<Cursor>>,
 }

@@ -1,4 +1,4 @@
-//! Decides when a session is saved, and holds the packets that must wait for that.
+//! Decides when a session is saved, and holds back the packets that must not be sent before a save completes.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ const DEFERRED_EDITS_MAX: usize = 64;
 pub(super) enum SaveUrgency {
     /// Something waits for the save.
     Now,
-    /// A crash before the save repeats messages of QoS 1.
+    /// The save can wait briefly. A crash before it causes QoS 1 messages to be delivered again.
     Soon,
     /// A crash before the save only causes records to be read again.
     Idle,
@@ -38,10 +38,10 @@ pub(super) struct SaveScheduler {
     saving: Option<Vec<SubscriptionChange>>,
     begun: Revision,
     saved: Revision,
-    /// In the order of sending, each with the save that it waits for.
+    /// The outgoing packets in send order, each with the revision that must be saved before it is sent.
     packets: VecDeque<(Revision, OutboundPacket)>,
     messages: usize,
-    /// The filters of each SUBACK that waits for a save, which may refuse them.
+    /// The filters of each SUBACK that is waiting for a save. The save may still refuse these filters.
     unconfirmed: Vec<(Revision, Vec<Filter>)>,
 }
 
@@ -83,7 +83,8 @@ impl SaveScheduler {
         self.now = now;
     }
 
-    /// Notes a change, and returns the save that will cover it. A session that ends with its connection needs none.
+    /// Records a change, and returns the revision of the save that will include it. A non-persistent session needs no
+    /// save.
     pub(super) fn note(&mut self, urgency: SaveUrgency) -> Revision {
         if self.is_persistent {
             self.schedule(urgency)
@@ -92,8 +93,9 @@ impl SaveScheduler {
         }
     }
 
-    /// Like [`Self::note`], for a subscription. A shared one is always awaited, because its queue exists while it has members.
-    /// Other subscriptions of a session that ends with its connection are saved later, for operators to see.
+    /// Like [`Self::note`], for a change of a subscription. A change of a shared subscription always waits for its
+    /// save, because the subscription's queue exists only while it has members. The unshared subscriptions of a
+    /// non-persistent session are saved later, only so that operators can see them.
     pub(super) fn note_edit(&mut self, edit: SubscriptionChange) -> Revision {
         let is_shared = match &edit {
             SubscriptionChange::Subscribe(subscription) => subscription.is_shared(),
@@ -111,7 +113,7 @@ impl SaveScheduler {
         self.send_after(Revision::default(), packet);
     }
 
-    /// Sends a packet once the present state is saved.
+    /// Sends a packet once the session's current state is saved.
     pub(super) fn send_after_save(&mut self, packet: OutboundPacket) {
         let revision = self.note(SaveUrgency::Now);
         self.send_after(revision, packet);
@@ -135,8 +137,8 @@ impl SaveScheduler {
         self.send_after(revision, OutboundPacket::SubAck(id, granted));
     }
 
-    /// Marks filters as refused in the SUBACKs that wait for the save in flight. Returns the filters that the next save does not
-    /// change again.
+    /// Marks filters as refused in the SUBACKs that are waiting for the in-flight save. Returns the refused filters,
+    /// except those that the next save subscribes to again.
     pub(super) fn refuse(
         &mut self,
         mut refused: SortedSet<Filter>,
@@ -212,7 +214,8 @@ impl SaveScheduler {
             .retain(|(revision, _)| *revision > self.saved);
     }
 
-    /// Gives up the save in flight, so that the next one repeats its edits. Returns true if anything is unsaved.
+    /// Abandons the in-flight save, so that the next save includes its edits again. Returns true if any change is
+    /// unsaved.
     pub(super) fn abandon_save(&mut self) -> bool {
         let abandoned = self.saving.take();
         let is_unsaved = abandoned.is_some() || self.due.is_some();

@@ -1,11 +1,13 @@
-//! Reconciles the replay of retained messages with the live ones, so that a name's state neither goes backwards nor repeats.
+//! Reconciles the replay of retained messages with live messages, so that a subscriber never receives an older value
+//! for a name after a newer one, or the same value twice.
 //!
-//! A publish writes the companion first, and live messages wait during a replay. So the replay can send a value whose message and
-//! predecessors are still to come from the topic. The session remembers the values that it has replayed, and leaves out their
-//! predecessors. It leaves out a value's own message too, if that was published before the subscription. Every message that an
-//! older subscription matches is delivered.
+//! A publish writes the companion topic first, and live messages wait during a replay. So the replay can send a
+//! retained value before its own message, and earlier messages with that name, have arrived from the topic. The session
+//! remembers the values that it has replayed, and skips those earlier messages. It also skips the value's own message
+//! if that was published before the subscription. A message that matches an older subscription is always delivered.
 //!
-//! A replay that a disconnect has interrupted continues after the backlog instead. It leaves out the values that the backlog had.
+//! A replay that was interrupted by a disconnect works the other way round: it resumes after the backlog, and skips the
+//! values that the backlog has already delivered.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -19,11 +21,13 @@ use crate::{
     Filter, MemoryMeter, Position, RetainedCopy, RetainedReplay, SharedMessage, Subscription,
 };
 
-/// The time by which a message may follow its copy in the companion. A publish waits this long for a new leader.
+/// The maximum time by which a message may be stored after its copy in the companion. It is the time that a publish
+/// waits for a new leader.
 const COPY_LEAD_MAX: Duration = Duration::from_secs(30);
-/// The memory up to which old values are remembered too. Their messages can be late in a gossip topic.
+/// Old values are also remembered, as long as memory use is below this limit, because their messages can arrive late in
+/// a gossip topic.
 const OLD_VALUES_BYTES_MAX: usize = 64 << 10;
-/// The size of a [`SentValue`] and its key, with the unused part of the map's nodes.
+/// The memory of a [`SentValue`] and its key, including unused space in the map's nodes.
 const VALUE_BYTES: usize = 160;
 
 #[derive(Debug)]
@@ -37,7 +41,7 @@ pub(super) struct SentValues {
     values: SortedMap<ByteString, SentValue>,
     bytes: usize,
     meter: Option<MemoryMeter>,
-    /// Later messages are not predecessors of any of the values.
+    /// The time after which a message cannot be older than any remembered value.
     horizon: Timestamp,
     pub(super) expires: Option<Instant>,
 }
@@ -50,7 +54,7 @@ struct SentValue {
 
 #[derive(Debug, Clone, Copy)]
 enum Source {
-    /// The replay of the subscription that began at this time.
+    /// The value was sent by the replay for the subscription that began at this time.
     Replay(Instant),
     /// The message at this position.
     Backlog(Position),
@@ -75,13 +79,14 @@ impl SentValues {
         self.prolong(now);
     }
 
-    /// Lets a subscription with this filter get every message and every value.
+    /// Exempts the subscription with this filter from deduplication, so that it receives every message and every
+    /// retained value.
     pub(super) fn exempt(&mut self, filter: &Filter) {
         self.subscribed_at.remove(filter);
         self.interrupted.remove(filter);
     }
 
-    /// Returns false if a replay must leave a value out. Otherwise notes it as sent.
+    /// Returns false if a replay must skip a retained value. Otherwise records the value as sent.
     pub(super) fn admit_value(
         &mut self,
         now: Instant,
@@ -107,7 +112,8 @@ impl SentValues {
                 copy: sent,
                 source: Source::Backlog(position),
             }) if sent == copy && self.interrupted.contains(&subscription.filter) => {
-                // Only an older subscription has got a message from before the start.
+                // Send the value if its backlog message is from before this subscription's start, because only an older
+                // subscription has received that message.
                 (subscription.starts.iter()).any(|(_, start)| is_before(position, start))
             }
             _ => true,
@@ -138,7 +144,8 @@ impl SentValues {
         true
     }
 
-    /// Forgets everything once it has expired. A session that `is_busy` may still have predecessors ahead of it.
+    /// Forgets all remembered values once they have expired. If `is_busy` is set and memory is ample, extends the
+    /// expiry instead, because the session may still have to deliver older messages.
     pub(super) fn expire(&mut self, now: Instant, is_busy: bool) {
         if self.expires.is_none_or(|at| at > now) {
             return;
@@ -166,14 +173,14 @@ impl SentValues {
             return false;
         };
 
-        // The copy of a will may be dated long before it.
+        // Use a will's own timestamp, because its copy in the companion may have a much earlier one.
         let time = if entry.is_will {
             entry.timestamp
         } else {
             copy.timestamp
         };
 
-        // Offsets do not suffice, because the message's copy and the value may be in different companions.
+        // Comparing offsets is not enough, because the message's copy and the value may be in different companions.
         let is_replaced = if copy == value {
             // Clients that ignore retained values must still get what is published after their subscription.
             time < self.time_at(subscribed_at)
@@ -187,7 +194,7 @@ impl SentValues {
         is_replaced && matching.all(|it| self.subscribed_at.get(it) >= Some(&subscribed_at))
     }
 
-    /// Remembers a value, as far as the node has ample memory.
+    /// Remembers a sent value, provided that the node has ample memory.
     fn remember(&mut self, entry: &SharedMessage, copy: RetainedCopy, source: Source) {
         let name = &entry.message.name;
         if entry.meter.is_ample()

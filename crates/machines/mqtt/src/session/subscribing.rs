@@ -65,7 +65,8 @@ impl Session {
     ) {
         self.is_reading = false;
 
-        // The subscription may have ended or begun again during the read, and a new one may have narrowed the window.
+        // During the read, the subscription may have ended or restarted, and a new subscription may have shrunk the
+        // window.
         let Some(current) = self
             .replays
             .front_mut()
@@ -109,14 +110,16 @@ impl Session {
         let old = self.subscriptions.get(&filter);
         let is_shared = SharedSubscription::is_prefix_of(&filter);
         if is_shared {
-            // A queue gives a message to another member after a failure, which QoS 2 forbids.
+            // Limit a shared subscription to QoS 1. After a failure its queue redelivers a message to another member,
+            // which QoS 2 forbids.
             options.qos = options.qos.min(Qos::AtLeastOnce);
         }
         let sends_retained = !is_shared
             && (retained == RetainHandling::Always
                 || retained == RetainHandling::IfNew && old.is_none());
 
-        // Subscribing again must not interrupt the flow of messages.
+        // Keep the old start cursors, because subscribing again with the same filter must not interrupt the flow of
+        // messages.
         let kept = old.map_or_else(|| starts.clone(), |it| it.starts.clone());
         let new = Arc::new(Subscription {
             filter: filter.clone(),

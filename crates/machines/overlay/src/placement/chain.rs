@@ -6,7 +6,8 @@
 //! bases of a matroid, and the shortest of the cheapest chains keeps every set a base. So if a layout with exact shares
 //! exists, chains reach it.
 //!
-//! Moving an existing replica costs 1. Moving a planned replica is free, because it is simply created elsewhere.
+//! Moving an existing replica costs 1. Moving a planned replica is free, because it does not exist yet and is simply
+//! created elsewhere.
 
 #![expect(
     clippy::indexing_slicing,
@@ -59,8 +60,8 @@ impl Layout {
         None
     }
 
-    /// Applies all steps, or none and returns false. Two steps of one partition could conflict, but not in a shortest
-    /// chain.
+    /// Applies all steps atomically. If one cannot be applied, applies none and returns false. Two steps for the same
+    /// partition could conflict, but never do in a shortest chain.
     pub(super) fn follow(&mut self, steps: &[Step]) -> bool {
         for (at, step) in steps.iter().enumerate() {
             if !self.may_replace(step.partition, step.from, step.to) {

@@ -20,7 +20,8 @@ impl Layout {
         Some(())
     }
 
-    /// Balances the load. Planned replicas move until shares are exact; existing ones only to get within the slack.
+    /// Balances the load. Planned replicas move until every node has its exact share. Existing replicas move only to
+    /// bring a node within the slack.
     pub(super) fn even_out(&mut self) {
         while self.shift_load(0, |node| node.load > node.most, NodeLoad::fits_share) {}
         while self.shift_load(0, |node| node.load > node.least, NodeLoad::lacks) {}
@@ -110,8 +111,8 @@ impl<'a> ReplicaAssigner<'a> {
         copies > 0 && copies < self.layout.copies
     }
 
-    /// Places one replica. Tries in order: a node below its share, a free chain to such a node, a node within its
-    /// slack, any chain to such a node, and finally any node with room.
+    /// Places one replica. Tries, in order: a node below its share, a zero-cost chain of moves to such a node, a node
+    /// within its slack, any chain to such a node, and finally any node with room.
     fn add(&mut self, partition: usize) -> Option<()> {
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let anywhere = |layout: &Layout, node| !layout.replicas(partition).contains(&node);
@@ -154,9 +155,9 @@ impl<'a> ReplicaAssigner<'a> {
         best.map(|(at, _)| at)
     }
 
-    /// Returns the smallest distance from `leader` that includes as many other nodes as there are replicas. All nodes within
-    /// that distance rank equally. Otherwise two nodes far from the rest would share all their partitions, and neither could
-    /// take over replicas from the other.
+    /// Returns the smallest Hamming distance from `leader` within which there are at least as many other nodes as
+    /// replicas. All nodes within that distance rank equally. Otherwise two nodes far from the rest would share all
+    /// their partitions, and neither could take over replicas from the other.
     fn near(&self, leader: NodeId) -> u32 {
         let others = self.layout.nodes.iter().filter(|node| node.id != leader);
         let mut distances: Vec<_> = others.map(|node| distance(leader, node.id)).collect();

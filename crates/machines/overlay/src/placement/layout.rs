@@ -58,12 +58,12 @@ pub(super) struct NodeLoad {
 struct Rack {
     /// The number of nodes with room.
     nodes: usize,
-    /// The number of replicas, including those outside this layout.
+    /// The number of replicas on the node, including those of partitions outside this layout.
     held: usize,
 }
 
 impl Layout {
-    /// Creates an empty layout. The candidates' current replicas count as outside it.
+    /// Creates an empty layout. The replicas that the candidates already hold count as outside the layout.
     pub(super) fn new(candidates: &[Candidate<'_>], partitions: usize, copies: usize) -> Self {
         let mut nodes: Vec<_> = candidates.iter().map(NodeLoad::from).collect();
         let racks = form_racks(&mut nodes, candidates);
@@ -230,7 +230,7 @@ impl Layout {
     }
 }
 
-/// Numbers the racks. A node without a rack gets its own.
+/// Assigns a number to each rack. A node without a rack counts as its own rack.
 fn form_racks(nodes: &mut [NodeLoad], candidates: &[Candidate<'_>]) -> Vec<Rack> {
     let mut names = SortedMap::new();
     let mut racks = Vec::new();

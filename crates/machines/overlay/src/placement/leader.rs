@@ -15,7 +15,7 @@ pub(super) struct LeaderPicker {
     nodes: Vec<LeaderLoad>,
     /// The shares of all leaderships in the cluster.
     leads: EvenDivision,
-    /// The shares of the leaderships assigned by this picker.
+    /// The even division of the leaderships that this picker assigns.
     given: EvenDivision,
 }
 

@@ -1,4 +1,4 @@
-//! Balances preferred leaders among each partition's replicas, which moves no data.
+//! Balances leaderships by choosing each partition's preferred leader among its existing replicas. This moves no data.
 //!
 //! Each topic is balanced on its own, so that an idle topic cannot offset a busy one. The totals across topics only
 //! break ties.
@@ -10,8 +10,8 @@ use sorted::{Order as _, SortedMap, SortedSet};
 
 use super::layout::Layout;
 
-/// The maximum number of passes over all partitions. Each swap lowers a sum of squares, so the passes terminate anyway,
-/// but late ones gain little.
+/// The maximum number of passes over all partitions. The passes would terminate without this limit, because each swap
+/// lowers a sum of squares, but late passes gain little.
 const ROUNDS_MAX: usize = 32;
 
 /// The number of partitions that each node leads. Includes every node with a replica.
@@ -115,8 +115,8 @@ fn make_leader(layout: &mut Layout, partition: usize, node: usize) {
     }
 }
 
-/// Finds a chain of leader changes that shifts one leadership to a node with at least two fewer. Returns (partition,
-/// new leader) pairs, last step first.
+/// Finds a chain of leader changes that shifts one leadership to a node that leads at least two fewer partitions.
+/// Returns (partition, new leader) pairs, last step first.
 fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(usize, usize)>> {
     let least = leads.values().min()?;
     let mut led: SortedMap<usize, Vec<usize>> = SortedMap::new();
@@ -128,7 +128,8 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);
     let mut starts: Vec<_> = too_many.map(|(node, count)| (*count, *node)).collect();
     starts.order();
-    // Shared by all searches: a node that was a dead end from a busier start is one from the later starts too.
+    // All searches share the set of visited nodes. A node that was a dead end when searching from a busier node is also
+    // a dead end for the less busy nodes that follow.
     let mut reached = SortedSet::new();
     starts
         .into_iter()

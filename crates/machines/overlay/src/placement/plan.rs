@@ -23,9 +23,9 @@ pub struct ReplicaMove {
 /// roughly even load. `present` lists the current replicas, preferred leader first. Replicas on non-members count as
 /// lost.
 ///
-/// An existing replica stays put unless its node, or a node in another rack, is more than an eighth off its share, or a
-/// member is empty. Each topic's preferred leaders are then balanced, which moves no data. With fewer than `copies`
-/// members, partitions get one replica per member.
+/// An existing replica moves only if a member is empty, or if the load of the replica's node or of a node in another
+/// rack deviates from its share by more than an eighth. Each topic's preferred leaders are then balanced, which moves
+/// no data. With fewer than `copies` members, partitions get one replica per member.
 pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
     copies: usize,
@@ -129,7 +129,8 @@ impl Plan {
         }
     }
 
-    /// Returns the fullest replica node that shares a rack, and the emptiest node in an unused rack.
+    /// Returns the most loaded node that shares its rack with another replica of the partition, and the least loaded
+    /// node in a rack that the partition does not use.
     fn apart(&self, partition: usize) -> Option<(usize, usize)> {
         let layout = &self.layout;
         let sharing = layout.replicas(partition).iter().copied().enumerate();

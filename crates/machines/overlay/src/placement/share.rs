@@ -1,6 +1,7 @@
 //! Divides a total evenly among nodes.
 
-/// An even division: every node gets the quotient, and the remainder goes to some nodes, one each.
+/// An even division of items among nodes: every node gets the quotient, and some nodes get one more to cover the
+/// remainder.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EvenDivision {
     each: usize,

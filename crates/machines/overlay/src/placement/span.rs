@@ -11,9 +11,10 @@ pub(super) struct ShareRange {
 
 /// Returns the per-node share for each rack, given the racks' `sizes`, when replicas span as many racks as possible.
 ///
-/// All nodes get the same share, the *level*, unless racks prevent it. A rack holds at most the replicas of a partition
-/// that remain after every other rack has one, and at least one if there are no more racks than replicas. So nodes in a
-/// small rack may get more than the level, and nodes in a large rack less.
+/// All nodes get the same share, the *level*, unless the rack constraints prevent it. There are two constraints for
+/// each partition. A rack holds at most the replicas that remain after every other rack has received one. If there are
+/// no more racks than replicas, each rack holds at least one. So nodes in a small rack may get more than the level, and
+/// nodes in a large rack less.
 ///
 /// No share grows when a node joins, and none shrinks when a node leaves. So balancing never has to move a replica
 /// between two remaining nodes.

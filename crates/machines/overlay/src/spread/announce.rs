@@ -15,7 +15,7 @@ const ANNOUNCE_FANOUT: usize = 2;
 pub(super) struct Announcer {
     pub(super) next: Instant,
     interval: Duration,
-    /// The time at which a busy topic last began to list all its logs again.
+    /// The time at which the last full announcement (of all logs) began for a busy topic.
     refreshed: Instant,
     /// A counter that increases whenever any of the topic's logs grows.
     changes: u64,
@@ -87,8 +87,8 @@ impl Announcer {
     fn step(&mut self, now: Instant, min: Duration, max: Duration) -> bool {
         let is_quiet = self.changes == self.last;
         let is_refresh = is_quiet && self.interval >= max;
-        // A busy topic lists all its logs periodically too. Otherwise a peer that has missed a log's last announcement would
-        // not hear of it until all other logs are quiet.
+        // A busy topic also announces all its logs periodically. Otherwise a peer that has missed a log's last
+        // announcement would not learn of it until all other logs are idle.
         if !is_quiet && now.since(self.refreshed) >= max {
             self.refreshed = now;
             self.announced.clear();
@@ -268,8 +268,8 @@ fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }
 
-/// Returns the entries of `ends` that lie beyond a peer's `heads`. If `is_all` is set, a log that the peer omits counts as
-/// empty on the peer.
+/// Returns the entries of `ends` that are ahead of a peer's `heads`. If `is_all` is set, a log that is missing from
+/// `heads` counts as empty on the peer.
 pub fn ahead_of(
     ends: impl Iterator<Item = (PartitionIndex, Offset)>,
     heads: &[(PartitionIndex, Offset)],

@@ -32,7 +32,7 @@ pub(super) struct Link {
     pub(super) sending: Option<InFlightPush>,
     pub(super) is_slow: bool,
     suspect_until: Option<Instant>,
-    /// The earliest time to probe a suspect again, if its subcube has no other member to use.
+    /// The earliest time to probe this suspected peer again, if its subcube has no other usable member.
     next_probe: Option<Instant>,
     /// The number of timeouts since the peer last responded.
     silences: u32,

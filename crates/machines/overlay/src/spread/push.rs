@@ -27,7 +27,8 @@ pub(super) struct SubcubeProgress {
     passed: Offset,
     /// The peer that currently has the forwarding task.
     pub(super) target: Option<Peer>,
-    /// The level of the target's subcube that contains a suspected peer which this node skipped, or 0 for none.
+    /// The level of the target's subcube that contains a suspected peer, which this node skipped when it chose the
+    /// target. 0 if there is none.
     suspect_level: u32,
     /// True after a timeout in this subcube. The next target must then be known to be alive.
     must_probe: bool,
@@ -43,7 +44,7 @@ enum PushTarget {
     /// No member is usable now, but one may still respond.
     Later,
     NoMembers,
-    /// The subcube is not pushed to. It gets the records from another subcube through anti-entropy.
+    /// No records are pushed to the subcube. It pulls them from another subcube through anti-entropy.
     LeftToPulls,
 }
 
@@ -77,7 +78,8 @@ impl SubcubeProgress {
         self.skip_unowed();
     }
 
-    /// Skips the records that another node forwards, once those that this node must forward are acknowledged.
+    /// Skips the records that are another node's responsibility, once all records that this node must forward are
+    /// acknowledged.
     fn skip_unowed(&mut self) {
         if !self.is_due() {
             self.covered = self.covered.max(self.passed);
@@ -184,7 +186,8 @@ impl Disseminator {
             // The peer responds but stores nothing, for example because its disk is full.
             link.failed_pushes += 1;
             link.suspect(now, &self.timings);
-            // Release the queued tasks too. Otherwise two logs would be pushed to the peer in turn, without any backoff.
+            // Unassign the peer's queued tasks too. Otherwise two logs would be pushed to the peer alternately, without
+            // any backoff.
             for task in core::mem::take(&mut link.queue) {
                 if let Some(level) = self.level(task).filter(|it| it.target == Some(by)) {
                     level.target = None;
@@ -192,8 +195,8 @@ impl Disseminator {
                 tasks.push(task);
             }
         } else if !is_behind {
-            // Reset the count only once the peer has caught up. A changed end alone is no progress, because the push may have
-            // started at the offset where another peer is stuck.
+            // Reset the failure count only once the peer has caught up. A changed end offset alone does not prove
+            // progress, because the push may have started at the offset where another peer is stuck.
             link.failed_pushes = 0;
         }
 

@@ -1,7 +1,7 @@
 //! Keeps records from crossing a slow link twice.
 //!
-//! If the links to all its neighbours are slow, the bottleneck is probably this node's uplink. It then sends a log to
-//! one neighbour at a time, and the others pull it from that one.
+//! If the links to all of a node's neighbours are slow, the bottleneck is probably the node's own uplink. The node then
+//! sends a log to one neighbour at a time, and the other neighbours pull the log from that neighbour.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -11,7 +11,7 @@ use model::{Instant, PartitionId};
 use super::Disseminator;
 use crate::Peer;
 
-/// The time for which a peer that has pulled a log counts as still pulling it. It exceeds the time of one transfer.
+/// How long after a pull a peer still counts as pulling that log. It is longer than one transfer takes.
 const PULL_TURN: Duration = Duration::from_secs(6);
 
 impl Disseminator {
@@ -21,7 +21,8 @@ impl Disseminator {
         slow.map(|(peer, _)| *peer).collect()
     }
 
-    /// Returns whether to answer a pull with records. They are withheld if they are already crossing the same slow link.
+    /// Returns whether to answer a pull with records. The records are withheld if they are already being sent over the
+    /// same slow link.
     pub fn admit_pull(&mut self, now: Instant, id: PartitionId, peer: Peer) -> bool {
         if !self.is_slow(peer) {
             return true;
@@ -50,7 +51,8 @@ impl Disseminator {
         neighbours.all(|it| self.is_slow(it)) && receivers.any(|it| it != peer)
     }
 
-    /// Returns whether this node has pulled records that may still be on their way to `peer`, over its slow link.
+    /// Returns whether `peer` is behind a slow link and this node got the log's latest records by a pull. Those records
+    /// may then still be on their way to `peer`.
     pub(super) fn may_be_overtaking(&self, id: PartitionId, peer: Peer) -> bool {
         let topic = self.topics.get(&id.topic);
         let log = topic.and_then(|topic| topic.logs.get(&id.index));

@@ -17,9 +17,9 @@ pub(super) struct Index {
     pub(super) ready: DenseSet<MessageNumber>,
     /// The number of messages in `ready`.
     pub(super) deliverable: usize,
-    /// The messages of `ready`, grouped by partition. `None` before the first selective take.
+    /// The messages of `ready`, grouped by partition. `None` until a take first selects partitions.
     pub(super) lanes: Option<ReadyByPartition>,
-    /// `None` unless the leases of a partition are limited.
+    /// The number of leases per partition. `None` unless that number is limited.
     pub(super) locks: Option<LeaseCounts>,
     pub(super) has_new_ready: bool,
     pub(super) unreadable: SortedMap<PartitionId, Offset>,
@@ -32,7 +32,7 @@ pub(super) struct Index {
     pub(super) blocked: SortedMap<KeyHash, u64>,
     /// The leased messages, by the take that holds them.
     pub(super) leased: DenseSet<(u64, MessageNumber)>,
-    /// The number of leased messages whose holder has a gateway.
+    /// The number of messages that are leased through a share session, whose holder therefore has a gateway.
     pub(super) session_leases: usize,
     pub(super) failed: SortedSet<MessageNumber>,
     pub(super) deadlines: DenseSet<(Instant, MessageNumber)>,
@@ -45,7 +45,7 @@ pub(super) enum Rank {
 }
 
 impl Index {
-    /// Indexes a message. One that joins a line is blocked until `advance_line` finds it at the head.
+    /// Indexes a message. A message that joins its key's line is blocked until `advance_line` finds it at the head.
     pub(super) fn add(&mut self, number: MessageNumber, run: &mut Run) {
         let place = self.place(number, run);
         if matches!(
@@ -73,7 +73,7 @@ impl Index {
         self.remove_state(number, run);
     }
 
-    /// Indexes the later part of a run that was split. The counts include it already.
+    /// Indexes the second part of a run that was split. The counts already include its messages.
     pub(super) fn add_split(&mut self, number: MessageNumber, run: &Run) {
         if run.status.state == MessageState::Leased {
             self.leased.insert((run.status.take(), number));

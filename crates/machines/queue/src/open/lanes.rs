@@ -1,4 +1,5 @@
-//! The ready messages by partition, for takes that accept only some partitions, and the limit on their leases.
+//! Indexes the ready messages by partition, for takes that accept only some partitions. Also enforces the limit on
+//! leases per partition.
 
 use model::{PartitionId, PartitionIndex};
 use sorted::SortedMap;
@@ -11,7 +12,7 @@ use crate::{MessageNumber, PartitionSelection};
 #[derive(Debug, Default)]
 pub(super) struct ReadyByPartition(SortedMap<PartitionId, DenseSet<MessageNumber>>);
 
-/// The number of leases in each partition that has any, and its limit.
+/// The number of leases in each partition that has any, and the per-partition limit.
 #[derive(Debug)]
 pub(super) struct LeaseCounts {
     max: usize,
@@ -45,7 +46,7 @@ impl LeaseCounts {
         *self.held.entry(run.lane().index).or_default() += run.len();
     }
 
-    /// Returns true if the partition has dropped below its limit.
+    /// Removes a run's leases from the count. Returns true if the partition has dropped below its limit.
     pub(super) fn remove(&mut self, run: &Run) -> bool {
         let index = run.lane().index;
         let before = self.held.remove(&index).unwrap_or(0);
@@ -66,7 +67,8 @@ impl Run {
 }
 
 impl OpenMessages {
-    /// Starts to index the ready messages by partition. Queues without selective takes never pay for that.
+    /// Starts indexing the ready messages by partition. A queue whose takes never select partitions avoids the cost of
+    /// this index.
     pub(crate) fn index_lanes(&mut self) {
         if self.index.lanes.is_none() {
             let mut lanes = ReadyByPartition::default();
@@ -104,7 +106,8 @@ impl OpenMessages {
         self.index.locks.as_ref().map_or(usize::MAX, free)
     }
 
-    /// Returns the selected partition that has the oldest ready message, among those below their limit.
+    /// Returns the partition with the oldest ready message, among the selected partitions that are below their lease
+    /// limit.
     pub(crate) fn oldest_lane(&self, selection: &PartitionSelection) -> Option<PartitionId> {
         let lanes = self.index.lanes.as_ref()?.0.iter();
         let selected = lanes.filter(|(id, _)| selection.contains(**id) && self.may_lock(id.index));

@@ -1,8 +1,9 @@
-//! The parked messages of busy keys. They are stored as ranges of offsets, and read again when their turn is near.
+//! The parked messages of busy keys. They are stored only as ranges of offsets, and are read again shortly before they
+//! can be delivered.
 //!
-//! A range has a place in its key's line, so it blocks the key's later messages. It reserves a block of message numbers, and
-//! takes the last one itself. Messages that are unparked from it get the other numbers, and so stay ahead of everything that
-//! was opened later.
+//! A range has a position in its key's line, so it blocks the key's later messages. It reserves a block of message
+//! numbers, and uses the last number for itself. Messages that are unparked from the range get the other numbers, and
+//! so stay ahead of all messages that were opened later.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -16,7 +17,7 @@ use crate::{KeyHash, Message, MessageNumber};
 
 /// The message numbers that a range reserves.
 pub(crate) const BLOCK: u64 = 1 << 24;
-/// A range is read again once fewer messages than this are ahead of it.
+/// A parked range is read again once fewer than this many messages of its key are ahead of it.
 const AHEAD_MIN: usize = 16;
 
 /// All messages of one key in a range of offsets.
@@ -30,7 +31,7 @@ pub struct ParkedRange {
     pub(crate) count: u64,
     /// False once some of the messages were discarded, so that `count` may be too high.
     pub(crate) is_count_exact: bool,
-    /// The number of the next message that leaves the range.
+    /// The message number for the next message that is unparked from the range.
     pub(crate) next: MessageNumber,
 }
 
@@ -109,7 +110,7 @@ impl OpenMessages {
         true
     }
 
-    /// Returns the ranges whose turn is near, at most one for each key.
+    /// Returns the parked ranges that are due to be read again, at most one for each key.
     pub(crate) fn due_ranges(&self) -> impl Iterator<Item = (MessageNumber, ParkedRange)> {
         let first_after = |after: Option<KeyHash>| match after {
             Some(key) => self.parked_keys.range((key, LAST)..).next(),
@@ -126,7 +127,8 @@ impl OpenMessages {
             .filter_map(|(_, number)| Some((*number, *self.parked.get(number)?)))
     }
 
-    /// Opens the messages that a read of `offsets` has found in a range. Returns the number of those that turn out to be lost.
+    /// Opens the messages that a read of `offsets` has found in a parked range. Returns the number of the range's
+    /// messages that turned out to be lost.
     pub(crate) fn unpark(
         &mut self,
         number: MessageNumber,
@@ -162,8 +164,8 @@ impl OpenMessages {
     /// Removes the offsets below `end` from a partition's ranges. Returns the number of messages in the ranges that were
     /// removed entirely.
     ///
-    /// A range that is only shortened will turn out to lack messages when it is unparked. Those count as lost only if
-    /// `is_loss`.
+    /// A range that is only shortened will have fewer messages than expected when it is unparked. The missing messages
+    /// count as lost only if `is_loss` is set.
     pub(crate) fn cut_parked(&mut self, partition: PartitionId, end: Offset, is_loss: bool) -> u64 {
         let ranges = self
             .parked
@@ -202,7 +204,7 @@ impl OpenMessages {
         (ranges, core::mem::take(&mut self.unparked))
     }
 
-    /// Returns the range that a new message can join without overtaking one that must precede it.
+    /// Returns the parked range that a new message can join without overtaking a message that must precede it.
     fn last_range(
         &self,
         key: KeyHash,

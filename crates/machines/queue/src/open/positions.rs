@@ -13,7 +13,7 @@ use crate::{DenseMap, MessageNumber};
 pub(super) struct Positions {
     /// The oldest message at each offset.
     oldest: DenseMap<Offset, MessageNumber>,
-    /// Further messages at the same offsets. They exist only after a repeated redrive.
+    /// Additional messages at offsets that already have a message. They exist only after a repeated redrive.
     repeats: SortedSet<(Offset, MessageNumber)>,
 }
 

@@ -1,7 +1,7 @@
-//! Open messages with consecutive numbers and offsets, which share one status and one place in each index.
+//! Runs: open messages with consecutive numbers and offsets, which share one status and one entry in each index.
 //!
-//! Runs form when messages are found, and afterwards only split. A run of several messages is ready or leased, and none of
-//! them is in the line of a key.
+//! Runs are formed when messages are read from the topic. After that they can split, but never merge. A run of several
+//! messages is ready or leased, and none of its messages is in a key's line.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -17,12 +17,13 @@ use crate::{Message, MessageNumber};
 pub(crate) struct Run {
     /// The first message.
     pub(crate) message: Message,
-    /// Boxed, because with order by key most runs have one message.
+    /// The messages after the first. Boxed, because with key order most runs have only one message.
     rest: Option<Box<RunTail>>,
     pub(crate) status: Status,
     /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
     pub(crate) deadline: Option<Instant>,
-    /// The partition of a redriven copy's original, once the host has reported it. Boxed, because it is rare.
+    /// For a redriven copy, the partition of the original message, once the host has reported it. Boxed, because it is
+    /// rarely set.
     pub(crate) origin: Option<Box<PartitionId>>,
 }
 

@@ -138,8 +138,8 @@ impl Queue {
         });
     }
 
-    /// Moves the cursor in the failed topic, and forgets the chosen copies before it. That needs no write, because a stored
-    /// entry before the cursor is harmless.
+    /// Moves the cursor in the failed topic, and forgets the individually redriven or discarded copies before it.
+    /// Forgetting them needs no write, because a stored entry before the cursor is harmless.
     fn move_failed_cursor(&mut self, cursor: Cursor, is_at_end: bool) {
         self.chosen.retain(|(id, offset)| {
             if id.topic == cursor.topic() {
@@ -160,8 +160,8 @@ impl Queue {
         Ok(QueueReply::Done)
     }
 
-    /// Discards the messages before `end` that are neither leased nor failed. The queue may have read beyond `end` since the
-    /// host looked it up, and those messages stay.
+    /// Discards the messages before `end` that are neither leased nor failed. Messages after `end` are kept, even if
+    /// the queue has read them since the host looked up `end`.
     pub(super) fn purge(&mut self, end: &Cursor) -> QueueReply {
         let is_pending =
             |status: &Status| !matches!(status.state, MessageState::Leased | MessageState::Failed);
@@ -211,8 +211,8 @@ impl Queue {
             if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < mark {
                 cursor.set(id.index, mark);
             }
-            // A message that this queue has delivered stays open. The mark may be this queue's own, which skips failed and
-            // waiting messages.
+            // Keep the messages that this queue has already delivered. The mark may have come from this queue itself,
+            // and its marks move past messages that have failed or are waiting for a retry.
             self.close_before_if(id, mark, |status| status.serial == 0);
             self.open.cut_parked(id, mark, false);
         }

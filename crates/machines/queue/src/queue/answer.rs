@@ -24,8 +24,8 @@ impl Queue {
             let result = self.answer(*first, count, verdict);
             results.resize(results.len() + count, result);
         }
-        // An unknown lease may have been issued by a coordinator that has replaced this one. Only a successful write proves
-        // that none has.
+        // An unknown lease may have been issued by a newer coordinator that has replaced this one. Only a successful
+        // write proves that this coordinator has not been replaced.
         let is_unknown = |it: &_| matches!(it, Err(LeaseError::Invalid | LeaseError::Foreign));
         if results.iter().any(is_unknown) {
             self.storage.require_write();
@@ -59,7 +59,7 @@ impl Queue {
         let is_being_copied =
             status.state == MessageState::Failed && self.definition.settings.failed_topic.is_some();
         match (verdict, status.state) {
-            // A late ack counts until the message is delivered again.
+            // An ack for an expired lease is accepted until the message is delivered again.
             (Verdict::Ack, _) if !is_being_copied => {
                 self.close_run(number, count, true);
                 self.totals.acked += count as u64;

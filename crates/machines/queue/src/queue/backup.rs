@@ -61,8 +61,8 @@ impl Queue {
         }
     }
 
-    /// Replaces the state by a saved one. The messages get new numbers, so that no earlier lease refers to one of them.
-    /// Waiting takes stay.
+    /// Replaces the state with a saved one. The messages get new numbers, so that no earlier lease refers to any of
+    /// them. Waiting takes are kept.
     pub(super) fn restore(&mut self, saved: SavedQueue) -> Result<QueueReply, Error> {
         if self.definition.topic.is_some() && self.definition.topic != saved.topic {
             return Err(Error::WrongTopic);
@@ -109,8 +109,8 @@ impl SavedQueue {
         self.messages.len()
     }
 
-    /// Moves the queue to restored topics. `new_id` returns `None` for a topic that is gone, and `end_of` the saved
-    /// end of a partition.
+    /// Rewrites the queue to use the ids of restored topics. `new_id` returns `None` for a topic that no longer exists.
+    /// `end_of` returns the end offset of a partition in the backup.
     pub fn relocate(
         &mut self,
         new_id: impl Fn(TopicId) -> Option<TopicId>,

@@ -15,10 +15,11 @@ use crate::{
     StateCounts, Summary, Totals,
 };
 
-/// The queue keeps this many messages ready, or this many bytes of them.
+/// The read-ahead target: the queue keeps this many messages ready, or this many bytes of ready messages.
 const READ_AHEAD: usize = 1_000;
 const READ_AHEAD_BYTES: usize = 2 << 20;
-/// The approximate memory of a superseded serial or a chosen copy.
+/// The approximate memory of one entry for a superseded lease serial, or for an individually redriven or discarded
+/// copy.
 const SMALL_ENTRY_BYTES: usize = 48;
 
 impl Queue {
@@ -60,14 +61,15 @@ impl Queue {
 
     /// Returns the parked ranges that the host must read, each with its number.
     pub fn due_ranges(&self) -> impl Iterator<Item = (MessageNumber, ParkedRange)> {
-        // Without order by key, nothing else limits the messages that a range opens.
+        // Without key order, apply the read-ahead limit here, because nothing else limits how many messages a parked
+        // range opens.
         let is_wanted = self.definition.settings.key_order
             || self.deliverable() == 0
             || self.deliverable() < READ_AHEAD && self.room() > 0;
         self.open.due_ranges().take_while(move |_| is_wanted)
     }
 
-    /// Returns the number of blocked messages of the key that has the most.
+    /// Returns the largest number of blocked messages of any one key.
     pub fn most_blocked(&self) -> u64 {
         self.open.worst_blocker().map_or(0, |(_, blocked)| blocked)
     }
@@ -119,13 +121,13 @@ impl Queue {
         self.open.status_bytes() + (self.superseded.len() + self.chosen.len()) * SMALL_ENTRY_BYTES
     }
 
-    /// Returns the number of further messages that `max_open` allows.
+    /// Returns the number of additional messages that can be opened before `max_open` is reached.
     pub fn room(&self) -> usize {
         (self.definition.settings.max_open as usize).saturating_sub(self.open.len())
     }
 
-    /// Returns the number of records to read at the cursor. The queue searches past many blocked messages only for a
-    /// take that is waiting, or about to arrive (`expects_take`).
+    /// Returns the number of records to read at the cursor. If many messages are blocked, the queue reads further only
+    /// for a take that is waiting, or is about to arrive (`expects_take`).
     pub fn wanted(&self, expects_take: bool) -> usize {
         let counts = self.open.counts();
         let has_demand =
@@ -159,9 +161,9 @@ impl Queue {
         self.marks(self.open.first_offsets())
     }
 
-    /// Like [`Self::done_before`], but also counts messages that have failed or wait for a retry. Such messages can stay
-    /// open for days, and another coordinator would otherwise repeat all later ones. This queue remains responsible for
-    /// them, so its state must be durable. The search starts at the `known` marks.
+    /// Like [`Self::done_before`], but also treats messages that have failed or are waiting for a retry as done. Such
+    /// messages can stay open for days, and another coordinator would otherwise redeliver all later messages. This
+    /// queue remains responsible for them, so its state must be durable. The search starts at the offsets in `known`.
     pub fn attempted_before(
         &self,
         known: &SortedMap<PartitionId, Offset>,

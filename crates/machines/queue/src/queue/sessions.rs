@@ -1,4 +1,5 @@
-//! The leases that share consumers hold through a session at a node. They are released when the member or the node is gone.
+//! The leases that share consumers hold through a share session at a node. They are released when the member or the
+//! node is gone.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -26,7 +27,7 @@ impl Queue {
         sessions
     }
 
-    /// Ends the leases of these sessions as if they had expired. Leases whose acks are staged stay.
+    /// Ends the leases of these sessions as if they had expired. Leases with a staged ack are kept.
     pub(super) fn abandon(&mut self, sessions: &SortedSet<SessionId>) {
         let takes = self.takes_of_sessions();
         let takes = takes.filter(|(_, session)| sessions.contains(session));

@@ -29,7 +29,8 @@ impl Queue {
         self.floors.iter().map(|(id, at)| (*id, *at))
     }
 
-    /// Returns the first offset and the number of the open and parked messages of each partition, without failed ones.
+    /// Returns the first offset and the count of the open and parked messages in each partition, excluding failed
+    /// messages.
     pub fn unfinished_by_partition(&self) -> SortedMap<PartitionId, (Offset, u64)> {
         let open = self
             .open
@@ -46,7 +47,8 @@ impl Queue {
         all
     }
 
-    /// Returns the partitions for which takes wait, although the queue has enough ready messages in others to stop reading.
+    /// Returns the starved partitions: takes are waiting for them, but the queue has stopped reading because it has
+    /// enough ready messages in other partitions.
     pub fn starved(&self) -> SortedSet<PartitionIndex> {
         if self.definition.settings.paused || !self.has_read_enough() {
             return SortedSet::new();
@@ -56,8 +58,9 @@ impl Queue {
         wanted.filter(|it| self.open.may_lock(*it)).collect()
     }
 
-    /// Keeps `count` newly found messages together, because the host has them as one stored batch. Returns the number of the
-    /// first message, or `None` if some were not opened or are ordered by key. The mark is not stored.
+    /// Marks `count` newly read messages as a batch that takes keep together, because the host has them as one stored
+    /// batch. Returns the number of the first message. Returns `None` if some of the messages were not opened, or are
+    /// subject to key order. The mark is not persisted.
     pub fn mark_batch(
         &mut self,
         partition: PartitionId,
@@ -96,7 +99,8 @@ impl Queue {
         Ok(QueueReply::Done)
     }
 
-    /// Removes the messages below their partition's floor from `found`, and raises the cursor to the floors.
+    /// Removes from `found` the messages below their partition's floor (its start offset), and raises the cursor to the
+    /// floors.
     pub(super) fn apply_floors(&mut self, found: &mut Vec<Message>) {
         if self.floors.is_empty() {
             return;
@@ -104,7 +108,8 @@ impl Queue {
         found.retain(|it| self.floors.get(&it.partition) <= Some(&it.offset));
         let cursor = &mut self.cursors.topic;
         for (id, floor) in &self.floors {
-            // An unresolved position is above every offset, and is resolved by a later read.
+            // This leaves an unresolved position unchanged, because it compares higher than every offset. A later read
+            // resolves it.
             if id.topic == cursor.topic() && cursor.position(id.index) < Some(*floor) {
                 cursor.set(id.index, *floor);
             }
@@ -123,8 +128,8 @@ impl Queue {
         }
     }
 
-    /// Closes failed messages whose records are deleted. They do not count as lost, because the queue may discard failed
-    /// messages anyway.
+    /// Closes the failed messages whose records have been deleted. They do not count as lost, because the queue is
+    /// allowed to discard failed messages anyway.
     pub(super) fn forget_failed_before(&mut self, partition: PartitionId, end: Offset) {
         if self.caps_failed() {
             self.close_before_if(partition, end, |status| {

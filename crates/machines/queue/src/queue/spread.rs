@@ -1,17 +1,19 @@
-//! Divides the ready messages among a queue's workers, so that a small burst does not go to the first one alone.
+//! Divides the ready messages among a queue's workers, so that the first worker to ask does not receive the whole of a
+//! small burst.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use model::Instant;
 
-/// The time for which a worker that was served counts as about to take again.
+/// How long after being served a worker is expected to send another take.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The workers that are between two takes. If they were not counted, the first worker to return would get all the messages
 /// that have arrived since.
 ///
-/// They only make takes smaller. No message is held back for them, so a slow worker delays no other.
+/// These workers only reduce the size of other takes. No message is reserved for them, so a slow worker does not delay
+/// the others.
 #[derive(Debug, Default)]
 pub(super) struct ReturningWorkers {
     served_at: VecDeque<Instant>,

@@ -1,7 +1,7 @@
 //! Acks that take effect only if their transaction commits.
 //!
-//! A staged message stays leased, keeps its key, does not expire, and accepts no other answer. After an abort, its lease
-//! starts again.
+//! A message with a staged ack stays leased, keeps blocking its key, does not expire, and accepts no other answer. If
+//! the transaction aborts, the lease restarts.
 
 use alloc::vec::Vec;
 
@@ -39,8 +39,8 @@ impl Queue {
         QueueReply::Answered(results)
     }
 
-    /// Applies or drops a transaction's staged acks. Also drops any acks that the producer's earlier transactions staged
-    /// after they had ended.
+    /// Applies or drops a transaction's staged acks. Also drops acks that were staged late, for transactions of the
+    /// same producer that had already ended.
     pub(super) fn end_transaction(
         &mut self,
         transaction: Transaction,
@@ -70,7 +70,8 @@ impl Queue {
         QueueReply::Done
     }
 
-    /// Unlike a plain ack, this refuses a closed message: another transaction has published its results.
+    /// Checks that an ack can be staged. Unlike a plain ack, a staged ack is refused for a closed message, because
+    /// another transaction has already published the results of processing it.
     fn check_stageable(&self, transaction: Transaction, lease: &Lease) -> Result<(), LeaseError> {
         let status = self.open.get(lease.number).map(|it| it.status);
         let is_newest = status.is_some_and(|it| {

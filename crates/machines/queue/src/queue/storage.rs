@@ -1,7 +1,7 @@
 //! Turns changes into writes, and holds replies until their writes are on disk.
 //!
-//! Newly opened messages alone cause no write: a restored queue reads them again. After a failed write the log's state
-//! is unknown, so the next write is a snapshot.
+//! Opening new messages does not by itself cause a write, because a restored queue reads them again. After a failed
+//! write the log's state is unknown, so the next write is a snapshot.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,15 +18,15 @@ use crate::{
     ShareGroupConfig,
 };
 
-/// The number of open messages that delay the snapshot after a failed write by 1 ms. The cost of a snapshot grows with the
-/// open messages, and so does the delay.
+/// After a failed write, the next snapshot is delayed by 1 ms for every this many open messages, because the cost of a
+/// snapshot grows with their number.
 const MESSAGES_PER_RETRY_MS: u64 = 500;
 
 type Reply = (CallId, QueueReply);
 
 #[derive(Debug)]
 pub(super) struct Storage {
-    /// The number of the latest write, and the parts of the state that it left in the log.
+    /// The number of the latest write. The next two fields hold the values that this write stored.
     write: u64,
     written_next: MessageNumber,
     written_cursors: Cursors,
@@ -131,8 +131,8 @@ impl Queue {
         let delay = Duration::from_millis(self.open.len() as u64 / MESSAGES_PER_RETRY_MS);
         self.storage.retry_at = Some(self.now.after(delay));
         self.storage.require_snapshot();
-        // If the failed write was the deletion, the queue stays. A deletion whose reply is still held gets a write of its
-        // own.
+        // If the failed write was the queue's deletion, the queue is not deleted. A deletion whose reply is still being
+        // held gets its own write.
         self.storage.is_deleted &= !self.storage.held.is_empty();
         for (token, answer) in replies {
             if let QueueReply::Leased(grants) = answer {
@@ -143,11 +143,12 @@ impl Queue {
         }
     }
 
-    /// Sends replies. A lease starts only now, so that a slow disk does not shorten it.
+    /// Sends replies. Lease timers start only now, so that a slow disk does not shorten a lease.
     fn confirm(&mut self, replies: Vec<Reply>) {
         for (token, mut answer) in replies {
             if let QueueReply::Leased(grants) = &mut answer {
-                // For each run that the grants cover, they contain all its messages, in order.
+                // The grants consist of whole runs, in order, so only the first message of each run needs to be
+                // checked.
                 let mut rest_of_run = 0;
                 let mut is_live = false;
                 grants.retain(|GrantedLease { lease, .. }| {
@@ -193,7 +194,8 @@ impl Queue {
             changes.extend(self.superseded.entries());
         }
 
-        // Always write the horizon: if this write closes many messages, some of their entries are already forgotten.
+        // Always write the horizon: if this write closes many messages, some of their entries have already been
+        // evicted.
         changes.extend(self.superseded.horizon());
         changes.push(Change::Counters {
             next: self.next,

@@ -1,7 +1,8 @@
-//! Distinguishes a repeated ack from a late one after its message has closed.
+//! Distinguishes a retried ack from an ack with an outdated lease, after the message has closed.
 //!
-//! Most messages are acknowledged with their only lease, and need no entry. The number of entries is bounded, so the queue
-//! also keeps a *horizon*. For messages up to the horizon, a missing entry may simply have been forgotten.
+//! Most messages are acknowledged with their only lease, and need no entry. The number of entries is bounded, so the
+//! queue also keeps a *horizon*: for a message up to the horizon, a missing entry may have been evicted, and so proves
+//! nothing.
 
 use alloc::collections::VecDeque;
 use core::ops::Range;
@@ -38,7 +39,7 @@ impl SupersededLeases {
         }
     }
 
-    /// Records closed messages. Only their `latest` lease counts as acknowledged, and only if `is_acked`.
+    /// Records closed messages. If `is_acked` is set, their `latest` lease counts as acknowledged. No other lease does.
     pub(super) fn close(
         &mut self,
         first: MessageNumber,
@@ -47,8 +48,8 @@ impl SupersededLeases {
         is_acked: bool,
     ) {
         let valid = latest.saturating_add((!is_acked).into());
-        // Also keep an entry for an acked message that the horizon may soon pass. Without one, a repeat of its ack would be
-        // refused.
+        // Also keep an entry for an acked message that the horizon may soon pass. Without an entry, a retry of its ack
+        // would be refused.
         let highest = self.valid.keys().next_back().copied().max(self.horizon);
         let numbers = (0..count).map(|it| first.after(it));
         for number in numbers.take_while(|it| valid > 1 || is_acked && Some(*it) < highest) {

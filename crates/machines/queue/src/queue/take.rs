@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Queue {
-    /// Returns the leases of an earlier attempt of this take, or else queues the take.
+    /// If an earlier attempt of this take was granted leases, returns them. Otherwise queues the take.
     pub(super) fn on_take(&mut self, token: CallId, take: TakeRequest) -> Option<QueueReply> {
         if take.retries > 0 {
             let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
@@ -81,8 +81,8 @@ impl Queue {
         !self.definition.settings.paused && self.open.oldest_lane(selection).is_some()
     }
 
-    /// Gives leases back, and records each message's partition, so that only takes that select that partition get the
-    /// message.
+    /// Releases misrouted leases, and records each message's partition, so that the message goes only to takes that
+    /// select that partition.
     pub(super) fn reroute(&mut self, misrouted: Vec<(Lease, PartitionId)>) {
         for (lease, origin) in misrouted {
             self.open
@@ -99,7 +99,8 @@ impl Queue {
         found.map(|(token, _)| *token)
     }
 
-    /// Returns the next messages for a take. A selective one stays in its `lane`, so that it gets runs of offsets.
+    /// Returns the next messages for a take. A take that selects partitions stays in its current partition (`lane`)
+    /// while it can, so that it gets consecutive offsets.
     fn next_ready(
         &self,
         take: &TakeRequest,
@@ -151,7 +152,7 @@ impl Queue {
                 });
             self.grant(first, &mut grants);
 
-            // The first message may exceed the limit on bytes, but no other may follow it.
+            // The first message may exceed the byte limit, but then no other message may follow it.
             if is_alone || count == 0 {
                 break;
             }
@@ -167,7 +168,8 @@ impl Queue {
         attempts > 0 && attempts.saturating_add(1) >= self.definition.settings.max_attempts
     }
 
-    /// Replaces a lease by a new one for the same attempt, so that the abandoned request cannot give the message back.
+    /// Replaces a lease with a new one for the same attempt, so that the abandoned request cannot release the message
+    /// with the old lease.
     fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) {
         self.open.update(number, |run| {
             debug_assert_eq!(run.status.state, MessageState::Leased);
@@ -195,7 +197,7 @@ impl Queue {
 }
 
 impl TakeRequest {
-    /// Returns the number of a run's messages that the take gets. It already has `granted` messages, and the partition
+    /// Returns how many of a run's messages the take gets. The take already has `granted` messages, and the partition
     /// allows `locks` more leases.
     fn share_of(&self, run: &Run, granted: usize, locks: usize, bytes_left: &mut usize) -> usize {
         let selection = self.selection.as_ref().filter(|_| run.is_batch());

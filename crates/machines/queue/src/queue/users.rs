@@ -15,7 +15,8 @@ impl Queue {
     /// users.
     pub(super) fn release_users(&mut self, users: &SortedSet<String>) {
         let is_deleted = |user: Option<&Arc<str>>| user.is_some_and(|it| users.contains(&**it));
-        // Refuse the takes first. Their nodes may not know of the deletion yet, so they would get the released messages.
+        // Refuse the takes first. Their nodes may not know yet that the users were deleted, so the takes would
+        // otherwise receive the released messages.
         let takes = self.takes.iter();
         let takes = takes.filter(|(_, it)| is_deleted(it.user.as_ref()));
         for token in Vec::from_iter(takes.map(|(token, _)| *token)) {

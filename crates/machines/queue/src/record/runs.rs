@@ -10,7 +10,8 @@ use super::Change;
 use crate::message::Status;
 use crate::{KeyHash, Message, MessageNumber};
 
-/// Keeps a run of opened messages below 1 KiB, so that the limit on a record's changes still bounds its size.
+/// The maximum number of opened messages in one run. It keeps the run below 1 KiB, so that the limit on the number of
+/// changes in a record still bounds the record's size.
 const OPENED_RUN_MAX: usize = 32;
 
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use crate::{
 
 pub(super) enum RequestOutcome {
     Done(Reply),
-    /// The request must be served again when the markers of its id's transaction are written.
+    /// The request must be handled again once the markers of its id's transaction are written.
     Later,
 }
 
@@ -134,7 +134,7 @@ impl Coordinator {
         Ok(RequestOutcome::Done(Reply::Enrolled(state.serial)))
     }
 
-    /// Returns the participants that the transaction lacks, if it may get them.
+    /// Returns the requested participants that the transaction does not have yet. Fails if they may not be added.
     fn new_participants(&self, enrol: &EnrolRequest) -> Result<Vec<Participant>, Error> {
         let none = SortedSet::new();
         let known = self.unfinished.get(&enrol.id).unwrap_or(&none);
@@ -171,8 +171,8 @@ impl Coordinator {
                 return Err(Error::Concurrent(state.serial));
             }
             (EndProtocol::SameEpoch(_), Phase::Open) => self.decide(&end.id, state, end.outcome),
-            // Write a barrier to confirm leadership. A deposed coordinator could mistake the end of a later transaction for
-            // a repeat.
+            // Write a barrier to confirm leadership. A deposed coordinator could mistake the request that ends a later
+            // transaction for a retry.
             (EndProtocol::SameEpoch(_), _) if is_repeated => {
                 self.unwritten.push(StateRecord::Barrier);
                 self.store(&end.id, state, &[]);
@@ -186,7 +186,8 @@ impl Coordinator {
                 if phase == Phase::Open {
                     self.decide(&end.id, state, end.outcome);
                 } else {
-                    // A batch of the transaction may still be on its way, and the new epoch fences it.
+                    // No transaction is open, but a batch of the aborted transaction may still be in flight. The new
+                    // epoch fences that batch.
                     state.phase = Phase::Ended(Outcome::Abort);
                     self.store(&end.id, state, &[]);
                 }
@@ -217,17 +218,18 @@ impl Coordinator {
     }
 }
 
-/// Answers a request of the previous epoch, whose transaction is already decided.
+/// Answers an end request with the previous epoch, whose transaction is already decided.
 fn end_again(state: &TransactionalIdState, end: &EndRequest) -> Result<RequestOutcome, Error> {
-    // A client that keeps its epoch could not continue after an abort, so it must be fenced. After a commit it has got what
-    // it asked for, so it may succeed.
+    // A client that keeps its epoch cannot continue after an abort, so it must be fenced. After a commit it has the
+    // outcome that it requested, so its request may succeed.
     let may_succeed = end.protocol == EndProtocol::NextEpoch || end.outcome == Outcome::Commit;
     match state.phase.outcome() {
         Some(outcome) if outcome == end.outcome && may_succeed => {
             Ok(RequestOutcome::Done(Reply::Producer(state.producer)))
         }
         Some(Outcome::Commit) if end.protocol == EndProtocol::NextEpoch => Err(Error::InvalidState),
-        // Includes a commit after a timeout. Kafka Streams recovers from being fenced, but not from an invalid state (KAFKA-20785).
+        // This includes a commit request after a timeout. Kafka Streams recovers from a fencing error, but not from an
+        // invalid-state error (KAFKA-20785).
         _ => Err(Error::Fenced),
     }
 }

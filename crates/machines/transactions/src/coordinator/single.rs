@@ -1,7 +1,8 @@
-//! Transactions that one request of a client runs from start to end.
+//! Single-request transactions: one client request runs the transaction from start to end.
 //!
-//! The request's id serves as the transactional id, and keeps the receipts of a commit so that repeats get them too. The
-//! producer is borrowed from a pool, so that logs do not have to remember a new one for each request.
+//! The request's id serves as the transactional id. The receipts of a commit are stored under that id, so that retries
+//! get them too. The producer is borrowed from a pool, so that logs do not have to remember a new producer for each
+//! request.
 
 use alloc::vec::Vec;
 

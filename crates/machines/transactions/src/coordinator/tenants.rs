@@ -12,7 +12,7 @@ use super::{Coordinator, bytes_of};
 use crate::limits::{ID_IDLE_MIN, ID_RETENTION, TIMEOUT_MAX};
 use crate::{Error, Phase, TransactionalId};
 
-/// The number of idle ids, oldest first, that are searched for one to forget.
+/// The maximum number of idle ids, oldest first, that are examined to find one to evict.
 const CANDIDATES_MAX: usize = 4096;
 
 impl Coordinator {
@@ -22,13 +22,13 @@ impl Coordinator {
         self.memory = memory;
     }
 
-    /// Sets the registry of tenants. With it, the coordinator can make room for others by forgetting idle ids of the user
+    /// Sets the registry of tenants. It lets the coordinator make room for other users by evicting idle ids of the user
     /// that holds the most memory.
     pub fn set_tenants(&mut self, tenants: Arc<dyn TenantRegistry>) {
         self.tenants = Some(tenants);
     }
 
-    /// Returns the user who has last started a producer with this id.
+    /// Returns the user who most recently started a producer with this id.
     pub fn tenant_of(&self, id: &TransactionalId) -> Tenant {
         let entry = self.ids.get(id);
         entry
@@ -56,7 +56,7 @@ impl Coordinator {
         }
     }
 
-    /// Checks that `sender` may have a new id. Forgets idle ones if that helps.
+    /// Checks that `sender` may create a new transactional id. Evicts idle ids if that makes room.
     pub(super) fn admit(&mut self, id: &TransactionalId, sender: &Tenant) -> Result<(), Error> {
         let mut memory = self.memory.with_open(self.room.new_ids);
         let count = usize::from(!id.is_of_request());
@@ -79,14 +79,14 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Returns the bytes of participants that an id's transaction may add.
+    /// Returns the memory, in bytes, that an id's transaction may use for additional participants.
     pub(super) fn participant_room(&self, id: &TransactionalId) -> usize {
         let memory = self.memory.with_open(self.room.participants);
         self.tenant_of(id).byte_room(TransactionalIds, memory)
     }
 
     fn longest_idle(&self, tenant: &Tenant) -> Option<TransactionalId> {
-        // Start after the timers of open transactions and of single requests, which are all earlier than this.
+        // Skip the timers of open transactions and of single requests, which all fire before `first`.
         let first = self.now.after(TIMEOUT_MAX + ID_IDLE_MIN);
         let last = self.now.after(ID_RETENTION - ID_IDLE_MIN);
         let timers = self.timers.range((first, TransactionalId("".into()))..);

@@ -1,8 +1,8 @@
 //! The addresses of other nodes.
 //!
 //! The catalog holds each node's address as of its last registration. A node that restarts at a new address cannot
-//! register until peers can reach it. So the address in its probes is kept as a hint until the catalog has a newer
-//! registration.
+//! register until peers can reach it. So the address in the node's probes is kept as a hint until the catalog has a
+//! newer registration.
 //!
 //! The registered address is tried first; otherwise a copy of a data directory could displace the running original. A
 //! wrong hint is harmless, because the handshake verifies the peer's identity.

@@ -13,10 +13,10 @@ use tasks::join_all;
 use super::Links;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// The round trips added to [`PING_TIMEOUT`], because a ping may need a new connection.
+/// The number of round-trip times that are added to [`PING_TIMEOUT`], because a ping may need a new connection.
 const PING_ROUND_TRIPS: u32 = 8;
 
-/// The state of the connection between this node and an edge node or, on an edge node, a hub.
+/// The state of the connection between an edge node and a hub, as seen from this node, which may be either one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LinkState {
     pub is_connected: bool,
@@ -33,7 +33,8 @@ impl Links {
 
     /// Returns whether this node or `other` is an edge node.
     pub(crate) fn is_edge_link(&self, other: NodeId) -> bool {
-        // A hub that restarts as an edge node connects before the catalog says what it is.
+        // Also check for a connection: a hub that restarts as an edge node connects before the catalog lists it as an
+        // edge node.
         self.is_edge() || self.is_connected(other) || self.0.state.view().is_edge(other)
     }
 
@@ -77,7 +78,8 @@ impl Links {
         })
     }
 
-    /// Returns the reason why this edge node cannot use its hubs after their restore, with the remedy.
+    /// If this edge node cannot use its hubs because they were restored from a backup, returns the reason and the
+    /// remedy.
     pub fn stranded(&self) -> Option<String> {
         let is_away = !self
             .0
@@ -91,7 +93,7 @@ impl Links {
             .or_else(|| other.map(other_cluster_advice))
     }
 
-    /// Remembers the cluster of a hub that this edge node has refused.
+    /// Records the cluster id if this edge node has rejected a hub for belonging to another cluster.
     pub fn note_other_cluster(&self, rejection: &Rejection) {
         if let Some(cluster) = rejection.other_cluster.filter(|_| self.is_edge())
             && self.0.other_cluster.lock().replace(cluster) != Some(cluster)
@@ -100,7 +102,8 @@ impl Links {
         }
     }
 
-    /// Makes this edge node work alone until it has rejoined, because its hubs have gone back to an earlier state.
+    /// Makes this edge node operate on its own until it has rejoined, because its hubs have been rolled back to an
+    /// earlier state.
     pub fn leave_hubs(&self, cluster: ClusterId) {
         if self.0.lost_history.set(cluster).is_ok() {
             tracing::warn!("{}", lost_history_advice(cluster));
@@ -114,7 +117,8 @@ impl Links {
         self.0.lost_history.get().is_some()
     }
 
-    /// Closes the connections to the hubs that ignore a ping. When one connection ends, the uplink is probably down.
+    /// Pings the other hubs, and closes the connections to those that do not answer. When one connection ends, the
+    /// whole uplink is probably down.
     pub async fn check_other_hubs(&self) {
         let check = async |hub: NodeId| {
             let timeout =
@@ -123,7 +127,7 @@ impl Links {
                 .call(hub, Service::Ping, Bytes::new(), timeout)
                 .await
                 .is_err();
-            // A ping is easily delayed on a full link.
+            // Keep a slow link open, because a ping is easily delayed on a saturated link.
             if is_silent && !self.link_speed(hub).is_slow() {
                 self.0.peers.close_callback(hub);
             }

@@ -8,8 +8,8 @@ use peer::{CallError, RejectingSide, RejectionCode};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
-/// The time after which a rejected peer counts as persistent. A lone stale copy exits as soon as a voter refuses it, so a
-/// peer that still runs after this time must be accepted by the cluster.
+/// The time after which a rejected peer counts as persistent. A stale copy exits as soon as a voter refuses it. So if a
+/// peer is still running after this time, the cluster has evidently accepted it.
 const PERSISTENCE: Duration = Duration::from_secs(5);
 
 /// For each peer, the times of the first and the last rejection in an unbroken series of rejections by this node.

@@ -20,10 +20,10 @@ use tokio::sync::oneshot;
 
 use super::{CatalogAdmission, Links};
 
-/// The broker's handles, which arrive when it has opened. Fails if the node's start does.
+/// The broker's handles, which become available once the broker has opened. Fails if the node fails to start.
 pub type PendingBroker = Shared<oneshot::Receiver<(RpcDispatcher, ClusterMonitor)>>;
 
-/// The handler for the calls of nodes that look for a cluster or register with it.
+/// Handles the calls from nodes that are looking for a cluster or registering with it.
 pub trait JoinService: Send + Sync {
     fn on_discover(&self, from: Caller, body: Bytes, broker: PendingBroker)
     -> BoxFuture<'_, Bytes>;

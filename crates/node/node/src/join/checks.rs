@@ -1,9 +1,9 @@
-//! Checks by a restarting member: does its cluster still accept it, and does another process run on its data directory
-//! or on a copy?
+//! The checks that a restarting member runs: whether its cluster still accepts it, and whether another process is
+//! running on its data directory or on a copy of it.
 //!
-//! Normally the controller detects such a duplicate when it registers. That fails if the original is the controller:
-//! both processes have the same Raft id, so the copy would send its registration to itself. A single voter consults no
-//! other node either. Therefore a starting node looks for duplicates itself.
+//! Normally the controller detects a duplicate process when that process registers. This does not work if the original
+//! is the controller: both processes have the same Raft id, so the copy would send its registration to itself. A single
+//! voter does not consult any other node either. Therefore a starting node looks for duplicates itself.
 
 use catalog::{Node, PeerIdentity};
 use control::Control;
@@ -45,12 +45,12 @@ impl DuplicateProcess {
     }
 }
 
-/// Fails if the probe results show that this member must stop: the cluster knows a newer copy of its data directory,
-/// has removed or replaced it, or the configured peers belong to another cluster.
+/// Fails if the probe results show that this member must stop. That is the case if the cluster knows a newer copy of
+/// its data directory, if the cluster has removed or replaced it, or if the configured peers belong to another cluster.
 ///
-/// Each result comes with a flag that is true for a configured peer. Only those count as evidence of another cluster,
-/// because an unrelated node may have taken over a member's old address. An edge node keeps serving its site when another
-/// cluster has taken the place of its hubs.
+/// Each result comes with a flag that is true for a configured peer. Only configured peers count as evidence of another
+/// cluster, because an unrelated node may have taken over a member's old address. An edge node does not stop if another
+/// cluster has replaced its hubs, but keeps serving its site.
 pub(super) fn check_accepted<'a>(
     mine: ClusterId,
     is_edge: bool,
@@ -89,7 +89,8 @@ pub(super) fn check_accepted<'a>(
     }
 }
 
-/// Returns the addresses of the nodes that call this node's directory outdated, but may have missed a restore.
+/// Returns the addresses of the nodes whose rejections are ignored: they report this node's data directory as outdated,
+/// but may themselves have missed a restore.
 pub(super) fn ignored_refusals(
     control: &Control,
     links: &Links,
@@ -114,7 +115,7 @@ pub(super) fn ignored_refusals(
     addresses.filter(|it| refused_at.contains(it)).collect()
 }
 
-/// Returns true if a peer has called this node's data directory outdated or removed.
+/// Returns true if a peer has rejected this node's data directory as outdated or removed.
 fn is_refusal(response: &Result<ProbeResponse, ProbeError>) -> bool {
     response
         .as_ref()

@@ -18,13 +18,14 @@ use super::search::{JoinTransport, ProbeFailure};
 use crate::{PeerAddress, StartError};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Long enough for the cluster to elect a controller.
+/// The timeout of a join request. It is long enough for the cluster to elect a controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone)]
 pub(crate) struct JoinClient {
     pub peers: Peers,
-    /// Applied to each call, because new nodes pass each other the addresses as they are configured.
+    /// Translates client addresses to peer addresses. This is done for each call, because new nodes pass addresses to
+    /// each other as they were configured.
     pub ports: PeerPorts,
     pub probe_request: ProbeRequest,
     pub registration: Registration,
@@ -36,7 +37,7 @@ pub(crate) struct JoinClient {
 
 #[derive(Debug)]
 pub(crate) struct ProbeError {
-    /// The cause, without the peer's address: callers print that in front.
+    /// The cause. It omits the peer's address, which callers print before it.
     pub why: String,
     pub rejection: Option<Rejection>,
 }
@@ -142,8 +143,8 @@ impl JoinClient {
         }
     }
 
-    /// Asks the members for this node's id. Takes a free id only if no member knows this node, because a member that has
-    /// just joined may not have the names of the other nodes yet.
+    /// Asks the members for this node's id. Accepts a free id only if no member knows this node, because a member that
+    /// has just joined may not have the names of the other nodes yet.
     async fn find_id(
         &self,
         peer: &PeerAddress,

@@ -11,11 +11,12 @@ use model::{Mode, NodeId};
 use super::client::ask_for_defaults;
 use super::{Join, PROBE_INTERVAL};
 
-/// The whole request, which shares the service `Discover` with probes. Releases before 0.4.0 take it for an unknown version of
-/// a probe, and respond with no bytes.
+/// The complete request. It is sent to the `Discover` service, which also handles probes. Releases before 0.4.0 treat
+/// it as a probe of an unknown version, and send an empty response.
 pub(super) const REQUEST: &[u8] = &[3];
 
-/// The value of each option. The response is these values as big-endian numbers, so add new ones at the end.
+/// The name and value of each option. The response encodes these values as big-endian numbers in this order, so add new
+/// options at the end.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopicDefaults([(&'static str, u64); 7]);
 
@@ -55,7 +56,8 @@ impl TopicDefaults {
         }
     }
 
-    /// Returns the options that have another value in the response. Options that it lacks count as equal.
+    /// Returns the options that have a different value in the response. Options that are missing from the response
+    /// count as equal.
     fn differences(&self, response: &[u8]) -> Vec<&'static str> {
         let pairs = self.0.iter().zip(response.as_chunks().0);
         let differing = pairs.filter(|((_, own), other)| own.to_be_bytes() != **other);
@@ -64,8 +66,8 @@ impl TopicDefaults {
 }
 
 impl Join {
-    /// Warns if the first other hub that reports its defaults has different ones. Comparing with one hub is enough, because
-    /// every hub does so at its start.
+    /// Warns if this hub's topic defaults differ from those of the first other hub that responds. Comparing with one
+    /// hub is enough, because every hub makes this comparison at startup.
     pub(crate) async fn warn_of_other_defaults(&self) {
         loop {
             let catalog = self.control.view();

@@ -6,12 +6,12 @@
 //!
 //! **There are never two founders.** A probe identifies its sender, so of two connected candidates at least one knows
 //! the other before it decides. If neither lists the other, they share a peer, which reports the earlier caller to the
-//! later one. The later one then probes the earlier one, so both compare the same two keys, and only one key is the
-//! lowest. Peers pass on only addresses; a node's state always comes from that node itself.
+//! later one. The later candidate then probes the earlier one, so both compare the same two sort keys, and only one key
+//! is the lowest. Peers pass on only addresses; a node's state always comes from that node itself.
 //!
 //! **No cluster is founded next to an existing one.** A peer that rejects the handshake may belong to a cluster, and a
-//! member that cannot accept the join yet certainly does. Both block founding. `--bootstrap` overrides only silent
-//! peers.
+//! member that cannot accept the join yet certainly does. Both block founding. `--bootstrap` allows founding only
+//! despite silent peers, not in these two cases.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(crate) enum Input {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Output {
     Probe(PeerAddress),
-    /// Found a cluster. This is the machine's last output.
+    /// Found (create) a new cluster. This is the machine's last output.
     Found,
     /// Join this cluster through any of these members.
     Join(ClusterId, Vec<PeerAddress>),
@@ -77,9 +77,10 @@ pub(crate) enum Output {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FormationRules {
-    /// Found a cluster once every peer has been probed, even if some are silent. A rejection still blocks founding.
+    /// If true, the node founds a cluster once every peer has been probed, even if some are silent. A rejection still
+    /// blocks founding.
     pub bootstrap: bool,
-    /// Found a single-node cluster if the peer list is empty or names only this node.
+    /// If true, the node founds a single-node cluster when the peer list is empty or names only this node.
     pub may_stand_alone: bool,
     /// Never found a cluster.
     pub joins_only: bool,
@@ -236,7 +237,7 @@ impl ClusterFormation {
         }
     }
 
-    /// Returns a hint for the operator to append to that description. It may be empty.
+    /// Returns a hint for the operator, to be appended to the text from `waiting`. It may be empty.
     pub(crate) fn advice(&self) -> &'static str {
         let mut list = self.list.iter().flatten();
         if self.has_met_a_member || list.any(|entry| entry.addresses.is_err()) {
@@ -259,7 +260,8 @@ impl ClusterFormation {
         }
     }
 
-    /// Returns the address that other nodes must list, if this one may found a cluster with them.
+    /// Returns this node's address, which other nodes must have in their peer lists to found a cluster with it. Returns
+    /// `None` if this node may only join.
     pub(crate) fn address_to_list(&self) -> Option<&PeerAddress> {
         (!self.rules.joins_only).then_some(&self.address)
     }
@@ -361,8 +363,8 @@ impl ClusterFormation {
         }
     }
 
-    /// Drops every peer that is not configured, has not probed this node, and is not reported, directly or indirectly,
-    /// by one of those.
+    /// Drops the peers that are no longer relevant. A peer is kept if it is configured, has probed this node, or is
+    /// reported by a peer that is kept.
     fn prune_peers(&mut self) {
         let listed = self.list.iter().flatten();
         let mut named: SortedSet<PeerAddress> = listed.flat_map(SourceEntry::addresses).collect();

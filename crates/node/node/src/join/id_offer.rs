@@ -1,8 +1,8 @@
-//! Finds the id of a node that has an empty data directory and a name from the peers file.
+//! Determines the id of a node that has an empty data directory and a name from the peers file.
 //!
-//! The position of the name in the peers file gives the node's id only until the file is edited. So the node asks the
-//! members before it registers. An offer reserves nothing: the catalog decides the registration, and the node asks again if
-//! it loses a race.
+//! A name's position in the peers file determines the node's id only until the file is edited. So the node asks the
+//! members for its id before it registers. An offered id is not reserved: the catalog decides the registration, and the
+//! node asks again if it loses a race.
 
 use bytes::Bytes;
 use catalog::{Catalog, Registration};
@@ -11,8 +11,8 @@ use sorted::SortedMap;
 
 use super::messages::{JoinFormat, MessageError, Reader, Writer};
 
-/// The first byte of the request, which shares the service `Discover` with probes. Releases before 0.3.0 take it for an
-/// unknown version of a probe, and respond with no bytes.
+/// The first byte of the request. The request is sent to the `Discover` service, which also handles probes. Releases
+/// before 0.3.0 treat it as a probe of an unknown version, and send an empty response.
 const VERSION: u8 = 2;
 
 /// Layout: `version u8`, then the fields in this order.
@@ -29,7 +29,8 @@ pub(crate) struct IdRequest {
 /// Layout: `version u8`, the variant's number `u8`, and its id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IdOffer {
-    /// The member with this directory, name or address. A new directory needs `hark node replace` to become it.
+    /// The id of the existing member with this data directory, name or address. A new directory can take over that id
+    /// only after `hark node replace`.
     Member(NodeId),
     Free(NodeId),
     SiteFull,
@@ -47,7 +48,8 @@ impl IdRequest {
         }
     }
 
-    /// Returns a request that only the member with this directory matches, because no node has such a name or address.
+    /// Returns a request that matches only the member with this data directory. Its name and address are placeholders
+    /// that no node can have.
     pub(crate) fn of_directory(storage: StorageId) -> Self {
         Self {
             storage,
@@ -66,7 +68,7 @@ impl IdRequest {
         Ok(Reader::new(bytes).version(VERSION)?.last()?)
     }
 
-    /// Chooses the id on a member. `names` are the names of the cluster's nodes.
+    /// Chooses the id to offer. Runs on a member. `names` holds the names of the cluster's nodes.
     pub(crate) fn offer(&self, catalog: &Catalog, names: &SortedMap<NodeId, String>) -> IdOffer {
         let mut nodes = catalog.nodes();
         let member = (catalog.node_of_storage(self.storage))

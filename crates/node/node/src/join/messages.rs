@@ -15,7 +15,8 @@ use crate::PeerAddress;
 
 const VERSION: u8 = 1;
 
-/// A node that may found the cluster. The lowest candidate does so; candidates without a configured id sort last.
+/// A node that may found the cluster. The lowest candidate becomes the founder. Candidates without a configured id sort
+/// last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Candidate {
     /// The configured node id.

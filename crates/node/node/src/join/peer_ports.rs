@@ -19,7 +19,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct PeerPorts(Arc<Mutex<SortedMap<SocketAddr, PortKind>>>);
 
 impl PeerPorts {
-    /// Returns the address unchanged unless it is known, after at most `wait`, to be a client address.
+    /// Translates a client address to its node's peer address. Returns the address unchanged if it is not identified as
+    /// a client address within `wait`.
     pub(super) async fn translate(
         &self,
         address: PeerAddress,

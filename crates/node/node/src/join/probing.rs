@@ -1,4 +1,5 @@
-//! A member's rounds of probes, with which it announces its address, learns those of its peers, and detects a duplicate.
+//! A member's probe rounds, in which it announces its address, learns its peers' addresses, and detects a duplicate
+//! process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::error::{Result, StartError};
 /// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
 /// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time for which a silent configured address delays a member's round of probes. A later response serves the next round.
+/// The maximum time for which an unresponsive configured address delays a member's probe round. A later response is
+/// used in the next round.
 const PORT_LOOKUP_WAIT: Duration = Duration::from_millis(250);
 
 impl Join {
@@ -67,8 +69,8 @@ impl Join {
         Ok(known)
     }
 
-    /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.
-    /// Registration brings the catalog up to date.
+    /// Lets clients read before this boot is registered. Readers must wait if the local catalog may still accept logins
+    /// that have been revoked, because only the registration brings the catalog up to date.
     async fn admit_readers(&self, members: SortedSet<NodeId>) {
         if self.progress.is_readable() {
             return;
@@ -111,7 +113,7 @@ impl Join {
     }
 
     /// Keeps announcing this node's address while any node is fenced. If both nodes have changed addresses, the fenced
-    /// one cannot otherwise find this one, whose vote it may need to register.
+    /// node has no other way to find this node, and it may need this node's vote to register.
     pub(crate) async fn announce_to_fenced(&self) {
         let mut catalogs = self.control.watch();
         let is_any_down = |catalog: &Arc<Catalog>| catalog.hubs().any(|node| node.fenced);
@@ -121,8 +123,8 @@ impl Join {
         }
     }
 
-    /// Warns if this node is alone in its cluster, and a configured peer belongs to another cluster. Startup normally fails
-    /// in that case, but cannot detect it if the peer starts at the same moment.
+    /// Warns if this node is alone in its cluster, and a configured peer belongs to another cluster. Startup normally
+    /// fails in that case, but the check misses a peer that starts at the same moment.
     pub(crate) async fn warn_of_other_cluster(&self) {
         while !self.sources.list.is_empty() && self.control.view().nodes().count() == 1 {
             let peers = self.configured_peers().await;
@@ -150,10 +152,11 @@ impl Join {
         }
     }
 
-    /// Records a round of responses, none of which rejected this node. Returns the members that responded if local data
-    /// may be served: the local catalog lists this node, and no other process has the same data directory.
+    /// Records a round of responses, none of which rejected this node. If local data may be served, returns the members
+    /// that responded. That requires that the local catalog lists this node, and that no other process has the same
+    /// data directory.
     ///
-    /// Fails if such a process exists and is the registered one.
+    /// Fails if another process has the same data directory and is the one that the cluster has registered.
     async fn record_round(
         &self,
         mine: ClusterId,

@@ -90,7 +90,7 @@ impl JoinResponder {
             return Bytes::new();
         };
 
-        // Loopback addresses would lead a caller on another machine back to itself.
+        // Omit loopback addresses for a caller on another machine, because they would lead the caller back to itself.
         if !request.address.is_loopback() && !is_edge {
             response.known.retain(|address| !address.is_loopback());
         }
@@ -99,8 +99,8 @@ impl JoinResponder {
 
     async fn offer_id(&self, request: &IdRequest, broker: PendingBroker) -> Bytes {
         let Ok((_, monitor)) = broker.await else {
-            // Startup has failed. Never respond, because a caller of release 0.3.0 would read an empty response as "no
-            // offer".
+            // Startup has failed. Never respond, because a caller that runs release 0.3.0 would interpret an empty
+            // response as "no offer".
             return std::future::pending().await;
         };
         let names = monitor.node_names().unambiguous();
@@ -128,8 +128,8 @@ impl JoinResponder {
         self.check_release(from, &registration)?;
         let is_named = match registration.id {
             Some(id) => from.may_be(id),
-            // The id is not assigned yet, so the certificate must allow every id. One that allows two ids is not bound
-            // to any.
+            // The id is not assigned yet, so the certificate must allow every id. Testing two ids is enough: a
+            // certificate that allows two ids is not bound to any one id.
             None => from.may_be(NodeId(0)) && from.may_be(NodeId(1)),
         };
         let newcomer = JoiningNode {

@@ -18,9 +18,9 @@ pub(crate) struct PeerSources {
 }
 
 impl PeerSources {
-    /// Returns true if finding no other node proves that there is none. That is false for DNS names, which may resolve
-    /// to more nodes shortly. It is true for a discovery service, which shows each node all earlier ones and reports an
-    /// incomplete map as such.
+    /// Returns true if finding no other node proves that no other node exists. That is false for DNS names, which may
+    /// soon resolve to more nodes. It is true for a discovery service, which shows each node all nodes that registered
+    /// earlier, and says so if its map is incomplete.
     pub(crate) fn may_stand_alone(&self) -> bool {
         self.list.iter().all(|address| address.literal().is_some())
     }
@@ -75,8 +75,8 @@ async fn look_up(name: &PeerAddress) -> Result<Vec<PeerAddress>, String> {
     Ok(addresses.into_iter().map(PeerAddress::from).collect())
 }
 
-/// Keeps only the IPv4 addresses, if there are any. A node listens on one family, and waiting for its address in the
-/// other would block founding.
+/// Keeps only the IPv4 addresses, if there are any. A node listens on one address family, and waiting for its address
+/// in the other family would block founding.
 fn of_one_family(found: SortedSet<SocketAddr>) -> SortedSet<SocketAddr> {
     let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
     let wanted = |address: &SocketAddr| address.is_ipv4() == has_ipv4;

@@ -43,8 +43,8 @@ impl Backlog {
         first.is_some_and(|group| group.sequence <= sequence)
     }
 
-    /// Returns the bytes that the backlog can still take under the limit `most`. If fewer than `wanted`, returns `None`
-    /// and records that the commit step is blocked. An empty backlog never blocks.
+    /// Returns the number of bytes that the backlog can still accept under the limit `most`. If that is less than
+    /// `wanted`, returns `None` and records that the commit step is blocked. An empty backlog never blocks.
     pub(super) fn room(&mut self, most: usize, wanted: usize) -> Option<usize> {
         let room = most.saturating_sub(self.bytes);
         self.commit_waits = self.bytes > 0 && room < wanted;

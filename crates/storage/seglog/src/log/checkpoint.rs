@@ -24,10 +24,10 @@ pub(super) use table::{PartitionRow, SegmentRow, Table};
 
 /// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
-/// Concurrent segment syncs. The number is low because they delay the journal's sync.
+/// The number of concurrent segment syncs. It is low because they delay the journal's sync.
 const SYNCS_AT_ONCE: usize = 2;
-/// Concurrent segment syncs while a caller or commit waits for the checkpoint. Syncing a growing file waits for a
-/// commit of the file system's journal, which concurrent syncs share.
+/// The number of concurrent segment syncs while a caller or a commit is waiting for the checkpoint. Syncing a growing
+/// file waits for a commit of the file system's own journal, and concurrent syncs share that commit.
 const SYNCS_AT_ONCE_MAX: usize = 64;
 /// A sanity limit, far above the size of any real checkpoint.
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 31;
@@ -79,8 +79,8 @@ impl Log {
         let Some(snapshot) = self.snapshot(last, save) else {
             return StepOutcome::Idle;
         };
-        // Check the poison again. A group whose write failed in the meantime may still be on disk, and may extend a segment
-        // that retention has removed since.
+        // Check again whether the log is poisoned. A group whose write failed in the meantime may still be on disk, and
+        // may extend a segment that retention has removed since.
         if self.poison.is_set() {
             return StepOutcome::Idle;
         }
@@ -129,7 +129,8 @@ impl Log {
         let next_sequence = flushing.sequence + 1;
         let removable = self.garbage.lock().take(flushing.sequence);
 
-        // A flush that a full disk interrupted may be at the open-file limit, and only a checkpoint closes those files.
+        // A flush that was interrupted by a full disk may have reached the open-file limit, and only a checkpoint
+        // closes those files.
         let files_max = self.options.written_files_max();
         let crowded = flushing.is_at_file_limit(files_max);
         let changed = next_sequence > last.next_sequence || !removable.is_empty() || crowded;

@@ -28,8 +28,8 @@ impl Log {
         if self.unflushed().is_none() {
             self.save(CheckpointMode::Closing);
         }
-        // Recreate the reserve. Otherwise another program could take its space, and no topic could be dropped after a
-        // restart.
+        // Recreate the reserve file. Otherwise another program could use its space, and after a restart no topic could
+        // be dropped on the full disk.
         self.restore_partial_reserve();
     }
 

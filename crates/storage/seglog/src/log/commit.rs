@@ -51,7 +51,7 @@ impl Log {
         };
         let items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
-            // The queued appends have grown into large runs in the meantime.
+            // The queued appends have meanwhile grown into large runs, which are left to the in-place step.
             return StepOutcome::Idle;
         }
         self.commit(&mut journal, items)
@@ -75,8 +75,8 @@ impl Log {
         }
     }
 
-    /// Returns the size limits of the next group, whose first frame has `first` bytes, or the reason why the group must
-    /// wait. See [`Journal::make_room`] for `use_reserved`.
+    /// Returns the size limits of the next group, or the reason why the group must wait. `first` is the size of the
+    /// group's first frame in bytes. See [`Journal::make_room`] for `use_reserved`.
     fn limits(
         &self,
         journal: &mut Journal,
@@ -84,8 +84,8 @@ impl Log {
         use_reserved: bool,
     ) -> Result<GroupLimits, WaitReason> {
         let needed = group_bytes(1, first);
-        // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because nothing
-        // is flushed on a full disk and some of these changes free space.
+        // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because on a full
+        // disk the backlog is not flushed, and some of these changes free space.
         let most = self.options.unflushed_bytes_max;
         let Some(free) = self.backlog.lock().room(most, first) else {
             return Err(WaitReason::Flushing);
@@ -127,8 +127,8 @@ impl Log {
             return self.fail_group(journal, items, reason);
         }
         self.apply(written, items);
-        // Request a checkpoint at most once per journal file, or a nearly empty checkpoint would follow the running
-        // one.
+        // Request a checkpoint at most once per journal file. Otherwise a nearly empty checkpoint would follow the one
+        // that is running.
         if written.begins_file && journal.is_checkpoint_due(self.covered()) {
             self.wakes.checkpoint.notify();
         }
@@ -179,8 +179,8 @@ impl Log {
             done(Ok(()));
         }
 
-        // Wake the flush thread when the backlog becomes non-empty, stops being small, or is large. At other sizes, the
-        // thread is already waiting for its timer.
+        // Wake the flush thread when the backlog becomes non-empty, when it reaches `SMALL_BACKLOG_BYTES`, or when it
+        // is large enough to flush immediately. At other sizes, the thread is already waiting for its timer.
         let has_grown = (unflushed - bytes..unflushed).contains(&(SMALL_BACKLOG_BYTES - 1));
         let has_begun = unflushed == bytes;
         let is_large = unflushed >= self.options.flush_from_bytes();

@@ -168,8 +168,8 @@ impl Log {
         self.begin(|| Ok(vec![(known, Change::Start(before))]))
     }
 
-    /// Builds and queues the changes atomically under the queue lock. The ticket completes with the last change, which
-    /// implies all earlier ones.
+    /// Builds and queues the changes atomically under the queue lock. The ticket completes when the last change is
+    /// durable, which implies that all earlier ones are.
     fn begin(
         &self,
         changes: impl FnOnce() -> Result<Vec<(Arc<Partition>, Change)>, StoreError>,
@@ -191,8 +191,8 @@ impl Log {
         for (partition, change) in changes.into_iter().rev() {
             match change {
                 Change::Drop if !partition.begin_drop() => continue,
-                // No change may follow a partition's drop. Once a checkpoint covered the drop, recovery would find a
-                // change to an unknown partition.
+                // No change may follow a partition's drop. Otherwise, once a checkpoint covered the drop, recovery
+                // would find a change to an unknown partition.
                 Change::Create(_) | Change::Start(_) if partition.is_dropping() => {
                     return Err(being_dropped());
                 }
@@ -221,7 +221,7 @@ impl Log {
         self.run_background_steps_while(|| self.garbage.lock().holds_any(partitions))
     }
 
-    /// Runs the background steps until they have done what the caller waits for, or the log is full or stopped.
+    /// Runs the background steps until the work that the caller is waiting for is done, or the log is full or stopped.
     pub(super) fn run_background_steps_while(
         &self,
         is_pending: impl Fn() -> bool,

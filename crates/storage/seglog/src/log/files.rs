@@ -28,7 +28,7 @@ struct ReadAheadBytes {
     bytes: Bytes,
 }
 
-/// Bounds the memory of leftovers regardless of the number of partitions.
+/// The maximum number of kept read-ahead remainders. It bounds their memory regardless of the number of partitions.
 const LEFTOVERS_MAX: usize = 32;
 
 impl SegmentFileCache {

@@ -19,7 +19,7 @@ use super::segment::{Extent, Segment};
 use super::stored::StoredBatch;
 use super::{Log, StepOutcome};
 
-/// A segment allocates at most this fraction (1/n) of the free space ahead.
+/// A segment preallocates at most this fraction (1/n) of the free disk space.
 const SEGMENT_AHEAD_SHARE: u64 = 64;
 /// A segment rolls once it reaches this fraction (1/n) of the free space, because a single retained record keeps the whole
 /// segment on disk.
@@ -38,8 +38,8 @@ pub(super) struct FlushState {
     pub(super) held: usize,
     /// Directories with unsynced entries.
     pub(super) names: SortedSet<String>,
-    /// The rest of a round that reached the open-file limit. It is finished first, because a new round would start with
-    /// the same partitions again and starve the others.
+    /// The remainder of a flush round that reached the open-file limit. It is finished before a new round starts,
+    /// because a new round would begin with the same partitions again and starve the others.
     pub(super) interrupted: Option<FlushRound>,
 }
 
@@ -232,7 +232,7 @@ impl Log {
             Some(found) => found,
             None => self.begin_segment(flushing, partition, run)?,
         };
-        // After a crash, the segment's directory entry may be unsynced, or still point to an earlier, empty file on
+        // After a crash, the segment's directory entry may be unsynced, or may still point to an earlier, empty file on
         // disk.
         if segment.take_directory_sync() {
             flushing.names.insert(directory(partition.id));
@@ -266,7 +266,8 @@ impl Log {
         needed.saturating_add(ahead).min(segment_bytes)
     }
 
-    /// Returns the segment that a run continues, unless there is none or its file is missing.
+    /// Returns the segment to which a run is appended. Returns `None` if there is no such segment, or if its file is
+    /// missing.
     fn segment_of(
         &self,
         flushing: &FlushState,

@@ -99,7 +99,7 @@ impl Log {
         }
     }
 
-    /// Overwrites the remains of a group whose write hit a full disk with an empty group.
+    /// Writes an empty group over the remains of a group whose write failed on a full disk.
     pub(super) fn repair(&self, journal: &mut Journal) -> Result<(), Failure> {
         if !journal.is_torn() {
             return Ok(());
@@ -200,8 +200,8 @@ impl Log {
         }
     }
 
-    /// Allocates a new reserve beside the old one, then replaces it. So success proves that a whole reserve's worth of
-    /// space was free.
+    /// Allocates a new reserve next to the old one, and then replaces the old one. Success therefore proves that a
+    /// whole reserve's worth of space was free.
     pub(super) fn make_reserve(&self, alone: &CheckpointState) -> io::Result<()> {
         match self.options.reserve_bytes {
             0 => Ok(()),
@@ -223,8 +223,8 @@ impl Log {
         self.disk.rename(UNFINISHED, RESERVE_FILE)
     }
 
-    /// Fails the queued changes, rejects further appends, and returns after the `done` callbacks. The caller holds the
-    /// journal lock, so no running commit can call back later.
+    /// Fails the queued changes, and rejects further appends. Returns once their `done` callbacks have run. The caller
+    /// holds the journal lock, so no running commit can invoke a callback later.
     pub(super) fn refuse(
         &self,
         _between_groups: &Journal,

@@ -1,7 +1,7 @@
 //! The format of a journal group: a header, a table of entries, then the frames back to back.
 //!
-//! A group starts at a multiple of 4,096 bytes and is zero-padded to one, so no write touches a page that holds
-//! acknowledged data. The header has 64 bytes, with big-endian integers:
+//! A group starts at a multiple of 4,096 bytes and is zero-padded to a multiple of that size, so no write touches a
+//! page that holds acknowledged data. The header has 64 bytes, with big-endian integers:
 //!
 //! | bytes | field | |
 //! |---|---|---|

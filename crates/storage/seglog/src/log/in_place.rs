@@ -1,10 +1,11 @@
 //! The in-place step: writes large appends once, straight to their segments, instead of through the journal.
 //!
-//! A large run is written beyond its segment's end and synced, while the commits of other partitions continue. Only then
-//! does the journal record the segment's new extent, so recovery needs no check of the run. A run without that entry
-//! was never acknowledged, and is truncated like any other data beyond the durable end.
+//! A large run (the queued appends of one partition) is written beyond its segment's end and synced, while the commits
+//! of other partitions continue. Only then does the journal record the segment's new extent, so recovery does not need
+//! to verify the run. A run without such a journal entry was never acknowledged, and is truncated like any other data
+//! beyond the durable end.
 //!
-//! A run that cannot take this path at once goes through the journal.
+//! A run that cannot be written in place immediately goes through the journal instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,9 +26,9 @@ impl Log {
     /// Writes and syncs the oldest large runs, and queues their extents for the next group.
     pub fn in_place_step(&self) -> StepOutcome {
         let _alone = self.writing_in_place.lock();
-        // The checkpoint lock excludes other syncs of segments: if a file is synced twice concurrently, only one sync
-        // reports a writeback error. If these runs are rejected meanwhile, the lock also keeps the queue closed, so that no
-        // flush writes to the same file positions.
+        // The checkpoint lock excludes other syncs of segments. That is needed because if a file is synced twice
+        // concurrently, only one sync reports a writeback error. If these runs are rejected in the meantime, the lock
+        // also keeps the queue closed, so that no flush writes to the same file positions.
         let checkpointing = self.checkpointing.try_lock();
 
         let queue = self.queue.lock();
@@ -43,7 +44,7 @@ impl Log {
         self.wants_extents.store(true, Ordering::Relaxed);
         let mut extensions = match checkpointing.as_ref().map(|_| self.write_runs(&runs)) {
             Some(Ok(extensions)) => extensions,
-            // Leave the runs to the journal, whose space is already allocated.
+            // Let the runs go through the journal, whose space is already allocated.
             None | Some(Err(Failure::Full)) => Vec::new(),
             Some(Err(Failure::Fatal(reason))) => return self.fail(reason),
         };
@@ -81,7 +82,7 @@ impl Log {
     }
 
     /// Flushes the partition's earlier batches, and claims the end of its active segment. The flush step then has
-    /// nothing to write there until the run is committed.
+    /// nothing to write to that segment until the run is committed.
     fn claim(
         &self,
         flushing: &mut FlushState,
@@ -108,8 +109,8 @@ impl Log {
     /// Returns true if recovery could apply a new extent to the segment, which requires a checkpoint that lists the
     /// segment.
     ///
-    /// Otherwise requests that checkpoint, unless segments are smaller than journal files. Such small segments would cause
-    /// too many checkpoints.
+    /// If no checkpoint lists the segment yet, requests one. The request is skipped if segments are smaller than
+    /// journal files, because such small segments would cause too many checkpoints.
     fn is_extensible(&self, segment: &Segment, segment_bytes: u64) -> bool {
         let is_checkpointed = segment.is_checkpointed();
         if !is_checkpointed && segment_bytes >= self.options.journal_file_bytes {

@@ -1,6 +1,6 @@
 //! The journal: a ring of files that are filled with zeros once and then reused.
 //!
-//! Syncing an overwrite of existing blocks costs a thirtieth of syncing a write that extends the file.
+//! Syncing an overwrite of existing blocks costs a thirtieth as much as syncing a write that extends the file.
 
 mod making;
 
@@ -18,8 +18,8 @@ pub(super) use making::{Preallocation, remove_unfinished};
 
 pub(super) const JOURNAL_DIR: &str = "journal";
 
-/// The fraction (1/n) of each file that is reserved for metadata changes. On a full disk, no file may become free
-/// until a topic is dropped.
+/// The fraction (1/n) of each file that is reserved for metadata changes. On a full disk, it is possible that no file
+/// becomes free until a topic is dropped, and the drop itself needs journal space.
 const KEPT_SHARE: u64 = 128;
 /// The minimum space for metadata changes: one group to overwrite a torn group, and one to drop a partition.
 const KEPT_BYTES_MIN: u64 = 2 * GROUP_ALIGN;
@@ -29,7 +29,7 @@ const DISK_SHARE: u64 = 8;
 
 /// The minimum number of full files between checkpoints. A higher value would make each checkpoint sync more at once.
 const FILES_PER_CHECKPOINT_MIN: usize = 2;
-/// The journal data between checkpoints is at least this multiple of the checkpoint's size.
+/// The amount of journal data written between two checkpoints is at least this multiple of the checkpoint's size.
 const CHECKPOINT_SHARE: u64 = 16;
 
 /// The next file is preallocated once this fraction (1/n) of the current file is used.
@@ -60,8 +60,8 @@ pub(super) struct Journal {
     current: usize,
     position: u64,
     next_sequence: u64,
-    /// True if the last group has entries and no group follows it. Recovery would mistake its corruption for a torn
-    /// write.
+    /// True if the last group has entries and no group follows it. If that group became corrupt, recovery would mistake
+    /// it for a torn write.
     unmarked: bool,
     /// True if the last write hit a full disk, so a partial group may be at `position`.
     torn: bool,
@@ -127,7 +127,8 @@ impl Journal {
     }
 
     /// Resumes writing after the recovered groups, which no checkpoint covers yet. The journal is marked as torn,
-    /// because a partial group with the next sequence number may follow them. Returns false if their last file is full.
+    /// because a partial group with the next sequence number may follow them. Returns false if the file with the last
+    /// recovered group is full.
     pub(super) fn resume_after(&mut self, found: &[GroupHead]) -> bool {
         let Some(last) = found.last() else {
             return false;
@@ -177,8 +178,9 @@ impl Journal {
         self.unmarked || self.torn
     }
 
-    /// Returns true if the last write hit a full disk. An empty group must then overwrite the partial group and take
-    /// its sequence number, so that recovery never accepts the partial one, even if later groups go to another file.
+    /// Returns true if the last write failed on a full disk. An empty group must then overwrite the partial group and
+    /// reuse its sequence number. That ensures that recovery never accepts the partial group, even if later groups go
+    /// to another file.
     pub(super) fn is_torn(&self) -> bool {
         self.torn
     }
@@ -280,7 +282,7 @@ impl Journal {
         })
     }
 
-    /// Returns true if enough files are in use to justify a checkpoint, or the ring is running short.
+    /// Returns true if enough files are in use to justify a checkpoint, or if the ring is running out of free files.
     pub(super) fn is_checkpoint_due(&self, covered: u64) -> bool {
         let most = self.files_per_checkpoint.min(self.files_allowed / 3);
         self.files_in_use(covered) > most

@@ -15,15 +15,16 @@ pub struct LogOptions {
     pub journal_files_max: usize,
     /// The maximum size of a group with more than one batch.
     pub group_commit_bytes: usize,
-    /// The size from which a partition's queued appends are written straight to its segment.
+    /// The minimum total size at which a partition's queued appends are written directly to its segment, bypassing the
+    /// journal.
     pub in_place_from_bytes: usize,
-    /// The maximum size of the flush backlog. Commits wait above it.
+    /// The maximum size of the flush backlog. Commits wait while the backlog is larger.
     pub unflushed_bytes_max: usize,
     /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
     /// checkpoint would saturate the disk and delay commits.
     pub send_from_bytes: u64,
-    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable. It
-    /// is longer during a trickle of appends; see `trickle.rs`.
+    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable. A
+    /// longer time is used during a slow, steady stream of appends; see `trickle.rs`.
     pub idle_mark_after: Duration,
     /// The maximum number of open segment files, at least 2. Each running read may hold one more.
     pub open_files_max: usize,

@@ -119,8 +119,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Accepts appends again after `set_end`. If the new end is not durable, a restart would undo it, so appends stay
-    /// rejected until a retry of `set_end` succeeds.
+    /// Accepts appends again after `set_end`, if the new end offset is durable. Otherwise a restart would undo the
+    /// change, so appends stay rejected until a retry of `set_end` succeeds.
     pub(super) fn reopen_queue(&self, is_durable: bool) {
         let end = self.state.lock().end;
         if is_durable || end.get() == self.position.end.load(Ordering::Relaxed) {
@@ -138,8 +138,8 @@ impl Partition {
         self.position.dropping.load(Ordering::Relaxed)
     }
 
-    /// Undoes the queueing of a failed change, so that the next append must continue from the last durable record. No
-    /// commit may be running.
+    /// Undoes the queueing of a failed change, so that the next append must continue from the last durable record. Must
+    /// not be called while a commit is running.
     pub(super) fn roll_back(&self, change: &Change) {
         match change {
             Change::Append(_) | Change::Extend(_) => self.queue_from(self.state.lock().end),

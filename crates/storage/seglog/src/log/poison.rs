@@ -1,5 +1,5 @@
-//! Poisons the log after a failed write or sync. The disk's contents are then unknown, and a second sync would report
-//! success for pages that the kernel has discarded.
+//! Poisons the log (makes it read-only) after a failed write or sync. The disk's contents are then unknown, and a
+//! second sync would report success for pages that the kernel has discarded.
 
 use std::fmt::Display;
 use std::io;
@@ -19,7 +19,7 @@ impl PoisonState {
         self.0.get().cloned()
     }
 
-    /// Records the reason, unless one is set. Later failures are consequences of the first.
+    /// Records the reason, unless one is already recorded. Later failures are consequences of the first.
     pub(super) fn set(&self, reason: String) {
         self.0.get_or_init(|| reason);
     }
@@ -64,7 +64,7 @@ impl Log {
         self.fail_between_groups(&self.journal.lock())
     }
 
-    /// Fails the queue of a poisoned log and wakes all threads. The caller holds the journal lock.
+    /// Fails all queued changes of a poisoned log, and wakes all threads. The caller holds the journal lock.
     pub(super) fn fail_between_groups(&self, journal: &Journal) -> StepOutcome {
         self.refuse(journal, self.poison.error(), RejectScope::All);
         self.wakes.commit.notify();

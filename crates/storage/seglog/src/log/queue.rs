@@ -105,7 +105,7 @@ impl Item {
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
-    /// The size from which a partition's queued appends are a large run.
+    /// The minimum total size at which a partition's queued appends count as a large run.
     run_bytes_min: usize,
     /// The error with which new changes are currently rejected.
     refusal: Option<AppendError>,
@@ -119,7 +119,7 @@ pub(super) struct Queue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RejectScope {
     All,
-    /// Only appends. Metadata changes stay, because deletions release disk space.
+    /// Reject only the appends. Metadata changes stay queued, because deletions release disk space.
     Appends,
 }
 
@@ -169,8 +169,8 @@ impl Queue {
         taken
     }
 
-    /// Returns the changes that the next group may take. A partition's drop waits for that partition's large run, and
-    /// blocks all later changes until then.
+    /// Returns the changes that the next group may include. A partition's drop waits for that partition's large run to
+    /// be written, and blocks all later changes until then.
     fn ready(&self) -> impl Iterator<Item = &Item> {
         let waits = |item: &Item| {
             matches!(item.change, Change::Drop)
@@ -217,7 +217,8 @@ impl Queue {
         }
     }
 
-    /// Returns how often the queue has been stopped, so that a caller can detect a refusal in between.
+    /// Returns the number of times that the queue has been stopped. A caller compares two readings to detect a stop
+    /// between them.
     pub(super) fn stops(&self) -> u64 {
         self.stops
     }
@@ -246,8 +247,8 @@ impl Queue {
         items
     }
 
-    /// Ends what [`Queue::begin_refusal`] began. Call this after the `done` callbacks of the failed items have
-    /// returned.
+    /// Ends the rejection that [`Queue::begin_refusal`] started. Call this after the `done` callbacks of the failed
+    /// items have returned.
     pub(super) fn refused(&mut self) {
         self.refusing -= 1;
     }

@@ -267,7 +267,7 @@ fn collect(
         }
 
         position += header.stored_bytes();
-        // Stop without another read if not even the next header fits.
+        // Stop without another read if even the next header would exceed the limit.
         if position + STORED_HEADER_BYTES as u64 > scan.end().min(from + max_bytes) {
             return Ok((batches, next, position));
         }
@@ -285,8 +285,8 @@ fn collect(
     }
 }
 
-/// Retries a failed read if the segment was replaced or its index file may be stale; otherwise reports the error. Each
-/// retry follows a permanent change, so the recursion ends.
+/// Retries a failed read if the segment was replaced or its index file may be stale. Otherwise reports the error. Each
+/// retry follows an irreversible change of state, so the recursion terminates.
 fn retry_or_report(
     log: &Log,
     partition: &Partition,

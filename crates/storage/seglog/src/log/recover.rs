@@ -75,7 +75,8 @@ pub(super) fn open(
         .map_err(|error| io_error("cannot create the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
 
-    // With copy-on-write this rewrite needs free space, so do it before truncating and flushing can use that space.
+    // On a copy-on-write file system, rewriting the last group needs free space. Do it first, before truncating and
+    // flushing can use up that space.
     let written = if log.disk.moves_blocks() {
         log.rewrite_last_group(&tail)
     } else {
@@ -224,8 +225,8 @@ fn io_error(what: &str, source: io::Error) -> StoreError {
 }
 
 impl Log {
-    /// Replays the journal's groups. It flushes at a quarter of the usual backlog limit, because the allocator does not
-    /// return peak memory to the system.
+    /// Replays the journal's groups. Flushes at a quarter of the usual backlog limit to keep peak memory low, because
+    /// the allocator does not return that memory to the system.
     fn replay(&self, tail: &JournalTail) -> Result<(), StoreError> {
         for head in &tail.groups {
             let group = tail.read(&*self.disk, head)?;
@@ -297,7 +298,7 @@ impl Log {
         }
 
         let Some(partition) = known else {
-            // The checkpoint already lacks the partition, which is valid only if a later group drops it.
+            // The partition is not in the checkpoint. That is valid only if a later group drops it.
             if tail.dropped.contains(&entry.partition) {
                 return Ok(None);
             }
@@ -368,7 +369,8 @@ impl Log {
     /// Resumes the journal after the recovered groups without a checkpoint. Dropping a topic needs the journal, and may
     /// be the only way to free a full disk. Appends still wait for the checkpoint.
     fn resume_after(&self, tail: &JournalTail) {
-        // An interrupted round may end with the empty group that is removed here, whose sequence number is then reused.
+        // Discard any interrupted flush round. It may end with the empty group that is removed here, whose sequence
+        // number is then reused.
         self.flushing.lock().interrupted = None;
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();

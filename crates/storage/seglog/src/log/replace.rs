@@ -21,8 +21,8 @@ use super::stored::{StoredBatch, StoredHeader};
 
 const WRITE_BYTES: u64 = 1 << 20;
 
-/// The size that the active segment must have to be rolled early on a full disk. A quarter of the configured segment size
-/// applies instead if that is less.
+/// The minimum size at which the active segment is rolled early on a full disk. If a quarter of the configured segment
+/// size is smaller, that is used instead.
 const ENDED_BYTES_MIN: u64 = 1 << 20;
 
 struct CompactedSegment {
@@ -122,8 +122,8 @@ impl Log {
         })
     }
 
-    /// Swaps in the new segment. The flush lock ensures that a checkpoint lists it only together with its directory
-    /// sync.
+    /// Swaps in the new segment. The flush lock ensures that a checkpoint that lists the new segment also syncs its
+    /// directory.
     fn put_in_place(
         &self,
         flushing: &mut FlushState,

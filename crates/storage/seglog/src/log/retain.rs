@@ -13,8 +13,8 @@ use super::partition::{Partition, State, directory};
 use super::segment::Segment;
 use crate::RetentionCutoff;
 
-/// A deletion rolls the active segment if that exceeds either of two fractions (1/n): this one of the free space, or the
-/// next one of the segment size limit.
+/// A deletion rolls the active segment if the segment is larger than the free disk space divided by this constant, or
+/// than the segment size limit divided by `ENDED_SEGMENT_SHARE`.
 const ENDED_FREE_SHARE: u64 = 1024;
 const ENDED_SEGMENT_SHARE: u64 = 16;
 
@@ -44,8 +44,8 @@ impl PendingDeletions {
     }
 
     /// Returns the files to remove after a checkpoint that covers the groups up to `flushed`. A dropped partition stays
-    /// listed until [`PendingDeletions::removed`], because it must not be recreated while recovery could replay its drop or its
-    /// files exist.
+    /// in the list until [`PendingDeletions::removed`] is called. It must not be recreated while recovery could still
+    /// replay its drop, or while its files exist.
     pub(super) fn take(&mut self, flushed: u64) -> RemovableFiles {
         let dropped = self.partitions.iter();
         let covered = dropped.filter(|(_, sequence)| **sequence <= flushed);
@@ -74,9 +74,9 @@ impl RemovableFiles {
 }
 
 impl Log {
-    /// Implements [`crate::Store::retain`]. Retention by size never removes the active segment. Retention by time does
-    /// once all its records have expired, so that an idle topic eventually empties. The next checkpoint removes the
-    /// files.
+    /// Implements [`crate::Store::retain`]. Retention by size never removes the active segment. Retention by time
+    /// removes it once all its records have expired, so that an idle topic eventually becomes empty. The next
+    /// checkpoint removes the files.
     pub fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) {
         for partition in self.all_partitions() {
             let aged = ages.get(&partition.id).copied().unwrap_or_default();
@@ -135,8 +135,8 @@ impl Log {
         let mut state = partition.state.lock();
         state.dropped = true;
         state.tail.clear();
-        // Discard the segments now. The next checkpoint no longer lists the partition, so it can free them even if a
-        // full disk keeps it from covering this group.
+        // Discard the segments now. The next checkpoint no longer lists the partition, so it can free the segments even
+        // if a full disk prevents that checkpoint from covering this group.
         let segments = std::mem::take(&mut state.segments);
         self.discard(&state, segments.into_values().collect());
     }
@@ -155,8 +155,8 @@ impl Log {
         self.garbage.lock().removed(removable.up_to);
     }
 
-    /// Queues segments for removal. The caller holds the partition's state lock, so they are queued before a drop can
-    /// complete. After that, their paths could belong to a recreated partition.
+    /// Queues segments for removal. The caller holds the partition's state lock, so the segments are queued before a
+    /// drop of the partition can complete. After the drop, their paths could belong to a recreated partition.
     pub(super) fn discard(&self, _taken_from: &State, removed: Vec<Arc<Segment>>) {
         if !removed.is_empty() {
             self.garbage.lock().segments.extend(removed);

@@ -138,7 +138,7 @@ impl Segment {
         self
     }
 
-    /// Returns true, once, if the directory must be synced along with the next write to the segment.
+    /// Returns true if the directory must be synced along with the next write to the segment, and clears that flag.
     pub(super) fn take_directory_sync(&self) -> bool {
         self.needs_directory_sync.swap(false, Ordering::Relaxed)
     }
@@ -308,7 +308,8 @@ impl Segment {
         let reserved = match file.reserve(ahead) {
             Ok(()) => ahead,
             Err(_) if ahead > needed => {
-                // The failed preallocation may have kept all free space, so release it first.
+                // The failed preallocation may have allocated all the free space, so release that space before retrying
+                // with the exact size.
                 self.state.lock().reserved = 0;
                 file.set_len(file.len()?)?;
                 file.reserve(needed)?;

@@ -23,13 +23,14 @@ use super::{Log, LogOptions, Stats, StepOutcome};
 
 /// The time that the flush thread waits for more batches, so that one write flushes many.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
-/// The flush delay for a backlog below [`SMALL_BACKLOG_BYTES`]. It is longer, because the wakeup dominates the cost of such
-/// a flush.
+/// The flush delay for a backlog below [`SMALL_BACKLOG_BYTES`]. It is longer than the normal delay, because the thread
+/// wakeup dominates the cost of such a small flush.
 const SMALL_FLUSH_DELAY: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the checkpoint thread looks for changes.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
-/// Throttles preallocation: unless commits wait for it, the pause after each piece is this multiple of its write time.
+/// Throttles preallocation: the pause after each piece is this multiple of the time that the piece took to write. There
+/// is no pause while commits are waiting for the file.
 const PREALLOCATION_PAUSE_FACTOR: u32 = 15;
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 

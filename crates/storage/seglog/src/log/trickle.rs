@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use super::group::JournalPosition;
 
-/// Commits form a trickle while their pauses are shorter than this multiple of the usual delay of an empty group.
+/// Commits count as a trickle while the pauses between them are shorter than this multiple of the usual delay before an
+/// empty group is written.
 const TRICKLE_FACTOR: u32 = 100;
 /// The journal growth that justifies a checkpoint, which creates two files and syncs four or more times.
 const CHECKPOINT_FROM_BYTES: u32 = 8 << 20;
-/// The interval between checkpoints while the journal grows by less than that.
+/// The interval between checkpoints while the journal grows by less than `CHECKPOINT_FROM_BYTES`.
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
 /// Tracks the idle time after which an empty group is written. The time is longer during a trickle, because the next commit
@@ -41,7 +42,8 @@ impl MarkTimer {
     pub(super) fn committed(&mut self, started: Instant, ended: Instant) {
         let longest = self.usual.saturating_mul(TRICKLE_FACTOR);
         match self.last_commit.replace(ended).map(|last| started - last) {
-            // The commits of one burst say nothing about the pause after it.
+            // Keep the current delay. A short pause within a burst of commits does not predict the pause after the
+            // burst.
             Some(pause) if pause < self.usual => {}
             Some(pause) if pause < longest => self.delay = longest,
             _ => self.delay = self.usual,

@@ -10,7 +10,7 @@ use crate::AppendWaits;
 pub(super) enum WaitReason {
     /// The flush backlog is too large.
     Flushing,
-    /// No journal file is free before the next checkpoint.
+    /// Commits wait because no journal file is free until the next checkpoint.
     Journal,
     Space,
 }

@@ -6,7 +6,7 @@ use super::xaes::{NONCE_BYTES, TAG_BYTES};
 use super::{KeyId, OpenError, SealError, Sealer};
 
 impl Sealer {
-    /// Encrypts `text` with the current key. The result opens only with the same `associated` bytes.
+    /// Encrypts `text` with the current key. The result can be decrypted only with the same `associated` bytes.
     pub fn seal_blob(&self, associated: &[u8], mut text: Vec<u8>) -> Result<Vec<u8>, SealError> {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(|_| SealError)?;

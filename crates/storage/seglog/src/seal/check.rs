@@ -90,8 +90,8 @@ fn verify(sealer: Option<&Sealer>, entries: &[Entry]) -> Result<(), StoreError> 
     }
 }
 
-/// Returns the key ids of the sampled batches, each with whether the key ring decrypts it. Without a key ring, stops at
-/// the first id.
+/// Returns the key ids of the sampled batches, each with a flag that says whether the key ring decrypts them. Without a
+/// key ring, stops at the first id.
 fn keys_of(
     sealer: Option<&Sealer>,
     show: impl FnOnce(Visit<'_>) -> Result<(), StoreError>,
@@ -109,7 +109,7 @@ fn keys_of(
     Ok(keys)
 }
 
-/// Recreates a missing `KEY_CHECK` if the key ring decrypts all sampled keys' batches.
+/// Recreates a missing `KEY_CHECK`, provided that the key ring decrypts the sampled batches for every key id.
 fn recreate(
     disk: &dyn Disk,
     sealer: &Sealer,

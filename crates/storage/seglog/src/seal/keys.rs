@@ -104,7 +104,7 @@ fn hex(digit: u8) -> Option<u8> {
 /// An invalid key ring. Messages never contain a key.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeyRingError {
-    /// The file cannot be read, or others can read it.
+    /// The file cannot be read, or other users can read it.
     #[error("encryption key file {path}: {reason}")]
     File { path: String, reason: String },
     #[error(

@@ -12,7 +12,7 @@ pub(super) const TAG_BYTES: usize = 16;
 
 pub(super) struct Xaes {
     cipher: Xaes256Gcm,
-    /// The id of a key that was configured without one.
+    /// The id that is used for this key if it was configured without an id.
     pub(super) fingerprint: u32,
 }
 
@@ -52,7 +52,8 @@ impl Xaes {
 
 /// Derives a number that identifies a key without revealing it. Stored batches contain it, so it must never change.
 ///
-/// It is the first 32 bits of a one-block AES-CMAC, like XAES's key derivation but with counter 3, which XAES never uses.
+/// The number is the first 32 bits of a one-block AES-CMAC. It is computed like XAES's key derivation, but with counter
+/// 3, which XAES never uses.
 fn fingerprint(key: &[u8; KEY_BYTES]) -> u32 {
     let aes = Aes256::new(key.into());
     let mut block = Block::default();

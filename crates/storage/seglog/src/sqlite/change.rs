@@ -222,7 +222,8 @@ fn restore(
     Ok(())
 }
 
-/// Replaces compacted batches. Returns the partition's key, because new rows may lie below its start offset.
+/// Replaces compacted batches. Returns the partition's key for purging, because the new rows may lie below its start
+/// offset.
 fn replace(
     connection: &Connection,
     growth: &Preallocator,

@@ -1,11 +1,11 @@
-//! A second record of each partition's end offset, which reveals the loss of its last rows.
+//! Stores each partition's end offset redundantly, so that the loss of its last rows can be detected.
 //!
 //! A missing row in the middle leaves a hole in the offsets. Without the table `ends`, missing rows at the end would look
 //! like a shorter log, whose offsets would be used again.
 //!
-//! A saved end is only a lower bound, because earlier releases append without raising it. If such a release truncates a
-//! log, a trigger deletes the saved end. Earlier releases can therefore still use the database, and the table needs no new
-//! format version.
+//! A saved end is only a lower bound, because earlier releases append without updating it. If such a release truncates
+//! a log, a trigger deletes the saved end. Earlier releases can therefore still use the database, and the table needs
+//! no new format version.
 
 use model::{Offset, PartitionId};
 use rusqlite::{Connection, OptionalExtension};

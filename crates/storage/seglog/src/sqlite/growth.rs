@@ -18,7 +18,8 @@ use crate::{Disk, DiskFile};
 const STEP_BYTES: u64 = 8 << 20;
 /// Headroom for the pages that metadata changes add.
 const MARGIN_BYTES: u64 = 256 * 1024;
-/// Enough for the largest group commit, including unused space in its pages.
+/// The minimum preallocated size of the WAL. It is enough for the largest group commit, including unused space in its
+/// pages.
 const WAL_BYTES_MIN: u64 = 8 << 20;
 
 /// Preallocates the WAL and disables copy-on-write for it.

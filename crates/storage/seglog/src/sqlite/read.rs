@@ -152,8 +152,8 @@ impl Readers {
         })
     }
 
-    /// Returns true if the range lies on batch boundaries. The log end offset counts as a boundary only if the log was
-    /// rolled there.
+    /// Returns true if the range starts and ends on batch boundaries. The log end offset counts as a boundary only if
+    /// the log was rolled at that offset.
     pub(super) fn is_run(
         &self,
         place: &PartitionView,

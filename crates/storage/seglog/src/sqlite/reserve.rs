@@ -7,7 +7,8 @@ use crate::Disk;
 
 const RESERVE_FILE: &str = "hark-log.reserve";
 const PROBE_FILE: &str = "hark-log.probe";
-/// Larger than any single write. If a probe of this size does not fit, a failed write is attributed to a full disk.
+/// The size of the free-space probe, which is larger than any single write. If the probe does not fit, a failed write
+/// is attributed to a full disk.
 const PROBE_BYTES: u64 = 8 << 20;
 /// The smallest useful reserve.
 const REST_BYTES_MIN: u64 = 64 * 1024;
@@ -22,8 +23,8 @@ impl DiskReserve {
         Self { bytes }
     }
 
-    /// Allocates the reserve, or at least half of it, because the database may have used some of the space. Fails with
-    /// `StorageFull` otherwise.
+    /// Allocates the reserve. Accepts as little as half of its size, because the database may have used some of the
+    /// space. Fails with `StorageFull` if not even half fits.
     pub(super) fn take(&self, disk: &dyn Disk) -> io::Result<()> {
         if self.bytes == 0 || reserve(disk, self.bytes).is_ok() {
             return Ok(());
@@ -34,7 +35,8 @@ impl DiskReserve {
         Ok(())
     }
 
-    /// Recreates the reserve. Deleting a file that a snapshot shares would free nothing.
+    /// Recreates the reserve, because a file system snapshot may share the old file's blocks. Deleting that file would
+    /// then free no space.
     pub(super) fn renew(&self, disk: &dyn Disk) -> io::Result<()> {
         self.release(disk)?;
         self.take(disk)

@@ -268,7 +268,7 @@ fn no_checkpoint_on_close(connection: &Connection) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Creates the tables in one transaction, so a crash leaves an empty database.
+/// Creates the tables in one transaction, so that a crash midway leaves an empty database.
 fn make_tables(connection: &Connection) -> Result<(), Fault> {
     let transaction = connection.unchecked_transaction()?;
     transaction.execute_batch(TABLES)?;
@@ -298,7 +298,7 @@ fn partition(row: &Row<'_>) -> Result<(PartitionId, Partition), Fault> {
     Ok((id, Partition::new(row.get(0)?, settings, start)))
 }
 
-/// Returns the offset after the last batch that a partition has, or its start.
+/// Returns the offset after a partition's last batch, or its start offset if it has no batches.
 pub(super) fn end_of_rows(connection: &Connection, partition: &Partition) -> Result<Offset, Fault> {
     let mut find = connection.prepare_cached(
         "SELECT last FROM batches WHERE partition = ?1 ORDER BY base DESC LIMIT 1",

@@ -247,8 +247,8 @@ impl SharedState {
         }
     }
 
-    /// Fails `group` and all queued appends. No append is accepted before the last `done` callback has returned,
-    /// because only the calling writer thread can restore the store's health.
+    /// Fails `group` and all queued appends. No append is accepted until the last `done` callback has returned, because
+    /// only the writer thread can mark the store healthy again, and it is the thread that runs this function.
     pub(super) fn refuse(&self, group: Vec<Append>, fault: Fault) {
         let (error, health) = verdict(fault);
         let mut refused = group;
@@ -331,7 +331,8 @@ impl State {
         }
     }
 
-    /// Checks that changes are accepted. A full disk does not block them, because deletions release space.
+    /// Checks that the store accepts metadata changes. A full disk does not block them, because deletions release
+    /// space.
     fn check_changeable(&self) -> Result<(), StoreError> {
         match &self.health {
             _ if self.closing => Err(StoreError::Stopped("it was closed".to_owned())),

@@ -25,7 +25,7 @@ const READERS_TIMEOUT: Duration = Duration::from_millis(200);
 const FOREIGN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of the test row that must fit before a full disk counts as recovered.
 const PROBE_BYTES: u32 = 256 * 1024;
-/// The estimated WAL bytes per purged chunk, for index and freelist pages.
+/// The estimated number of WAL bytes that purging one chunk writes, for index and freelist pages.
 const PURGED_BYTES: usize = 256 * 1024;
 
 pub(super) struct Writer {
@@ -108,7 +108,7 @@ impl Writer {
         let began = Instant::now();
         let mut stored = insert(&self.connection, &self.growth, &group);
         if stored.as_ref().is_err_and(Fault::may_be_full) && self.lend_reserve(|| Ok(())).is_ok() {
-            // Retry, because the restarted WAL and the database's free pages may have room.
+            // Retry the insert, because there may now be room in the restarted WAL and in the database's free pages.
             stored = insert(&self.connection, &self.growth, &group);
         }
         match stored {
@@ -129,7 +129,7 @@ impl Writer {
     }
 
     fn change(&mut self, change: &Change, reply: &Reply) {
-        // The change may free space, so it may use the reserve.
+        // The change may free disk space, so it is allowed to use the reserve.
         let made = self
             .with_reserve(|| change::apply(&self.connection, &self.growth, &self.shared, change));
         let result = match made {
@@ -195,8 +195,8 @@ impl Writer {
         done
     }
 
-    /// Accepts appends again if the reserve and a test row fit, and a checkpoint succeeds. Purges one chunk first,
-    /// which may free the space.
+    /// Probes a full disk. Accepts appends again if the reserve and a test row fit, and a checkpoint succeeds. Purges
+    /// one chunk first, which may free enough space.
     fn probe(&mut self) {
         let step = self.purge_step();
         let space = step.and_then(|()| {
@@ -212,8 +212,8 @@ impl Writer {
         }
     }
 
-    /// Updates the size of the database's free pages. An error keeps the previous value, and is left for the next write to
-    /// report.
+    /// Updates the total size of the database's free pages. On an error, keeps the previous value, and leaves the error
+    /// for the next write to report.
     fn count_free_pages(&self) {
         let pages = self
             .connection

@@ -1,7 +1,8 @@
-//! Serves a member's answers and its take, in all topics that it names.
+//! Serves a share fetch: applies a member's answers for its leases, and takes new messages, in all topics that the
+//! fetch names.
 //!
-//! A response has the messages of one topic. If several topics have messages, one is chosen at random. If none has, the take
-//! waits in all their queues, and the first queue to deliver wins.
+//! A response contains the messages of only one topic. If several topics have messages, one is chosen at random. If
+//! none has messages, the take waits in all their queues, and the first queue to deliver wins.
 
 use std::sync::Arc;
 
@@ -38,7 +39,7 @@ struct QueueFetch<'a> {
     answers: Vec<(Verdict, Vec<Lease>)>,
     /// The answers that wait for their write.
     submitted: Vec<(Vec<Lease>, PendingReply)>,
-    /// `None` if the fetch only answers in this queue.
+    /// The take for this queue; `None` if the fetch only answers for leases in this queue.
     take: Option<(queue::TakeRequest, Chain)>,
     running: Option<RunningTake<'a>>,
 }
@@ -71,8 +72,8 @@ impl QueueService {
             lease,
         };
 
-        // Ignore a gateway that is already gone. A fenced node may still reach the coordinator, and releasing its leases
-        // repeatedly would use up the messages' attempts.
+        // Ignore the gateway (the client's node) if it already counts as gone. A fenced node may still reach the
+        // coordinator, and releasing its leases repeatedly would use up the messages' delivery attempts.
         let gateway = gateway.filter(|it| !is_gone(&self.node.catalog(), *it));
         for host in hosts.iter().flatten() {
             let mut state = host.state.lock();
@@ -165,7 +166,7 @@ impl QueueService {
         }
     }
 
-    /// Waits until one part has records, and returns them with the position of that part's topic in the request.
+    /// Waits until one part has records. Returns the records, and the index of that part's topic in the request.
     async fn first_records(
         &self,
         parts: &mut [QueueFetch<'_>],
@@ -214,7 +215,7 @@ impl QueueService {
     }
 }
 
-/// Submits the answers, and a take to one queue that has messages, or else to all.
+/// Submits the answers and the take. The take goes to one queue that has messages, or to all queues if none has any.
 fn submit(parts: &mut [QueueFetch<'_>], id: TakeId) {
     // A retry must reach the queue that has leased messages to an earlier attempt.
     let has_choice = parts.len() > 1 && id.retries == 0;
@@ -228,7 +229,7 @@ fn submit(parts: &mut [QueueFetch<'_>], id: TakeId) {
     }
 }
 
-/// Returns the request position of the first part that gets leases, or `None` if none does.
+/// Returns the index in the request of the first part that gets leases, or `None` if none does.
 async fn first_leased(
     parts: &mut [QueueFetch<'_>],
     until: Instant,
@@ -258,8 +259,8 @@ impl QueueFetch<'_> {
             .is_some_and(|it| self.host.state.lock().queue.has_ready(it))
     }
 
-    /// Lets the reader catch up if the queue has had no workers. Such a queue opens only one message, which would be all
-    /// that the first fetch gets.
+    /// Lets the reader catch up if the queue has had no workers. Such a queue opens only one message, so the first
+    /// fetch would otherwise get only that one.
     async fn catch_up_if_idle(&self) {
         let now = self.host.services.node.now();
         if self.take.is_some() && !self.host.state.lock().reader.has_workers(now) {
@@ -298,7 +299,7 @@ impl QueueFetch<'_> {
         Ok(())
     }
 
-    /// Waits for leases, and returns the part's position in the request if its take gets any.
+    /// Waits for leases. If this part's take gets any, returns the part's index in the request.
     async fn receive(&mut self, until: Instant) -> Result<Option<usize>, GroupError> {
         let Some(running) = &mut self.running else {
             return Ok(None);
@@ -307,8 +308,8 @@ impl QueueFetch<'_> {
         Ok((!running.grants.is_empty()).then_some(self.place))
     }
 
-    /// Returns the records of the selected partitions, and gives the others back. A redriven copy may be leased by mistake,
-    /// because only its record reveals the partition of its original.
+    /// Returns the records of the selected partitions, and gives the leases of the other records back. Those are
+    /// redriven copies, which can be leased by mistake because only the record itself reveals its original partition.
     fn selected(&self, mut records: Vec<LeasedRecord>) -> Vec<LeasedRecord> {
         let Some(selection) = self.selection() else {
             return records;
@@ -322,7 +323,8 @@ impl QueueFetch<'_> {
         let mut misrouted = Vec::new();
         records.retain_mut(|it| {
             let index = &mut it.delivered.partition;
-            // The original may be from a deleted topic of the same name, which had more partitions.
+            // Map a partition that does not exist onto one that does. The original message may be from a deleted topic
+            // of the same name, which had more partitions.
             if index.0 >= count && self.host.lacks_partition(*index) {
                 *index = PartitionIndex(index.0 % count);
             }

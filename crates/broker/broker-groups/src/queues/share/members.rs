@@ -23,13 +23,14 @@ use crate::queues::{QueueHost, QueueService, QueueTable};
 
 /// The longest heartbeat interval of a member that has not been assigned all its topics yet.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time after which a heartbeat leaves the creation of further queues to the next one.
+/// The maximum time that one heartbeat spends creating queues. The remaining queues are created by the next heartbeat.
 const CREATION_TIME_MAX: Duration = Duration::from_secs(2);
 /// The time for which a member keeps its records after leaving, because its last acknowledgements may still be on their way.
 const LEAVING_GRACE: Duration = Duration::from_secs(2);
-/// The memory that a group's members may have even when the node's budget is used up.
+/// The memory that a group's members may use even when the node's budget is exhausted.
 const MEMBERS_BYTES_MIN: usize = 16 << 10;
-/// The total number of partitions that a queue's description lists for its members. Members beyond it show only their topic.
+/// The maximum total number of partitions that a queue's description lists for its members. Further members are listed
+/// with only their topic.
 const LISTED_PARTITIONS_MAX: u32 = 10_000;
 
 impl QueueService {
@@ -51,7 +52,8 @@ impl QueueService {
         let main = self.main_queue(coordinator, group).await?;
         self.adopt(&main).await?;
 
-        // Refresh a stale catalog: a topic that wrongly seems to be missing would later be read from its start.
+        // Refresh the catalog if a topic seems to be missing. If it were wrongly taken for missing, it would later be
+        // read from its start.
         let is_missing = |name: &TopicName| self.topics.by_name(name).is_none();
         if beat.topics.iter().flatten().any(is_missing) {
             let refreshed = self.topics.refresh().await;
@@ -86,8 +88,8 @@ impl QueueService {
         }))
     }
 
-    /// Returns the topics that have a queue, and the topics that the member is still waiting for. A topic that it had to
-    /// wait for is read from its start.
+    /// Returns the topics that have a queue, and the topics that the member is still waiting for. A topic for which the
+    /// member had to wait is read from its start.
     async fn assignment(
         &self,
         coordinator: &Coordinator,
@@ -108,7 +110,7 @@ impl QueueService {
                 let start = was_awaited.then_some(ReadStart::Earliest);
                 host = match self.queue_of_topic(coordinator, main, name, start).await {
                     Ok(host) => Some(host),
-                    // The other topics need not wait for this one.
+                    // Skip this topic for now, so that its failure does not delay the other topics.
                     Err(GroupError::Fetch(_)) => None,
                     Err(error) => return Err(error),
                 };
@@ -160,7 +162,7 @@ impl QueueHost {
         }
     }
 
-    /// Returns the members for the description of the queue, with their partitions of its own topic.
+    /// Returns the members for the queue's description, each with its partitions in the queue's own topic.
     pub(in crate::queues) fn listed_members(&self, state: &HostState) -> Vec<GroupMember> {
         let now = self.log.clock.now();
         let time = self.services.node.time();
@@ -186,7 +188,7 @@ impl QueueHost {
         listed
     }
 
-    /// Returns `None` for a further queue of a share group.
+    /// Returns the summary of this queue's share group, or `None` if this is not the group's main queue.
     pub(crate) fn share_summary(&self) -> Option<ShareGroupSummary> {
         self.owner().is_none().then(|| ShareGroupSummary {
             group: self.name.clone(),

@@ -12,7 +12,7 @@ use crate::coordinator::Coordinator;
 use crate::queues::host::{HostState, stored_reply};
 use crate::queues::{QueueHost, QueueService};
 
-/// The first offset and the number of the unfinished open messages, by partition.
+/// For each partition, the first offset among its unfinished open messages, and the number of those messages.
 type OpenByPartition = SortedMap<PartitionIndex, (Offset, u64)>;
 
 impl QueueService {
@@ -78,7 +78,8 @@ impl QueueHost {
         Some(topics.chain(&topics.by_name(&self.topic()?)?))
     }
 
-    /// Returns the queue's topic, its description with the first unread offsets as commits, and its open messages.
+    /// Returns the queue's topic, its description and its open messages. The commits in the description are the first
+    /// unread offsets.
     pub(crate) fn share_progress(&self) -> Option<(Chain, GroupDescription, OpenByPartition)> {
         let chain = self.chain()?;
         let state = self.state.lock();
@@ -101,7 +102,7 @@ impl QueueHost {
     /// Returns the offset from which the queue will open messages, in each partition that has a position.
     fn unread_positions(&self, state: &HostState) -> SortedMap<PartitionIndex, Offset> {
         let mut positions = self.resolved_positions(state.queue.cursor());
-        // The floors of a deleted topic say nothing about a new one of its name.
+        // Ignore the floors of a deleted topic. They do not apply to a new topic of the same name.
         let is_current =
             |(id, _): &(PartitionId, _)| self.services.topics.by_id(id.topic).is_some();
         for (id, floor) in state.queue.floors().filter(is_current) {

@@ -1,6 +1,8 @@
-//! Releases the records of share sessions that cannot do so themselves, because their node or their member is gone.
+//! Releases the records of share sessions whose node or member is gone, and which therefore cannot release the records
+//! themselves.
 //!
-//! The holder of a lease is stored with its node, so this also works after a restart or a failover of the coordinator.
+//! Each lease's holder is persisted together with the holder's node, so this also works after a restart or a failover
+//! of the coordinator.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Treats a jump of the local wall clock as uncertainty, until it has lasted long enough to be a correction.
+//! Treats a jump of the local wall clock as uncertainty. The jump is accepted as a correction only after it has
+//! persisted for long enough.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use super::SKEW_MIN_MS;
 /// The time after which a jump is believed.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
 
-/// A filter for readings of the local clock. Each is the process's start time by that clock, in milliseconds since the Unix
-/// epoch.
+/// A filter for readings of the local clock. Each reading is the process's start time according to that clock, in
+/// milliseconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub(super) struct JumpFilter {
     trusted: Option<i64>,
@@ -18,7 +19,7 @@ pub(super) struct JumpFilter {
 }
 
 impl JumpFilter {
-    /// Records a reading, and returns the lowest and the highest value that may be right.
+    /// Records a reading, and returns the lowest and the highest start time that may be correct.
     pub(super) fn record(&mut self, began: i64, now: Instant) -> (i64, i64) {
         let before = self.trusted.unwrap_or(began);
         let has_jumped = before.abs_diff(began) >= SKEW_MIN_MS.unsigned_abs();

@@ -80,8 +80,8 @@ impl ClockVotes {
         }
     }
 
-    /// Like [`Self::began`], with these bounds for the local clock. Returns `None` unless both bounds are known and
-    /// the first comparison has begun.
+    /// Like [`Self::began`], but uses the bounds `own` for the local clock. Returns `None` if either resulting bound is
+    /// unknown, or if the first comparison has not begun.
     pub(crate) fn began_given(&self, own: (i64, i64), others: &[NodeId]) -> Option<(i64, i64)> {
         let (earliest, latest) = self.median(Some(own), others);
         earliest.zip(latest).filter(|_| self.own.is_some())
@@ -117,7 +117,7 @@ impl ClockVotes {
             let mut others: Vec<&RemoteReading> = others.map(|(_, reading)| reading).collect();
             others.order_by(|a, b| a.began.cmp(&b.began));
             let last = others.len().checked_sub(1)?;
-            // With an even number of other clocks, any value between the middle two counts as right.
+            // With an even number of other clocks, any value between the middle two counts as the median.
             let low = others.get(last / 2)?;
             let high = others.get(last.div_ceil(2))?;
             let ahead = match reading.began {

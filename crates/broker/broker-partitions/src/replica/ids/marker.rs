@@ -1,9 +1,9 @@
 //! Marks the batches that are deduplicated by message id.
 //!
-//! A marked batch has one uncompressed record, no producer id, and the bytes `ID` in the producer epoch, which Kafka
-//! ignores in a batch without a producer id. The marker separates these batches from raw ones that merely carry the
-//! header, and lets a replica skip all other batches without parsing a record. The base timestamp is the time at which a node
-//! accepted the message.
+//! A marked batch has one uncompressed record, no producer id, and the bytes `ID` in the producer epoch field. Kafka
+//! ignores that field in a batch without a producer id. The marker distinguishes these batches from raw batches that
+//! merely carry the id header, and lets a replica skip all other batches without parsing a record. The base timestamp
+//! is the time at which a node accepted the message.
 
 use std::ops::Range;
 
@@ -14,13 +14,14 @@ use model::{Header, Record, Timestamp};
 use ring::digest::{SHA256, digest};
 use wire::{Batch, BatchError, BatchHeader};
 
-/// Positions in the [batch header](wire::BatchHeader). The checksum covers all bytes after it.
+/// Byte ranges in the [batch header](wire::BatchHeader). The checksum covers all bytes that follow the checksum field.
 const CHECKSUM: Range<usize> = 17..21;
 const PRODUCER_EPOCH: Range<usize> = 51..53;
 
 const MARKER: [u8; 2] = *b"ID";
 const NO_EPOCH: [u8; 2] = (-1_i16).to_be_bytes();
-/// The headers that a node sets anew for each attempt to store an MQTT message, such as a will.
+/// The headers that a node sets again on each attempt to store an MQTT message, such as a will. Their values differ
+/// between attempts.
 const MQTT_ATTEMPT_HEADERS: [&[u8]; 2] = [b"mqtt-copy", b"mqtt-expires"];
 
 /// A hash of a message: 96 bits of its id's SHA-256, then a 32-bit checksum of its content.
@@ -54,7 +55,7 @@ impl Fingerprint {
         Self(u128::from_be_bytes(bytes))
     }
 
-    /// Returns the fingerprints of all messages with this id.
+    /// Returns the range that contains the fingerprints of all messages with the same id as this one.
     pub(super) const fn same_id(self) -> std::ops::RangeInclusive<Self> {
         Self(self.0 & !CONTENT_BITS)..=Self(self.0 | CONTENT_BITS)
     }
@@ -65,7 +66,8 @@ pub fn is_marked(batch: &Batch) -> bool {
         && batch.header().producer.is_none()
 }
 
-/// Returns the time at which a node accepted a marked batch. Up to release 0.4.0, that is the record's timestamp.
+/// Returns the time at which a node accepted a marked batch. In batches written by release 0.4.0 or earlier, this is
+/// the record's timestamp.
 pub const fn accepted_at(header: &BatchHeader) -> Timestamp {
     header.base_timestamp
 }
@@ -75,7 +77,8 @@ pub fn mark(batch: &Batch) -> Result<Batch, BatchError> {
     with_epoch(batch, MARKER)
 }
 
-/// Removes the marker from a client's batch, which may be a copy of a fetched one.
+/// Removes the marker from a client's batch. A client's batch can have one if it is a copy of a batch that the client
+/// has fetched.
 pub fn unmark(batch: Batch) -> Result<Batch, BatchError> {
     if is_marked(&batch) {
         with_epoch(&batch, NO_EPOCH)
@@ -97,8 +100,8 @@ fn with_epoch(batch: &Batch, epoch: [u8; 2]) -> Result<Batch, BatchError> {
     Batch::parse(bytes.freeze())
 }
 
-/// Sums the checksums of key, value and headers. A retry may have another timestamp, another trace context, and
-/// another order of headers.
+/// Returns the content checksum: the sum of the checksums of key, value and headers. It ignores what may differ in a
+/// retry: the timestamp, the trace context and the order of the headers.
 fn content_of(record: &Record) -> u32 {
     if has_foreign_id(record) {
         return 0;
@@ -118,6 +121,6 @@ fn content_of(record: &Record) -> u32 {
     let headers = record.headers.iter().filter(is_content);
     let headers = headers.map(|it| pair(Some(&it.name), it.value.as_deref()));
     let message = pair(record.key.as_deref(), record.value.as_deref());
-    // The rotation distinguishes key and value from a header with the same bytes.
+    // Rotate the checksum of key and value, so that it differs from the checksum of a header with the same bytes.
     headers.fold(message.rotate_left(1), u32::wrapping_add)
 }

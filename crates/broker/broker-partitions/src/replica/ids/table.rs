@@ -99,7 +99,8 @@ impl MessageIdTable {
         message: Fingerprint,
     ) -> Result<Option<OriginalBatch>, PublishError> {
         self.expire();
-        // Newest first: a follower may still hold an id that expired on the leader and was used again.
+        // Search the newest generation first. A follower may still hold an id that has expired on the leader and was
+        // then used again.
         for generation in self.generations.iter().rev() {
             match generation.entries.range(message.same_id()).next() {
                 Some((known, original)) if *known == message => return Ok(Some(*original)),
@@ -150,7 +151,7 @@ impl MessageIdTable {
             return;
         };
         generation.offsets.end = offset.saturating_add(1);
-        // A replay can put two uses of one id into the same generation.
+        // Replace an earlier entry with the same id. A replay can put two uses of one id into the same generation.
         let earlier = generation.entries.range(message.same_id()).next();
         if let Some(earlier) = earlier.map(|(known, _)| *known) {
             generation.entries.remove(&earlier);

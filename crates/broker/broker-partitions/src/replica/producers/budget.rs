@@ -1,9 +1,10 @@
 //! Keeps the producer tables of a node within its memory budget.
 //!
-//! Forgetting a producer is safe once it no longer retries. So once half of the budget is used, the tables of large holders
-//! forget the producers that have been silent for [`RETRY_PERIOD`]. Once three quarters are used, they refuse new producers.
-//! Memory can still grow, because a follower cannot refuse, and a known producer's entry grows with its first batches. Beyond
-//! the whole budget, the producers that wrote least recently are forgotten, even if they may still retry.
+//! Evicting a producer is safe once it no longer retries. So once half of the budget is used, the tables of holders
+//! that use a large part of it evict the producers that have been idle for [`RETRY_PERIOD`]. Once three quarters are
+//! used, those tables refuse new producers. Memory can still grow, because a follower cannot refuse a batch, and a
+//! known producer's entry grows with its first batches. If the whole budget is exceeded, the producers that wrote least
+//! recently are evicted, even if they may still retry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,7 +26,7 @@ const REFUSALS_MAX: usize = 64;
 pub(crate) struct Producers {
     table: ProducerTable,
     memory: PoolShare,
-    /// The end of the log at earlier times, oldest first.
+    /// Samples of the log's committed end offset, each with the time at which it was taken, oldest first.
     marks: VecDeque<(Instant, Offset)>,
     /// The refused batches of the previous and of the current [sweep](Self::sweep).
     refused: [Vec<Producer>; 2],
@@ -47,7 +48,7 @@ impl Producers {
         &self.table
     }
 
-    /// Returns the memory of the table, which is a little more than its snapshot.
+    /// Returns the memory that the table uses, which is slightly more than the size of its snapshot.
     pub(crate) const fn bytes(&self) -> usize {
         self.table.bytes()
     }
@@ -55,7 +56,7 @@ impl Producers {
     /// Replaces the table by one that `change` derives from it.
     pub(crate) fn replace(&mut self, change: impl FnOnce(ProducerTable) -> ProducerTable) {
         self.table = change(std::mem::take(&mut self.table));
-        // The new table may reach beyond the local log.
+        // The new table may cover offsets beyond the end of the local log.
         self.marks.clear();
         self.account();
     }
@@ -65,7 +66,7 @@ impl Producers {
         if self.table.get(producer.id).is_some() {
             return true;
         }
-        // A small holder may overdraw the budget, because the tables of large ones then shrink.
+        // A holder that uses little memory may exceed the budget, because the tables of large holders then shrink.
         if self.memory.room() == 0 && !self.memory.fits_reserve() && !self.memory.has_small_holder()
         {
             let [_, current] = &mut self.refused;
@@ -89,7 +90,8 @@ impl Producers {
             .any(|it| precedes(*it, producer))
     }
 
-    /// Records a batch as [`ProducerTable::record`] does, and marks it if it `may_be_first`.
+    /// Records a batch as [`ProducerTable::record`] does. If `may_be_first` is set, also marks it as its producer's
+    /// first batch, unless one is marked already.
     pub(crate) fn record(
         &mut self,
         header: &BatchHeader,
@@ -114,7 +116,7 @@ impl Producers {
         self.marks.iter_mut().for_each(|(_, at)| *at = end.min(*at));
     }
 
-    /// Forgets silent producers if memory is short, and returns whether it did. Call it every few seconds.
+    /// Evicts idle producers if memory is low. Returns true if it evicted any. Call it every few seconds.
     pub(crate) fn sweep(&mut self, now: Instant, committed_end: Offset) -> bool {
         self.refused = [std::mem::take(&mut self.refused[1]), Vec::new()];
         let is_due =

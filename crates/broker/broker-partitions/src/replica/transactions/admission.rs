@@ -1,8 +1,8 @@
 //! Lets a transaction begin in a log only while its coordinator is certain to send a marker there.
 //!
-//! The leader takes a ticket, asks the coordinator, and exchanges the ticket for a permit. The exchange fails if the
-//! transaction's marker has arrived in between, or the leader has changed. The transaction's first batch uses the permit, and a
-//! marker revokes it.
+//! The leader takes a ticket, asks the coordinator for confirmation, and then exchanges the ticket for a permit. The
+//! exchange fails if the transaction's marker has arrived in the meantime, or if the leader has changed. The
+//! transaction's first batch uses the permit, and a marker revokes it.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub struct AdmissionTicket {
 
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
-    /// The highest serial of the markers that have arrived since each ticket was taken.
+    /// The outstanding tickets, each with the highest serial of the markers that have arrived since it was taken.
     tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
     last_ticket: u64,
     permits: SortedMap<ProducerId, AdmissionPermit>,
@@ -59,7 +59,8 @@ impl Replica {
         })
     }
 
-    /// Checks that a batch fits its producer's transaction, or that there is none.
+    /// Checks that a transactional batch belongs to its producer's open or admitted transaction, and that the producer
+    /// of any other batch has no open transaction.
     pub(in crate::replica) fn check_admitted(
         &self,
         log: &Log,
@@ -141,7 +142,8 @@ impl Admissions {
         self.permits(epoch).remove(&producer)
     }
 
-    /// Voids the permits for a transaction that ends. Returns false if a later one has been admitted since.
+    /// Revokes the permits of a transaction that is ending. Returns false if a later transaction has already been
+    /// admitted.
     pub(super) fn revoke(
         &mut self,
         producer: ProducerId,

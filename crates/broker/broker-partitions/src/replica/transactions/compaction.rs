@@ -1,8 +1,8 @@
 //! Forgets the aborted ranges whose batches compaction has removed.
 //!
-//! An aborted batch would count as committed if its range were forgotten. So a range is kept while the tail cache or a reader
-//! may still have one of its batches. For the same reason, a repair writes gaps in place of aborted batches whose range is
-//! forgotten.
+//! An aborted batch would count as committed if its aborted range were dropped. So a range is kept while the tail cache
+//! or a reader may still hold one of its batches. For the same reason, a repair does not restore aborted batches whose
+//! range has been dropped, and writes gaps in their place.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,12 +41,13 @@ impl Replica {
         Some(self.transactions.get()?.rewrites.lock().await)
     }
 
-    /// Records that compaction is about to remove records in favour of those before `end`.
+    /// Records that compaction is about to remove older records that are superseded by records before `end`.
     pub fn supersede_until(&self, end: Offset) {
         self.with_transactions(|it| it.superseding_end = it.superseding_end.max(end));
     }
 
-    /// Returns the offset before which records may have replaced older ones, or `None` if the log has had no transaction.
+    /// Returns the offset before which records may have superseded older ones in a compaction, or `None` if the log has
+    /// had no transaction.
     pub fn superseding_end(&self) -> Option<Offset> {
         let end = self.with_transactions(|it| it.superseding_end)?;
         Some(end.min(self.stable_end()))
@@ -65,7 +66,7 @@ impl Replica {
         self.request_snapshot();
     }
 
-    /// Makes the next periodic snapshot due, however little was appended.
+    /// Forces the next periodic snapshot, even if little has been appended since the last one.
     pub(super) fn request_snapshot(&self) {
         let unsaved = &self.snapshot.unsaved_bytes;
         unsaved.fetch_add(u64::from(u32::MAX), Ordering::Relaxed);

@@ -24,7 +24,7 @@ type MarkerAppend = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishErro
 /// The position of a producer's transaction when its marker arrives.
 enum TransactionPosition {
     Open(Offset),
-    /// A marker for it is at this offset, and is not committed yet.
+    /// The transaction's marker has been appended at this offset, but is not committed yet.
     Ending(Offset),
     Nothing,
     /// A later transaction has been admitted.
@@ -32,8 +32,8 @@ enum TransactionPosition {
 }
 
 impl Replica {
-    /// Ends a producer's transaction. Appends a marker even if the log has no batches of it. Only committing the marker proves
-    /// that this node is still the leader, and so would have any such batches.
+    /// Ends a producer's transaction. Appends a marker even if the log has no batches of the transaction: a deposed
+    /// leader could be missing them, and only committing the marker proves that this node is still the leader.
     pub fn mark(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -83,7 +83,8 @@ impl Replica {
         )
     }
 
-    /// Returns the end that a closed log will have after the markers of its open transactions, once it is drained.
+    /// Returns the end that a closed log will have once the markers of its open transactions are appended. Returns
+    /// `None` until all accepted batches are committed, or if damage hides some transactions.
     pub fn final_end(&self) -> Option<Offset> {
         let log = self.log.lock();
         let open =

@@ -7,7 +7,8 @@ use crate::replica::Replica;
 use crate::transaction_table::{SavedHiddenCount, SavedTransactions, TransactionTable, replay};
 
 impl Replica {
-    /// Returns `None` if the replica has no transactions, or does not know them all.
+    /// Returns a snapshot of the transaction table. Returns `None` if the replica has no transactions, or if damage in
+    /// the log hides some of them.
     pub fn saved_transactions(&self) -> Option<SavedTransactions> {
         self.with_transactions(|it| {
             it.table
@@ -32,7 +33,7 @@ impl Replica {
         self.with_transactions(|it| (it.table.saved_until, it.table.hidden.saved))
     }
 
-    /// Records how many hidden offsets that snapshot has from the log's new start on.
+    /// Records that the saved snapshot has `count` hidden offsets at or after `from`, the log's new start.
     pub fn recounted_hidden(&self, from: Offset, count: u64) {
         self.with_transactions(|it| {
             it.table.hidden.saved.from = from;
@@ -40,7 +41,7 @@ impl Replica {
         });
     }
 
-    /// Returns the offset of the damage that the replay met.
+    /// Returns the offset of the damage that the transaction replay encountered, if any.
     pub fn damaged_transactions(&self) -> Option<Offset> {
         self.with_transactions(|it| Some(it.table.damage?.at))?
     }
@@ -62,7 +63,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Follows a truncation or restart of the log. Blocks on the disk if committed records were dropped.
+    /// Updates the transaction table after the log was truncated or restarted. Blocks on the disk if committed records
+    /// were dropped.
     pub(in crate::replica) fn truncate_transactions(
         &self,
         store: &dyn Store,

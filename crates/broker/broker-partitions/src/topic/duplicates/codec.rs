@@ -8,8 +8,9 @@
 //! | a run | producer id 8, epoch 2, log 4, first sequence 4, one past the last 4 |
 //! | a pair | the primary's log 4 and offset 8, the secondary's log 4 and offset 8 |
 //!
-//! The version is 1 if each primary is in the lower log, and 2 otherwise. Release 0.4.0 would skip the wrong copy of such a pair. It
-//! cannot read version 2, and rebuilds its table from the logs.
+//! The version is 1 if the primary copy of every pair is in the lower-numbered log, and 2 otherwise. Release 0.4.0
+//! would skip the wrong copy of a pair whose primary is in the higher-numbered log. It cannot read version 2, and
+//! rebuilds its table from the logs instead.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

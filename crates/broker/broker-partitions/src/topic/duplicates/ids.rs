@@ -1,7 +1,7 @@
-//! Pairs the copies of a message with an id, which two nodes have accepted without knowing of each other.
+//! Pairs the copies of a message with an id that two nodes have accepted independently.
 //!
-//! A recent copy is found in the logs' tables of ids. An older one is searched for by its timestamp. Either way, a pair is made
-//! only from a batch that was read from the disk, because the offset of a failed write is reused.
+//! A recent copy is found in the logs' message id tables. An older one is searched for by its timestamp. In both cases
+//! the batch is read from disk before it is paired, because the offset of a failed write is reused.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::replica::Replica;
 use crate::replica::ids::marker::{Fingerprint, accepted_at};
 use crate::topic::GossipTopic;
 
-/// The growing distances from a message's timestamp within which a search reads, one after the other. A retry usually follows
-/// within seconds.
+/// The successive search radii around a message's timestamp. A search starts with the smallest, because a retry usually
+/// follows within seconds.
 const SEARCH_DISTANCES: [Duration; 3] =
     [Duration::from_secs(5), Duration::from_secs(40), ID_WINDOW];
 /// The bytes that one search may read.
 const SEARCH_BYTES_MAX: usize = 8 << 20;
-/// The age of a copy beyond which the other logs are searched on disk. Up to this age, the tables of ids still hold every copy
-/// that is less than a minute older.
+/// The age above which a copy is searched for on disk in the other logs. For a younger copy, their message id tables
+/// still hold any other copy that is up to a minute older.
 const SEARCH_AFTER: Duration = ID_WINDOW.saturating_sub(Duration::from_secs(60));
 
 /// One copy of a message with an id.
@@ -65,7 +65,8 @@ impl MessageCopy {
         self.accepted.after(SEARCH_AFTER) < now
     }
 
-    /// Pairs two copies. Returns `None` if `other` is a different message, or a new use of the id after its window.
+    /// Pairs two copies. Returns `None` if `other` is a different message, or reuses the id after the deduplication
+    /// window.
     ///
     /// The earlier copy is the primary, because readers have usually received it by the time that the other is stored.
     fn pair_with(&self, other: &Self) -> Option<DuplicatePair> {
@@ -85,7 +86,7 @@ impl MessageCopy {
 }
 
 impl GossipTopic {
-    /// Returns the logs other than `log` that have ever had a message id.
+    /// Returns the logs other than `log` that have ever stored a message with an id.
     pub fn other_logs_with_ids(&self, log: PartitionIndex) -> Vec<Arc<Replica>> {
         let others = self.replicas().filter(|it| it.id.index != log);
         others.filter(|it| it.has_had_ids()).collect()
@@ -135,7 +136,8 @@ impl GossipTopic {
         }
     }
 
-    /// Pairs the messages whose ids both `log` and another log remember. A crash loses the latest pairs. May block.
+    /// Pairs the messages whose ids are remembered by both `log` and another log. This recovers the latest pairs, which
+    /// a crash loses. May block.
     pub fn pair_remembered(&self, store: &dyn Store, log: &Replica) {
         let others = self.other_logs_with_ids(log.id.index);
         if others.is_empty() {
@@ -170,7 +172,8 @@ impl GossipTopic {
     }
 }
 
-/// Returns adjacent periods that cover `times` and the window of ids on both sides, the nearest first.
+/// Returns non-overlapping periods that cover `times`, extended on both sides by the message id window. The periods
+/// nearest to `times` come first.
 fn periods_around(times: Range<Timestamp>) -> Vec<Range<Timestamp>> {
     let mut periods = vec![times.clone()];
     let mut covered = times.clone();
@@ -183,7 +186,8 @@ fn periods_around(times: Range<Timestamp>) -> Vec<Range<Timestamp>> {
     periods
 }
 
-/// Returns a log's batches from the first one in a period up to the first one after it.
+/// Returns a log's batches, starting with the first batch in a period, and stopping at the first batch after that
+/// period.
 fn batches_in(
     store: &dyn Store,
     log: PartitionId,

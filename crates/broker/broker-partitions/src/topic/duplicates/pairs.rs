@@ -29,14 +29,15 @@ pub struct DuplicateLocation {
 
 #[derive(Debug, Default)]
 pub(super) struct PairTable {
-    /// Each pair in both directions. The value is true if the second spot is the primary.
+    /// Each pair, stored in both directions. The value is true if the second location is the primary copy.
     by_spot: SortedMap<(CopyLocation, CopyLocation), bool>,
     /// Oldest first.
     by_age: VecDeque<DuplicatePair>,
 }
 
 impl DuplicatePair {
-    /// Pairs the copies of a producer's batch. They are equal, so the lower log has the primary.
+    /// Pairs the copies of a producer's batch. The copies are identical, so the one in the lower-numbered log is the
+    /// primary.
     pub(super) fn by_log(a: CopyLocation, b: CopyLocation) -> Self {
         Self {
             primary: a.min(b),
@@ -91,7 +92,7 @@ impl PairTable {
             })
     }
 
-    /// Returns true if a log has a paired batch at or after this spot.
+    /// Returns true if the log of `spot` has a paired batch at or after that location.
     pub(super) fn has_copy_from(&self, spot: CopyLocation) -> bool {
         let next = self.by_spot.range((spot, FIRST_SPOT)..).next();
         next.is_some_and(|(((log, _), _), _)| *log == spot.0)

@@ -15,8 +15,8 @@ impl Topic {
 
     /// Returns true if this node can deliver a primary copy of the batch at `spot`. `ends` limits the read of each log.
     ///
-    /// The first copy in the order of all copies has no primary. So no reader skips it, no matter which nodes have served the
-    /// reader.
+    /// Copies are totally ordered, and the first copy has no primary. So no reader skips the first copy, regardless of
+    /// which nodes have served the reader.
     pub fn has_primary_copy(&self, spot: CopyLocation, ends: Option<&[Offset]>) -> bool {
         let is_readable = |copy: &DuplicateLocation| {
             let log = self.replica(copy.log);
@@ -50,7 +50,8 @@ impl Topic {
         })
     }
 
-    /// Leaves out deleted copies. A reader passes those without receiving them.
+    /// Returns the other copies of the batch at `spot` that are not deleted. A reader moves past a deleted copy without
+    /// receiving it.
     fn retained_copies(&self, spot: CopyLocation) -> impl Iterator<Item = DuplicateLocation> {
         let copies = self.duplicates().map(|it| it.other_copies(spot));
         copies.into_iter().flatten().filter(|copy| {

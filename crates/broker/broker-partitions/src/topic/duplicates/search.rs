@@ -11,7 +11,7 @@ use crate::log_reader::{BatchVisibility, LogReader};
 /// The maximum number of consecutive reads that find nothing about a batch, after which the search for it is abandoned.
 const READS_MAX: usize = 16;
 
-/// The place of a batch among those of all producers.
+/// The sort key of a batch: its producer id, producer epoch and sequence number.
 type BatchKey = (ProducerId, ProducerEpoch, i32);
 
 /// Returns the batches of `wanted` that a log has, each with its offset there. May block.
@@ -55,7 +55,8 @@ pub fn find_copies(
     found
 }
 
-/// Removes the batches of a producer up to `stored`, and returns the one that is its copy.
+/// Removes from `wanted` the batches of the same producer up to and including the sequence number of `stored`. If one
+/// of them is a copy of `stored`, returns it with the offset of `stored`.
 fn remove_up_to(
     wanted: &mut SortedMap<BatchKey, BatchHeader>,
     stored: &BatchHeader,

@@ -1,6 +1,7 @@
 //! Frees the space of aborted records that no group will ever commit past, because no message follows them.
 //!
-//! They become gaps, as in compaction. Deleting them would move the log's start past the groups' commits.
+//! The aborted records are replaced by gaps, as in compaction. Deleting them instead would move the log's start past
+//! the groups' commits.
 
 use std::sync::Arc;
 

@@ -31,15 +31,15 @@ pub(super) struct CompactedBatches<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ExpiryOffsets {
     pub(super) drop_tombstones_before: Offset,
-    /// All records before this offset are dropped. Retention deletes only whole segments, so records that compaction
-    /// keeps merging with newer ones would otherwise never expire.
+    /// All records before this offset are dropped as expired. Retention deletes only whole segments, so records that
+    /// compaction keeps merging with newer ones would otherwise never expire.
     pub(super) drop_before: Offset,
 }
 
 pub(super) struct RecordFilter<'a> {
     pub(super) newest: &'a OffsetMap,
     pub(super) limits: ExpiryOffsets,
-    /// Set for retained MQTT messages. One that has expired by this time counts as a tombstone.
+    /// Set only for retained MQTT messages. A message that has expired by this time counts as a tombstone.
     pub(super) expired_by: Option<Timestamp>,
     /// Returns whether the batch at a base offset must stay unchanged.
     pub(super) is_pinned: &'a dyn Fn(Offset) -> bool,
@@ -131,8 +131,9 @@ impl<'a> CompactedBatches<'a> {
         }
     }
 
-    /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The
-    /// producer id is dropped, because its sequence numbers would have gaps, and with it the transaction.
+    /// Returns the surviving records as new batches, or `None` if the batch is unchanged or cannot be decoded. The new
+    /// batches have no producer id, because its sequence numbers would have gaps. They therefore belong to no
+    /// transaction either.
     fn filter_batch(&self, batch: &Batch) -> Option<Vec<Batch>> {
         let header = batch.header();
         let mut records = compress::records(batch)

@@ -67,8 +67,8 @@ impl Client {
         })
     }
 
-    /// Returns the chain id and the route of each of these partitions that a reader should fetch from another node.
-    /// Every healthy node serves a gossip topic itself.
+    /// Returns the chain id, and the route of each of these partitions that a reader should fetch from another node. A
+    /// healthy node serves all partitions of a gossip topic itself.
     pub fn routes_elsewhere(
         &self,
         key: &TopicKey,
@@ -100,8 +100,8 @@ impl Client {
         Some((chain.id(), nodes))
     }
 
-    /// Returns those of the partitions that may have a leader that this node cannot learn of, because it is cut off from
-    /// the majority and from one of their in-sync replicas.
+    /// Returns the partitions that may have a leader that this node cannot discover. That is the case if this node is
+    /// cut off both from the majority and from one of the partition's in-sync replicas.
     pub fn cut_off_partitions(
         &self,
         key: &TopicKey,
@@ -118,7 +118,7 @@ impl Client {
         partitions.iter().copied().filter(is_cut_off).collect()
     }
 
-    /// Asks the cluster once before it reports topics as unknown.
+    /// Looks up the chains. Refreshes the catalog from the cluster once before it reports any topic as unknown.
     async fn find_chains(
         &self,
         operation: Operation,

@@ -19,7 +19,7 @@ pub struct Readiness {
     pub waits_for: Option<String>,
     pub steps_aside: bool,
     pub has_majority: bool,
-    /// True on an edge node, which is meant to serve without its cluster.
+    /// True on an edge node, which is designed to keep serving while it is disconnected from its cluster.
     pub is_edge: bool,
 }
 
@@ -28,7 +28,7 @@ pub enum NotReadyCause<'a> {
     StoreFailed(&'a str),
     /// The cluster has not registered this boot yet. The text says what the node is waiting for.
     NotRegistered(&'a str),
-    /// The disk hangs, and other nodes have taken over.
+    /// The disk hangs, and other nodes have taken over this node's work.
     DiskSlow,
     NoMajority,
 }
@@ -139,7 +139,8 @@ impl Client {
         }
     }
 
-    /// Checks that this node's replicas are in sync, so that another node may fail now. Takes up to four seconds.
+    /// Checks that this node's replicas are in sync, so that the cluster can tolerate the failure of another node.
+    /// Takes up to four seconds.
     pub fn check_in_sync(&self) -> Call<'_, (), SyncObstacle> {
         Box::pin(self.services.admin.check_in_sync())
     }

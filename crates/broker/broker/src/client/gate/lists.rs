@@ -1,4 +1,5 @@
-//! Pages of topics and groups, and the caller's own rights. Hidden entries are removed before a page is cut or counted.
+//! Paged lists of topics and groups, and the caller's own rights. Hidden entries are removed before the entries are
+//! paginated or counted.
 
 use std::cmp::Reverse;
 
@@ -20,11 +21,11 @@ use crate::client::Operation::{Create, Describe};
 use crate::client::Resource::{Group, Topic};
 use crate::client::{Call, Operation, Resource, call};
 
-/// The memory of a partition in a list: its description, its form in the door, and its encoding.
+/// The memory for a listed partition: its description, the door's representation of it, and its encoding.
 const LISTED_PARTITION_BYTES: usize = 1024;
-/// The memory for a listed user with one token: its description, and that as JSON.
+/// The memory for a listed user with one token: its description, and the JSON encoding of that description.
 const LISTED_USER_BYTES: usize = 600;
-/// The memory for a listed rule: its copy, its form in the door, and that as JSON.
+/// The memory for a listed rule: a copy of the rule, the door's representation of it, and its JSON encoding.
 const LISTED_RULE_BYTES: usize = 500;
 
 impl Client {
@@ -55,7 +56,8 @@ impl Client {
         })
     }
 
-    /// Waits for the memory to list all topics or groups. Hold the permit until the response is encoded.
+    /// Reserves the memory for listing all topics or groups, and waits if necessary. Hold the permit until the response
+    /// is encoded.
     pub fn reserve_list(&self, list: ListKind) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
         let node = &self.services.node;
         let catalog = self.services.node.catalog();
@@ -76,7 +78,8 @@ impl Client {
         Box::pin(node.budget.reserve_list(bytes))
     }
 
-    /// Returns a page of groups. They are diagnosed if the filter's `max` is at most [`LIST_DIAGNOSED_GROUPS_MAX`].
+    /// Returns a page of groups. It includes their diagnoses only if the filter's `max` is at most
+    /// [`LIST_DIAGNOSED_GROUPS_MAX`].
     pub fn group_page<'a>(&'a self, filter: &'a GroupFilter) -> BoxFuture<'a, GroupPage> {
         Box::pin(async {
             let groups = &self.services.groups;

@@ -1,4 +1,5 @@
-//! MQTT connections and their administration. A connection checks the right to each name itself, and ends with its login.
+//! MQTT connections and their administration. A connection itself checks the right to each MQTT name, and is closed
+//! when its login becomes invalid.
 
 use std::sync::Arc;
 
@@ -49,8 +50,8 @@ impl Client {
         })
     }
 
-    /// Ends a session without its will, and closes its connection. Returns false if a node that may have the connection or a
-    /// copy of the session did not confirm that.
+    /// Ends a session without publishing its will, and closes its connection. Returns false if any node that may hold
+    /// the connection or a copy of the session did not confirm the deletion.
     #[inline]
     pub fn delete_mqtt_session(&self, client: &str) -> Call<'_, bool, MqttError> {
         let entry = self.audit("deleted an MQTT session", client);
@@ -61,7 +62,8 @@ impl Client {
         }))
     }
 
-    /// Ends up to `max` matching sessions whose client ids follow `after`. `described` names the filter in the log.
+    /// Ends up to `max` matching sessions whose client ids sort after `after`. `described` is the description of the
+    /// filter for the log.
     #[inline]
     pub fn delete_mqtt_sessions(
         &self,

@@ -1,4 +1,4 @@
-//! The caller as a holder of resources, and the operations on quotas.
+//! The accounting of resources to the caller, and the operations on quotas.
 
 use broker_access::Right;
 use broker_api::error::{AccessError, LimitExceeded, TopicError};
@@ -20,7 +20,7 @@ impl Client {
         self.services.access.tenant_of(&self.caller.principal)
     }
 
-    /// Lets the groups, queues and transactional ids that a request creates count towards the caller.
+    /// Runs a request so that the groups, queues and transactional ids that it creates are charged to the caller.
     pub(in crate::client) fn as_tenant<F: Future>(&self, request: F) -> TaskLocalFuture<Tenant, F> {
         on_behalf_of(self.tenant(), request)
     }
@@ -76,7 +76,7 @@ impl Client {
         visible.map(|(user, it)| (user.to_owned(), *it)).collect()
     }
 
-    /// Changes a user's quotas. Returns the quotas that are set for that user itself afterwards.
+    /// Changes a user's quotas. Returns the quotas that are set explicitly for that user after the change.
     #[inline]
     pub fn update_quotas(&self, update: QuotaUpdate) -> Call<'_, Quotas, AccessError> {
         let changes = update.changes.iter().map(|(quota, value)| match value {
@@ -93,7 +93,7 @@ impl Client {
 }
 
 impl ClusterMonitor {
-    /// Describes the budgets for the state that clients leave behind.
+    /// Describes the budgets for the state that outlives a client's request.
     pub fn budgets(&self) -> Vec<BudgetUsage> {
         let pool = &self.0.node.budget.transactions;
         let ids = budget_of(pool, pool.unreserved());
@@ -120,7 +120,7 @@ impl ClusterMonitor {
             .collect()
     }
 
-    /// Returns the tenants that hold anything on this node, by name.
+    /// Returns the tenants that hold any resource on this node, sorted by name.
     pub fn active_tenants(&self) -> Vec<Tenant> {
         self.0.node.tenants.all()
     }

@@ -123,7 +123,7 @@ impl AutoCreateLookup<'_> {
             *left = left.checked_sub(1).ok_or(postponed)?;
             let created = topics.topic_to_publish(name, client.permit(right)).await;
             if matches!(created, Err(TopicError::Unavailable(_))) {
-                // Each further attempt would wait for the same timeout.
+                // Create no further topics in this lookup, because each attempt would wait for the same timeout.
                 *left = 0;
             }
             return created;

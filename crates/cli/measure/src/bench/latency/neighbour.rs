@@ -14,7 +14,7 @@ use super::schedule::Schedule;
 use crate::bench::http;
 use crate::bench::local::RECORD_BYTES;
 
-/// The target request rate. It differs if the resulting batches would be too small or too large.
+/// The target request rate. The actual rate differs if the resulting batches would be too small or too large.
 const BATCHES_PER_SECOND: u64 = 50;
 const MESSAGES_PER_BATCH_MAX: u64 = 16 * 1024;
 

@@ -18,7 +18,8 @@ pub(super) struct Columns {
     line: u64,
     /// Whether the header has a space after every separator. Spaces around unquoted values are then padding, and are trimmed.
     is_padded: bool,
-    /// The number of fields in the first row. It exceeds the header's if every row ends with a separator.
+    /// The number of fields in the first data row. It exceeds the number of fields in the header if every row ends with
+    /// a separator.
     width: Option<usize>,
     /// The number of columns up to the last one with a name.
     named: usize,

@@ -1,5 +1,5 @@
 //! Distinguishes UTF-8 from Windows-1252, which Excel writes for "CSV" in Western languages. The first row that is not
-//! ASCII decides.
+//! ASCII determines the encoding.
 
 use terminal::exit::Outcome;
 
@@ -12,7 +12,8 @@ const HIGH_CHARACTERS: [char; 32] = [
     UNUSED, '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', UNUSED, 'ž', 'Ÿ',
 ];
 const UNUSED: char = char::REPLACEMENT_CHARACTER;
-/// No Western word has this many accented letters in a row, but the words of other alphabets do.
+/// The number of consecutive accented letters that indicates a non-Western encoding. No Western word has this many in a
+/// row, but words in other alphabets do when decoded as Windows-1252.
 const FOREIGN_RUN: usize = 4;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -63,8 +63,8 @@ struct RawField {
 impl RowSplitter {
     pub(super) fn new(separator: u8) -> Self {
         let mut reader = ReaderBuilder::new().delimiter(separator).build();
-        // Feed the reader an empty line first. It drops a byte order mark from its first input, and the check of quotes
-        // could not account for those bytes.
+        // Feed the reader an empty line first. The reader silently drops a byte order mark from its first input, and
+        // the quote check could not account for the dropped bytes.
         reader.read_field(b"\n", &mut [0]);
         Self {
             reader,
@@ -78,8 +78,8 @@ impl RowSplitter {
         }
     }
 
-    /// Consumes `input` up to the end of the next row that is not blank. Returns `None` once it has consumed all of it.
-    /// `is_end` says that no input follows.
+    /// Consumes `input` up to the end of the next row that is not blank. Returns `None` once all of `input` is
+    /// consumed. `is_end` is true if no more input follows.
     pub(super) fn next(&mut self, input: &mut &[u8], is_end: bool) -> Outcome<Option<&Row>> {
         loop {
             if std::mem::take(&mut self.is_complete) {
@@ -263,7 +263,8 @@ impl Row {
         copy
     }
 
-    /// Returns true if no field has a value. A lone `""` is how a file with one column writes an empty value.
+    /// Returns true if no field has a value. A lone `""` is not blank, because that is how a file with one column
+    /// writes an empty value.
     fn is_blank(&self) -> bool {
         let is_empty_value = matches!(&self.fields[..], [only] if only.is_quoted);
         self.text.trim_ascii().is_empty() && !is_empty_value

@@ -1,4 +1,5 @@
-//! Finds the separator of a CSV input: in Excel's `sep=` line, or by trying each usual one on the first rows.
+//! Finds the separator of a CSV input, either from Excel's `sep=` line or by trying each common separator on the first
+//! rows.
 
 use std::io::Read;
 
@@ -31,7 +32,8 @@ pub fn parse(text: &str) -> Result<u8, &'static str> {
     }
 }
 
-/// Removes a first line such as `sep=;` from `head`, and returns its separator. The line end stays, to be counted.
+/// Removes a first line such as `sep=;` from `head`, and returns its separator. The line end is left in place, so that
+/// the line is still counted.
 pub(super) fn take_declared(head: &mut Vec<u8>) -> Option<u8> {
     let end = memchr::memchr2(b'\r', b'\n', head).unwrap_or(head.len());
     let line = head.get(..end)?;
@@ -86,7 +88,7 @@ fn choose(trials: &[SeparatorTrial]) -> Outcome<u8> {
     }
 }
 
-/// Refuses a header without a separator above rows that have one: it is probably a title.
+/// Refuses the input if the header has no separator but the rows below it do. Such a first line is probably a title.
 fn check_single_column(trials: &[SeparatorTrial]) -> Outcome {
     for trial in trials.iter().filter(|trial| trial.separator != b'|') {
         let wide = trial.rows.iter().find(|(width, _)| *width > 1);

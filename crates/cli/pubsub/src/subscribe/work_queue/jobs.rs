@@ -1,7 +1,8 @@
-//! Runs `--exec` or `--post` for the messages of a queue. The exit code or status selects the answer, and the queue does the
-//! retries.
+//! Runs `--exec` or `--post` for the messages of a queue. The exit code or HTTP status determines how the lease is
+//! answered, and the queue handles the retries.
 //!
-//! Each job is a task that extends its own lease and sends its own answer, so a waiting take delays neither.
+//! Each job is a task that extends its own lease and sends its own answer, so a take request that is waiting for
+//! messages delays neither.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -173,7 +174,7 @@ impl Runner {
         }
     }
 
-    /// Waits until all jobs have ended. Returns false after `time`.
+    /// Waits until all jobs have ended. Returns false if they have not ended within `time`.
     async fn drain(&mut self, time: Duration) -> bool {
         let ended = async {
             while let Some(ended) = self.jobs.join_next().await {
@@ -306,7 +307,8 @@ fn verdict_of(code: i32, tail: String, is_stopping: bool) -> Verdict {
     match code {
         0 => Verdict::Ack,
         EXIT_REJECT => Verdict::Reject(reason),
-        // An init system signals all processes of a service, so the shutdown has killed this command.
+        // An init system signals all processes of a service, so the shutdown is what killed this command. Release the
+        // message.
         _ if is_stopping && code > SIGNAL_BASE => Verdict::Release,
         _ => Verdict::Nack {
             delay: None,

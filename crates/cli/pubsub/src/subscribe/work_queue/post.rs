@@ -1,7 +1,7 @@
 //! `--post`: delivers the messages of a queue to a URL.
 //!
-//! While the endpoint is down, a job keeps its lease and repeats its request, so it uses no attempt. The [`breaker`]
-//! decides when each job may send, and whether a failure is the job's or the endpoint's.
+//! While the endpoint is down, a job keeps its lease and retries its request, so its message uses no delivery attempt.
+//! The [`breaker`] decides when each job may send, and whether a failure is caused by the job or by the endpoint.
 
 mod breaker;
 mod endpoint;
@@ -140,7 +140,8 @@ impl Poster {
         let mut failing_since = None;
         loop {
             let turn = during(delivery.phase, Phase::Running, self.turn(ticket)).await;
-            // After a lost lease, later messages of the key may have been delivered already.
+            // Do not send if the lease is lost, because later messages with the same key may have been delivered
+            // already.
             if turn.is_none() || delivery.is_lease_lost.load(Ordering::Relaxed) {
                 return Ok(Verdict::Release);
             }
@@ -194,7 +195,7 @@ impl Poster {
         loop {
             let now = Instant::now();
             if self.breaker.lock().try_send(ticket, now) {
-                // The next job in line may fit into the window too.
+                // Wake the other jobs, because the concurrency window may have room for the next one too.
                 self.changes.notify_waiters();
                 return;
             }

@@ -15,8 +15,9 @@ use super::{QueueSource, note_lost, while_leased};
 use crate::subscribe::topic_reader::FLUSH_TIMEOUT;
 use crate::subscribe::{ANSWER_TIMEOUT, StopEvents, StopReason};
 
-/// If a batch is read from a pipe within this time, the next batch is twice as large. Otherwise the next batch has one
-/// message, so that a slow reader does not hold messages that other workers could process.
+/// The threshold for a fast read. If a batch is read from a pipe within this time, the next batch is twice as large.
+/// Otherwise the next batch has one message, so that a slow reader does not hold messages that other workers could
+/// process.
 const FAST_READ: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]

@@ -1,9 +1,10 @@
 //! Checks the history that the workers of a queue observed. All times are the client's, since the start of the run.
 //!
-//! A lease is *live* from the response of its take until its worker sends an ack, a nack or a rejection, or until its
-//! duration has passed since the take or the last confirmed extension was sent. The queue starts its timer later than
-//! that, so a live lease is certainly valid. If a lease has already expired when it arrives, the checker assumes only
-//! that it was granted after the events that preceded its take request.
+//! A lease is *live* from the moment the response to its take arrives. It stops being live when its worker sends an
+//! ack, a nack or a rejection. It also stops when its duration has passed, counted from the sending of the take or of
+//! the last confirmed extension. The queue starts its own timer later than that, so a live lease is certainly valid. If
+//! a lease has already expired when it arrives, the checker assumes only that it was granted after the events that
+//! preceded its take request.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use sorted::SortedMap;
 use crate::message::{Message, Series};
 use crate::verify::findings::{Location, Problem};
 
-/// The coordinator's clock may run faster than the client's, by one part in this many.
+/// The tolerance for clock drift: the coordinator's clock may run faster than the client's by a fraction of `1 /
+/// CLOCK_TOLERANCE`.
 const CLOCK_TOLERANCE: u32 = 100;
 
 #[derive(Debug, Default)]
@@ -52,14 +54,14 @@ struct JobHistory {
     is_delivered: bool,
     /// The time of the first confirmation of an ack.
     acked: Option<Duration>,
-    /// True if an ack got no response, and so may have counted.
+    /// True if an ack got no response, so that it may or may not have taken effect.
     may_be_acked: bool,
     is_rejected: bool,
     is_exhausted: bool,
     is_failed: bool,
 }
 
-/// A set of jobs that may have only one live lease.
+/// A set of jobs of which at most one may have a live lease at any time.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
     Key(String),
@@ -116,14 +118,15 @@ impl QueueChecker {
         self.job(job).is_rejected = true;
     }
 
-    /// Records that the queue lists a job as failed. Returns true the first time.
+    /// Records that the queue lists a job as failed. Returns true if the job was not yet known to have failed.
     pub(super) fn on_failed(&mut self, job: JobId, is_exhausted: bool) -> bool {
         let history = self.job(job);
         history.is_exhausted |= is_exhausted;
         !std::mem::replace(&mut history.is_failed, true)
     }
 
-    /// Returns the jobs that were neither acknowledged nor failed with a cause, given the length of each series.
+    /// Returns the unfinished jobs: those that were not acknowledged and did not fail for a legitimate reason.
+    /// `published` has the number of jobs in each series.
     pub(super) fn unfinished(&self, published: impl Iterator<Item = (Series, u64)>) -> Vec<JobId> {
         published
             .flat_map(|(series, end)| (0..end).map(move |number| JobId { series, number }))

@@ -1,4 +1,4 @@
-//! A worker that answers its jobs in every possible way, and sends each request through a random node.
+//! A test worker that exercises every way of answering a job, and sends each request through a random node.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
 impl Worker<'_> {
     async fn take(&mut self) -> Outcome {
         let acks = self.begin(WorkerAction::Ack);
-        // Acks are confirmed only when the take returns, so a take with acks waits briefly.
+        // The acks that a take carries are confirmed only when the take returns, so such a take uses a short wait.
         let wait = if acks.is_empty() { POLL_WAIT } else { PAUSE };
         let request = Request::post(&["take"]).json(&TakeRequest {
             topic: self.queue.name().to_owned(),
@@ -140,7 +140,8 @@ impl Worker<'_> {
         Some(lease)
     }
 
-    /// Decides how to answer. Some jobs always fail. Slow answers stop with the writers, so that the queue drains soon.
+    /// Decides how and when to answer a job. Some jobs always fail. Once the writers have finished, no answer is
+    /// delayed, so that the queue drains soon.
     fn plan(&mut self, lease: Lease) {
         let now = Instant::now();
         let run = self.queue.run;
@@ -181,8 +182,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Returns true if the queue has refused all leases of a request. On a gossip topic that includes an unknown group,
-    /// because a fallback coordinator forgets the leases that it has granted.
+    /// Returns true if `error` means that the queue has refused all leases of a request. On a gossip topic, an unknown
+    /// group counts as such a refusal too, because a fallback coordinator forgets the leases that it has granted.
     fn is_refusal(&self, error: &CallError) -> bool {
         match error.code() {
             Some(ErrorCode::LeaseLost | ErrorCode::InvalidLease) => true,
@@ -238,7 +239,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Puts answers with an unknown outcome back on the agenda. Fails if the error is permanent.
+    /// Schedules a retry of the answers whose outcome is unknown. Fails if the error is permanent.
     async fn retry(
         &mut self,
         answer: WorkerAction,

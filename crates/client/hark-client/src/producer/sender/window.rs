@@ -32,7 +32,7 @@ struct State {
 pub(super) struct Permit<'a> {
     window: &'a Window,
     bytes: usize,
-    /// The bytes in flight once this batch was admitted.
+    /// The total bytes in flight just after this batch was admitted.
     load: usize,
     admitted: Instant,
 }
@@ -65,7 +65,8 @@ impl Window {
         }
     }
 
-    /// Lifts the limit until the next slow acknowledgement, so that batches do not wait for each other's failures.
+    /// Lifts the limit until the next slow acknowledgement, so that batches do not have to wait for other batches to
+    /// fail.
     pub(super) fn open(&self) {
         self.state.lock().limit = usize::MAX;
         self.changed.notify_one();

@@ -21,8 +21,8 @@ const LOOK_UPS_AT_ONCE: usize = 16;
 
 type MemberList = Vec<RegisteredMember>;
 
-/// Forwards each member list twice: immediately with cached addresses, and again after resolving its names. A name that
-/// no longer resolves keeps its last address.
+/// Forwards each member list twice: immediately with cached addresses, and again after its host names have been
+/// resolved. A name that no longer resolves keeps its last address.
 pub(super) async fn run<F>(
     mut member_lists: watch::Receiver<MemberList>,
     to: mpsc::Sender<Request>,

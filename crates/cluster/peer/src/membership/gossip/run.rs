@@ -96,7 +96,7 @@ pub(super) async fn run(
 
 impl GossipTask {
     /// Waits for the next event. Datagrams take priority over timers, so that an ack that arrived in time is read
-    /// before its probe times out. They yield to all other events, because anyone can flood the port.
+    /// before its probe times out. All other events take priority over datagrams, because anyone can flood the port.
     async fn next(&mut self, buffer: &mut [u8], requests: &mut mpsc::Receiver<Request>) -> Event {
         let wait = self
             .swim
@@ -135,7 +135,7 @@ impl GossipTask {
         let is_heard = !self.is_keyless || from.ip().to_canonical().is_loopback();
         self.counters.not_from_here += u64::from(!is_heard);
         let opened = is_heard.then(|| self.sealer.open(datagram)).flatten();
-        // An invalid datagram becomes a tick, so that a flood of them cannot starve the timers.
+        // Treat an invalid datagram as a tick, so that a flood of invalid datagrams cannot starve the timers.
         self.input(opened.map_or(Input::Tick, |opened| {
             Input::Message(Bytes::from(opened.message))
         }));

@@ -1,8 +1,8 @@
 //! Filters gossiped claims, and decides when a suspected member is down.
 //!
-//! A *down* state cannot be refuted, so a *down* claim is accepted only if the member made it itself, or has been
-//! suspected here for half the suspicion timeout. Otherwise the claim is downgraded to a suspicion, and the member is
-//! notified.
+//! A *down* state cannot be refuted, so a *down* claim is accepted in only two cases: the member made the claim itself,
+//! or this node has suspected the member for half the suspicion timeout. Otherwise the claim is downgraded to a
+//! suspicion, and the member is notified.
 
 use foca::{Member, Message, State};
 use model::{Instant, NodeId};
@@ -23,8 +23,8 @@ pub(super) struct Suspicion {
 }
 
 impl Swim {
-    /// Returns the claims to pass to the engine, dropping or downgrading the rest. `from` is the sender, or `None` in a
-    /// full state exchange.
+    /// Returns the claims to pass to foca. Claims that are not accepted are dropped or downgraded. `from` is the
+    /// sender, or `None` in a full state exchange.
     pub(super) fn filter_claims(
         &mut self,
         now: Instant,
@@ -63,8 +63,8 @@ impl Swim {
         self.filter_down_claim(now, claim)
     }
 
-    /// Filters a claim about this node. Drops a *down* claim from a full state exchange: it would make this process
-    /// rejoin although its probes may still fail.
+    /// Filters a claim about this node. A *down* claim is dropped if it comes from a full state exchange, because it
+    /// would make this process rejoin although its probes may still fail.
     fn filter_own_claim(
         &mut self,
         now: Instant,
@@ -130,8 +130,8 @@ impl Swim {
         self.send_message(id, Message::Gossip, &[claim]);
     }
 
-    /// Declares a member down unless it has refuted the suspicion. The timeout counts from when the suspicion was
-    /// gossiped, and grows with poor local health.
+    /// Declares a member down unless it has refuted the suspicion. The timeout starts when the suspicion is gossiped,
+    /// and is longer while this node's local health is poor.
     pub(super) fn on_suspicion_timeout(&mut self, now: Instant, suspicion: Suspicion) {
         let Some(row) = self.rows.get(&suspicion.id.node) else {
             return;
@@ -157,8 +157,8 @@ impl Swim {
         }
     }
 
-    /// Handles a report that nothing listens on a member's port. A suspected member is declared down at once. Any other
-    /// member is left alone, because it may be refusing only this node's connections.
+    /// Handles a report that nothing listens on a member's port. If the member is already suspected, it is declared
+    /// down at once. Otherwise nothing changes, because the member may be refusing only this node's connections.
     pub(super) fn on_exit(&mut self, now: Instant, node: NodeId) {
         if let Some(row) = self
             .rows
@@ -173,7 +173,8 @@ impl Swim {
         }
     }
 
-    /// Marks the member down. Gossips that only if `hears` is set, meaning that this node still receives messages.
+    /// Marks the member as down. The verdict is gossiped only if `hears` is true, which means that this node still
+    /// receives messages.
     fn declare_down(&mut self, now: Instant, suspicion: Suspicion, hears: bool) {
         let verdict = Member::new(suspicion.id, suspicion.counter, State::Down);
         self.drive(now, |engine, effects| {

@@ -109,8 +109,8 @@ impl Swim {
         self.transmit(&to, codec::write(&header, claims));
     }
 
-    /// Prevents amplification attacks: a response to an unknown sender may not be longer than the request. Strips the
-    /// claims, and returns `None` if that is not enough.
+    /// Prevents amplification attacks: a response to an unknown sender may not be longer than the request. Removes the
+    /// claims from a response that is too long, and returns `None` if it is still too long.
     fn within_limit(&mut self, header: &Header<MemberId>, message: Vec<u8>) -> Option<Vec<u8>> {
         let (node, longest) = self.answer_limit.unwrap_or((header.dst.node, usize::MAX));
         if header.dst.node != node || message.len() <= longest {

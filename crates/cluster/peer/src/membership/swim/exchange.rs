@@ -33,7 +33,8 @@ const SAME: u8 = 3;
 const FULL_STATE: u8 = 4;
 const MESSAGE: u8 = 5;
 const MESSAGES: u8 = 6;
-/// The first exchange interval is divided by this. The divisor halves with each further exchange.
+/// The divisor of the first exchange interval. It is halved after each exchange, so the intervals double until they
+/// reach their normal length.
 const INITIAL_SPEEDUP: u32 = 16;
 /// The size of the shortest claim: a member with an IPv4 address, its counter and its state.
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
@@ -53,9 +54,9 @@ pub(super) enum Body {
 }
 
 impl Swim {
-    /// Starts an exchange with a random listed node, alive or not, since TCP may work where UDP does not. An isolated
-    /// node keeps calling although it ignores the responses, because a removed node learns of its removal only from a
-    /// refused call.
+    /// Starts an exchange with a random listed node. The node need not be alive, since TCP may work where UDP does not.
+    /// An isolated node keeps starting exchanges although it ignores the responses, because a removed node learns of
+    /// its removal only from a refused call.
     pub(super) fn begin_exchange(&mut self, now: Instant) {
         self.exchange_with_random_node();
         // The first intervals are short and double each time, so that a new node converges quickly.
@@ -93,7 +94,8 @@ impl Swim {
 
     pub(super) fn on_sync_request(&mut self, now: Instant, ticket: u64, body: &[u8]) {
         let answer = match read(body) {
-            // This node was isolated and will discard its state on rejoining, so it neither sends nor merges any.
+            // This node was isolated, and will discard its membership state when it rejoins. So it neither sends its
+            // own state nor merges the peer's.
             Some(Body::Compare { .. } | Body::Push(_)) if self.health.must_rejoin() => {
                 Some(Body::Same)
             }
@@ -165,8 +167,8 @@ impl Swim {
     }
 }
 
-/// Hashes the claims in an order-independent way, skipping the nodes in `except` and the counters of members that are
-/// down.
+/// Hashes the claims independently of their order. Skips the nodes in `except`, and ignores the counters of members
+/// that are down.
 fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
     let counted = claims
         .iter()

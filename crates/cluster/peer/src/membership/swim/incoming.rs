@@ -75,7 +75,8 @@ impl Swim {
         self.remind(now, &from);
     }
 
-    /// Notifies a sender that is still suspected. It has not refuted, so it probably missed the earlier notices.
+    /// Notifies the sender of a message that it is still suspected. It has not refuted the suspicion, so it has
+    /// probably missed the earlier notices.
     fn remind(&mut self, now: Instant, heard: &MemberId) {
         let row = self.rows.get(&heard.node).filter(|row| row.id == *heard);
         if let Some(counter) = row
@@ -87,8 +88,9 @@ impl Swim {
         }
     }
 
-    /// Redirects a message for an earlier identity of this process to the current one, so that members that rejoin at
-    /// the same time can find each other. Returns `false` for a stale "you are down", which must be ignored.
+    /// Readdresses a message that was sent to an earlier identity of this process to the current identity, so that
+    /// members that rejoin at the same time can find each other. Returns `false` for a stale "you are down" message,
+    /// which must be ignored.
     fn readdress(&self, header: &mut Header<MemberId>) -> bool {
         let is_earlier_name = header.dst != self.me
             && header.dst.node == self.me.node
@@ -99,7 +101,7 @@ impl Swim {
         !(is_earlier_name && header.message == Message::TurnUndead)
     }
 
-    /// Records that a message arrived, and the round-trip time if it acks the pending probe.
+    /// Records that a message has arrived. If the message acks the pending probe, also records the round-trip time.
     fn hear(&mut self, now: Instant, header: &Header<MemberId>) {
         let from = header.src;
         self.on_link(now, from.node, false);

@@ -16,18 +16,21 @@ use crate::membership::MemberId;
 
 /// The number of recent probes whose acks still count as round-trip samples.
 const PROBES_REMEMBERED: usize = 32;
-/// Acks that arrive within this interval were delayed by the same stall, and count as one sample.
+/// Acks that arrive within this interval of each other are assumed to have been delayed by the same stall, and count as
+/// one sample.
 const BURST: Duration = Duration::from_millis(100);
-/// A longer round trip indicates a fault, not distance.
+/// The maximum round-trip time. A longer round trip indicates a fault, not distance.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(4);
-/// The round trips to wait for a direct ack.
+/// The timeout for a direct ack, in round trips.
 const ACK_ROUND_TRIPS: u32 = 2;
-/// The round trips to wait for any ack. An indirect probe crosses up to two long links, after the direct one.
+/// The timeout for a direct or indirect ack, in round trips. An indirect probe starts only after the direct probe, and
+/// crosses up to two long links.
 const PROBE_ROUND_TRIPS: u32 = 5;
-/// The round trips that a suspected member gets to refute, in which some messages may be lost.
+/// The time that a suspected member gets to refute the suspicion, in round trips. It allows for some lost messages.
 const SUSPICION_ROUND_TRIPS: u32 = 10;
 
-/// The last two round-trip times to one member. The shorter one counts, so that a pause does not look like distance.
+/// The last two round-trip times to one member. The shorter one is used, so that a pause of the member is not mistaken
+/// for a long distance.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Latency {
     newest: Duration,
@@ -110,7 +113,8 @@ impl Swim {
         is_due
     }
 
-    /// Returns the delay of a timer that foca sets along with a probe of `target`.
+    /// Returns the delay for a timer that foca sets when it probes `target`. The `usual` delay is extended for a
+    /// distant target.
     pub(super) fn probe_delay(
         &self,
         timer: &Timer<MemberId>,

@@ -1,9 +1,9 @@
 //! Local health, after Lifeguard (Dadgar, Phillips and Currey, 2018).
 //!
 //! To a paused, starved or isolated process, every other node looks dead. One faulty node is more likely than many, so
-//! such a process lengthens its suspicion timeouts, and does not gossip suspicions while it receives nothing. If it
-//! declared members down while isolated, it discards those verdicts on the next message and rejoins under a new
-//! identity.
+//! such a process lengthens its suspicion timeouts, and does not gossip suspicions while it receives nothing. If it has
+//! declared members down while it was isolated, it discards those verdicts when the next message arrives, and rejoins
+//! under a new identity.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::membership::MemberId;
 use crate::membership::codec::WireCodec;
 use crate::membership::random::EngineRng;
 
-/// Each step adds 50 % to the suspicion timeout, so the maximum is three times the configured value.
+/// The maximum local health score. Each step adds 50 % to the suspicion timeout, so the timeout is at most three times
+/// the configured value.
 const STEPS_MAX: u32 = 4;
 
 /// Evidence that this process, and not its peers, is the faulty one.
@@ -100,7 +101,8 @@ impl LocalHealth {
         (probe.to == *member).then_some(probe.number)
     }
 
-    /// Returns the target of the pending probe, and whether nothing at all has arrived since it was sent.
+    /// Returns the target of the pending probe, and a flag that is true if no message at all has arrived since the
+    /// probe was sent.
     fn unanswered(&self) -> Option<(MemberId, bool)> {
         let probe = self.probe.as_ref().filter(|probe| !probe.is_answered)?;
         Some((probe.to, !self.has_heard_since(probe.asked_at)))
@@ -108,8 +110,8 @@ impl LocalHealth {
 }
 
 impl Swim {
-    /// Postpones all timers after a stall of this process, by the stall plus one ack timeout. Messages that arrived
-    /// during the stall are then read before any timeout fires.
+    /// After a stall of this process, postpones all timers by the length of the stall plus one ack timeout. Messages
+    /// that arrived during the stall are then read before any timeout fires.
     pub(super) fn compensate_for_stall(&mut self, now: Instant) {
         let late = self.timers.next().map(|due| now.since(due));
         if let Some(late) = late.filter(|late| *late > self.profile.lateness) {
@@ -161,8 +163,8 @@ impl Swim {
         chosen
     }
 
-    /// Gossips the suspicions that were withheld during isolation, to each suspect and three other members, and
-    /// restarts their timeouts.
+    /// Gossips the suspicions that were withheld while this node was isolated, and restarts their timeouts. Each
+    /// suspicion is sent to its suspect and to three other members.
     pub(super) fn gossip_withheld_suspicions(&mut self, now: Instant) {
         if !std::mem::take(&mut self.health.has_withheld_suspicions) {
             return;
@@ -208,8 +210,9 @@ impl Swim {
         Some(silent.node)
     }
 
-    /// Restarts foca under a new identity, and forgets the members that it marked down. Keeps the other members: one
-    /// may have died during the isolation, and no other node may be tracking it.
+    /// Restarts foca under a new identity, and forgets the members that this node marked as down. The other members are
+    /// kept, because one of them may have died during the isolation, and this may be the only node that still tracks
+    /// it.
     pub(super) fn rejoin(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.member_list.len() + 1);

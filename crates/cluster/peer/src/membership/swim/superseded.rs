@@ -1,7 +1,7 @@
 //! Resolves conflicts between processes of the same node.
 //!
-//! The process registered last wins, and only the catalog can say which one that is: anyone who ever had the cluster
-//! key can forge a datagram that claims a restart.
+//! Of two processes of one node, the one that registered last wins. Only the catalog can say which one that is, because
+//! anyone who ever had the cluster key can forge a datagram that claims a restart.
 
 use model::Instant;
 
@@ -45,7 +45,8 @@ impl Swim {
         }
     }
 
-    /// Verifies a claim that `by` has replaced this process by calling a member, which refuses the call if it is true.
+    /// Verifies the claim that `by` has replaced this process. It calls a member, which refuses the call if the claim
+    /// is true.
     pub(super) fn on_challenge(&mut self, now: Instant, by: MemberId) {
         self.counters.challenged += 1;
         let is_asked = |at| now.since(at) < self.profile.seek_period;

@@ -1,7 +1,7 @@
 //! Sends membership messages over TCP where UDP is blocked.
 //!
-//! An unanswered datagram is sent again as a call, and the peer's replies come back in the response. Once only calls
-//! get acks, every message is sent over both transports, so that the node notices when UDP works again.
+//! An unanswered datagram is sent again as a call over TCP, and the peer's replies come back in the response. Once acks
+//! arrive only over TCP, every message is sent over both transports, so that the node notices when UDP works again.
 
 use bytes::Bytes;
 use foca::{Header, Message};
@@ -12,9 +12,10 @@ use super::{Output, Swim};
 use crate::membership::MemberId;
 use crate::membership::codec::{self, DecodedMessage};
 
-/// Consecutive probes acked only over TCP, after which every message is also sent over TCP.
+/// After this many consecutive probes have been acked only over TCP, every message is also sent over TCP.
 const PROBES_UNTIL_ALL: u8 = 2;
-/// Consecutive probes acked only over TCP, after which UDP is reported as blocked. Occasional loss is normal.
+/// After this many consecutive probes have been acked only over TCP, UDP is reported as blocked. Occasional loss is
+/// normal.
 const PROBES_UNTIL_LOST: u8 = 5;
 
 /// Tracks the transport over which a node's acks arrive.
@@ -55,7 +56,8 @@ impl TransportState {
 }
 
 impl Swim {
-    /// Sends a message: in the response if the node's call is being handled, otherwise over UDP and, if needed, TCP.
+    /// Sends a message to a member. If a call from that member is being handled, the message goes into the call's
+    /// response. Otherwise it is sent over UDP and, if needed, over TCP too.
     pub(super) fn transmit(&mut self, to: &MemberId, message: Vec<u8>) {
         let message = Bytes::from(message);
         let reply = self.reply.as_mut();

@@ -51,8 +51,8 @@ impl Timers {
         (first.key().0 <= now).then(|| first.remove())
     }
 
-    /// Moves each timer forward to the time that `earlier` returns for it, if that is before its deadline. Timers with
-    /// equal deadlines keep their order of insertion.
+    /// Makes timers fire sooner: if `earlier` returns a time before a timer's deadline, that time becomes the new
+    /// deadline. Timers with equal deadlines keep their order of insertion.
     pub(super) fn advance(&mut self, earlier: impl Fn(&TimerKind) -> Option<Instant>) {
         let due = std::mem::take(&mut self.due).into_iter();
         self.due = due

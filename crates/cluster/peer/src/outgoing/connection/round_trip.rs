@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The number of samples for the minimum, which filters out moments when a node was busy.
+/// The number of recent samples over which the minimum is taken. The minimum filters out moments when a node was busy.
 const RECENT: usize = 8;
 
 #[derive(Debug, Default)]

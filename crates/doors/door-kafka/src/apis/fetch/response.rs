@@ -13,17 +13,18 @@ use wire::Batch;
 use crate::encode::{put_batch, put_length};
 
 const FIRST_FLEXIBLE_VERSION: i16 = 12;
-/// The size from which a batch is shared instead of copied. A smaller batch is cheaper to copy than to write as its own slice.
+/// The minimum size at which a batch is shared with the response instead of being copied into it. A smaller batch is
+/// cheaper to copy than to write as its own slice.
 const SHARED_FROM_BYTES: usize = 8 * 1024;
-/// The size from which a batch is always shared. Such a batch fills at least half of its buffer, because the log reads in steps
-/// of twice this size.
+/// The minimum size at which a batch is shared even in a small response. Such a batch fills at least half of the buffer
+/// that it keeps alive, because the log reads in steps of twice this size.
 const ALWAYS_SHARED_FROM_BYTES: usize = 128 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct FetchResponseWithBatches {
     /// The response with empty records, and without tagged fields.
     pub(super) response: FetchResponse,
-    /// One for each partition of the response, in order.
+    /// The records of each partition of the response, in order.
     pub(super) records: Vec<PartitionRecords>,
 }
 
@@ -65,8 +66,8 @@ impl HeaderVersion for FetchResponseWithBatches {
 }
 
 impl FetchResponseWithBatches {
-    /// Returns the position after each partition's empty records. Topics, partitions and records are each the last
-    /// field of their parent, apart from the count of tagged fields.
+    /// Returns the byte position after each partition's empty records field in the encoded response. This relies on
+    /// topics, partitions and records each being the last field of their parent, apart from the count of tagged fields.
     fn ends_of_records(&self, length: usize, version: i16) -> Result<Vec<usize>> {
         let tag_count_bytes = usize::from(version >= FIRST_FLEXIBLE_VERSION);
         let mut ends = Vec::new();
@@ -95,7 +96,8 @@ impl PartitionRecords {
         } else {
             buf.put_u32(u32::try_from(self.bytes()).unwrap_or(u32::MAX));
         }
-        // The memory budget counts only the response, so it must not keep a much larger buffer alive.
+        // A shared batch keeps its whole read buffer alive, but the memory budget counts only the response. So if the
+        // response is much smaller than that buffer, share only very large batches.
         let shared_from = if self.bytes() >= self.read_bytes_max / 2 {
             SHARED_FROM_BYTES
         } else {

@@ -1,7 +1,7 @@
-//! Produce messages that also have versions 0 to 2, which the protocol library lacks.
+//! Produce request and response types that also support versions 0 to 2, which the protocol library lacks.
 //!
-//! A request of these versions is one of version 3 without the transactional id. In the response, version 1 added the
-//! throttle time and version 2 the log append time.
+//! A request of versions 0 to 2 is the same as one of version 3 without the transactional id. In the response, version
+//! 1 added the throttle time and version 2 the log append time.
 
 use kafka_protocol::error::Result;
 use kafka_protocol::messages::produce_request::TopicProduceData;
@@ -36,7 +36,7 @@ impl Encodable for AnyProduceResponse {
         if version >= 2 {
             return self.0.encode(buf, version.max(OLDEST_SERVED));
         }
-        // All lengths come from a request, which had fields of the same width for them.
+        // The casts cannot truncate: all lengths come from the request, whose length fields have the same width.
         buf.put_u32(self.0.responses.len() as u32);
         for topic in &self.0.responses {
             buf.put_u16(topic.name.len() as u16);

@@ -27,7 +27,7 @@ const MAX_TIMESTAMP: Range<usize> = 35..43;
 pub(super) struct Rules {
     pub(super) allows_zstd: bool,
     pub(super) needs_keys: bool,
-    /// The number of keyless records that a rejection lists at most.
+    /// The maximum number of records without a key that a rejection lists.
     pub(super) keyless_max: usize,
     pub(super) timestamps: TimestampRules,
     pub(super) now: Timestamp,
@@ -36,7 +36,7 @@ pub(super) struct Rules {
 #[derive(Debug)]
 pub(super) struct Rejection {
     pub(super) error: KafkaError,
-    /// The indexes of the records that lack a key, if that is the reason.
+    /// The indexes of the records that lack a key, if missing keys are the reason for the rejection.
     pub(super) keyless: Vec<i32>,
 }
 
@@ -87,7 +87,8 @@ pub(super) fn missing() -> Rejection {
 
 fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
     let batch = match Batch::parse(records.clone()) {
-        // Some clients leave only the largest timestamp unset. The header is whole, and its checksum is right.
+        // Some clients set the base timestamp, but leave the batch's maximum timestamp unset. At this point the header
+        // is known to be complete and its checksum correct, so the header can be patched.
         Err(BatchError::Timestamp(-1)) if raw::batch_base_timestamp(&records) >= 0 => {
             Batch::parse(with_max_timestamp(&records, 0))
         }

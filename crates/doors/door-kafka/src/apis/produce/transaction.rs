@@ -34,8 +34,8 @@ pub(super) fn of_batch(
     }))
 }
 
-/// Converts a transaction error for a Produce response, in which clients do not expect a coordinator's codes. They retry
-/// `NOT_ENOUGH_REPLICAS` without looking for another leader.
+/// Converts a transaction error for a Produce response. Clients do not expect a coordinator's error codes there. They
+/// do retry after `NOT_ENOUGH_REPLICAS`, without looking for another leader.
 pub(super) fn refusal(version: i16, error: &TransactionError) -> KafkaError {
     let code = match transaction_code(error, false) {
         ResponseError::InvalidTxnState if version >= FIRST_WITH_ABORTABLE => {

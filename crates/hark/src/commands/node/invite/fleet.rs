@@ -12,7 +12,7 @@ use user_input::settings::Settings;
 use super::issuer::{AUTHORITY_DIR, Invitee, Issuer, has_authority};
 use super::{hub_status, lone_node, settings};
 
-/// Returns an invitation for each node. With `--server`, they copy the settings of that hub.
+/// Returns an invitation for each node. If `--server` is given, the invitations copy the settings of that hub.
 pub(crate) fn issue(request: &InvitationRequest, settings: &Settings) -> Outcome<Vec<Invitation>> {
     let mut status = None;
     if settings.server_on_command_line.is_some() {
@@ -84,7 +84,8 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
     Issuer::open(dir)
 }
 
-/// Builds the invitee for a machine. It keeps the id of its earlier invitation, or of the member that has its name.
+/// Builds the invitee for a machine. If a member has the machine's name, the invitee keeps that member's id. Otherwise
+/// it keeps the id of its earlier invitation, if it has one.
 fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> Invitee {
     let cluster = status.map(|it| &it.cluster);
     let mut members = cluster.into_iter().flat_map(|it| &it.nodes);

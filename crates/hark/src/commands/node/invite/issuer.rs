@@ -41,7 +41,7 @@ pub(super) struct Issuer {
 }
 
 impl Issuer {
-    /// Finds the authority of a running cluster, or creates one if its nodes have no certificates.
+    /// Finds the certificate authority of a running cluster. Creates one if the cluster's nodes have no certificates.
     pub(super) fn of_cluster(dir: Option<&Path>, status: &StatusAnswer) -> Outcome<Self> {
         let default = dir.unwrap_or_else(|| Path::new(AUTHORITY_DIR));
         if status.cluster_dir.is_none() {
@@ -124,7 +124,7 @@ impl Issuer {
         cluster.is_none_or(is_open) && !issued.iter().any(|it| self.dir.join(it).exists())
     }
 
-    /// Returns the id of an earlier invitation for this name, unless a node has joined with it.
+    /// Returns the node id of an earlier invitation for this name, unless a node has already joined with that id.
     pub(super) fn pending(&self, name: &str, cluster: Option<&ClusterAnswer>) -> Option<NodeId> {
         let files = self.dir.read_dir().ok()?.flatten().map(|it| it.path());
         let files = files.filter(|it| it.extension().is_some_and(|it| it == "invite"));
@@ -179,7 +179,8 @@ impl Issuer {
         Ok((invitation, settings.notes))
     }
 
-    /// Returns the key of the node's earlier invitation, with which its records may be encrypted.
+    /// Returns the storage key from the node's earlier invitation. The node's records may already be encrypted with
+    /// that key.
     pub(super) fn recorded_key(&self, id: NodeId) -> Outcome<Option<String>> {
         let record = self.dir.join(file_name(id));
         let earlier = record.exists().then(|| Invitation::read(&record));
@@ -226,12 +227,13 @@ pub(super) fn file_name(id: NodeId) -> String {
     format!("node-{id}.invite")
 }
 
-/// Finds the directory with the key of the authority that the responding node trusts. Searches `dir`, or else the default
-/// directory, the node's cluster directory and its parent.
+/// Finds the directory that holds the private key of the certificate authority that the responding node trusts.
+/// Searches `dir` if it is given. Otherwise searches the default directory, the node's cluster directory and that
+/// directory's parent.
 pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Option<PathBuf> {
     let own = Path::new(status.cluster_dir.as_deref()?);
-    // Release 0.3.0 does not report its authority's fingerprint. If such a node runs on another machine, its files cannot be
-    // read either, and any authority is accepted.
+    // Release 0.3.0 does not report the fingerprint of its certificate authority. If such a node runs on another
+    // machine, its files cannot be read either, so any authority is accepted.
     let trusted = status.cluster_authority.clone();
     let trusted = trusted.or_else(|| pki::fingerprint(own).ok());
     let places = match dir {

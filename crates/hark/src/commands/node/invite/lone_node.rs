@@ -1,6 +1,6 @@
 //! Makes a standalone node reachable from other machines, by giving it an invitation of its own.
 //!
-//! The node finds that file in its data directory, and restarts with it; see `serve::invitation`.
+//! The node finds the invitation file in its data directory, and restarts with it; see `serve::invitation`.
 
 use std::fs;
 use std::io;

@@ -101,7 +101,8 @@ impl NodeSettings {
         }
     }
 
-    /// Copies the hub's client ports. Each one listens on the network only if the hub's port does.
+    /// Copies the settings of the hub's client ports. Each port is reachable from the network only if the hub's
+    /// corresponding port is.
     fn serve_clients_like(&mut self, hub: &StatusAnswer) {
         let http = hub.cluster.node(hub.cluster.id).map(|it| it.http.parse());
         let http: Option<PeerAddress> = http.and_then(Result::ok);
@@ -127,7 +128,7 @@ impl NodeSettings {
         }
     }
 
-    /// Sets a key. A repeated key becomes a list.
+    /// Sets a key of the settings. If the key is set more than once, its values become a list.
     fn add(&mut self, key: &str, value: impl Into<Value>) {
         let value = match self.serve.remove(key) {
             None => value.into(),
@@ -220,7 +221,8 @@ pub(super) fn hubs(cluster: &ClusterAnswer, id: NodeId) -> Vec<PeerAddress> {
     others.filter_map(|it| it.peer.parse().ok()).collect()
 }
 
-/// Returns only the certificates of a PEM file. The path comes from the server, so the file may contain anything.
+/// Reads a PEM file, and returns only its certificates. The path comes from the server, so the file may contain
+/// anything.
 fn certificates(path: &Path) -> Option<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";

@@ -1,4 +1,5 @@
-//! Checks that the cluster has really lost its majority. Recovering beside a live majority would cause a split brain.
+//! Checks that the cluster has really lost its majority. Recovering while a majority is still alive would cause a split
+//! brain.
 
 use std::time::Duration;
 
@@ -17,9 +18,10 @@ enum ProbeResult {
     Absent,
     Running,
     Controller,
-    /// The status requires a login, but the node is ready, which implies a majority.
+    /// The node's status could not be read because that requires a login. But the node is ready, which implies that it
+    /// has a majority.
     Ready,
-    /// Running, but this client's TLS settings do not allow a request.
+    /// The node is running, but this client's TLS settings do not allow a request to it.
     Closed,
 }
 

@@ -17,7 +17,8 @@ use crate::{
 };
 
 impl Group {
-    /// Adds a member. It replaces the member that has its id or its instance id, and inherits that member's target.
+    /// Adds a member. If an existing member has the same member id or instance id, the new member replaces it and
+    /// inherits its target.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context<'_>,
@@ -122,7 +123,8 @@ impl Group {
         })
     }
 
-    /// Replaces the matches of a member's pattern. The member learns of the effect in its next heartbeat.
+    /// Replaces the list of topics that match a member's pattern. The member sees the effect in the reply to its next
+    /// heartbeat.
     pub(crate) fn rematch(&mut self, cx: &mut Context<'_>, token: CallId, request: &PatternUpdate) {
         let PatternUpdate {
             member, matches, ..
@@ -149,8 +151,8 @@ impl Group {
         }
     }
 
-    /// Returns the member that a joining one replaces. A static member that is not reconciling cannot announce its restart,
-    /// so it is always replaced.
+    /// Returns the member that a joining member replaces. A static member that is not reconciling cannot announce its
+    /// restart, so it is always replaced.
     fn replaced_by(
         &self,
         id: &MemberId,

@@ -13,7 +13,8 @@ use crate::topics::Topics;
 use crate::{GroupTargets, MemberTargets, ReconciliationState};
 
 impl Group {
-    /// Returns `None` unless the group has reconciling members, or is empty and last had such members.
+    /// Returns the state of a group that has reconciling members, or of an empty group whose last members were
+    /// reconciling members. Returns `None` for any other group.
     pub(in crate::group) fn reconciliation_state(&self) -> Option<ReconciliationState> {
         let mut states = self.members.iter().filter_map(Member::state);
         match self.state {

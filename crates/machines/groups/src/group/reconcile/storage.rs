@@ -33,8 +33,8 @@ impl Group {
         }
     }
 
-    /// Rebalances a restored group unless its records agree with each other. Targets may have changed since they were stored,
-    /// and any of the last writes may be missing.
+    /// Rebalances a restored group if its stored records are inconsistent with each other. Targets may have changed
+    /// since they were stored, and any of the last writes may be missing.
     pub(crate) fn rebalance_if_torn(&mut self, cx: &mut Context<'_>) {
         let epochs = self.members.iter().filter_map(|it| Some(it.state()?.epoch));
         let latest = epochs.max().unwrap_or(0);
@@ -107,8 +107,8 @@ impl Group {
         }
     }
 
-    /// Handles a failed write of a member's record. If that was the member's latest write, reverts the member to its stored
-    /// state, which is the last one that the client has seen, and returns true.
+    /// Handles a failed write of a member's record. If it was the member's latest write, reverts the member to its
+    /// stored state and returns true. The stored state is the last one that the client has seen.
     pub(in crate::group) fn revert_member(
         &mut self,
         cx: &mut Context<'_>,

@@ -74,7 +74,7 @@ impl RealFile {
         unless_unsupported(written, &self.never_direct)
     }
 
-    /// Writes through the page cache without keeping the pages. Returns false if that is unsupported.
+    /// Writes through the page cache without leaving the pages cached. Returns false if that is unsupported.
     fn write_through(&self, parts: &[&[u8]], position: u64) -> io::Result<bool> {
         if self.always_caches.load(Ordering::Relaxed) {
             return Ok(false);

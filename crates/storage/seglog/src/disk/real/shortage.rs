@@ -1,7 +1,7 @@
 //! Retries an open while file descriptors are exhausted.
 //!
-//! A node reserves enough descriptors for the store, but the whole system can still run out. That says nothing about
-//! the disk and loses no data, so the store waits instead of failing.
+//! A node reserves enough file descriptors for the store, but the system as a whole can still run out. Such an error is
+//! not a disk failure and loses no data, so the store waits instead of failing.
 
 use std::io;
 use std::thread;

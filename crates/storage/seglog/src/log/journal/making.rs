@@ -1,7 +1,7 @@
 //! Preallocates the next journal file in the background, so that commits do not wait for it to be zero-filled.
 //!
-//! If the journal fills faster than the zeros are written, the file is extended to its full size without them. Groups are
-//! large at that rate, so the zeros would cost more than they save.
+//! If the journal fills faster than the zeros are written, the file is extended to its full size without zero-filling.
+//! Groups are large at that write rate, so zero-filling would cost more than it saves.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,8 @@ const UNFINISHED: &str = "journal/unfinished";
 
 /// A file is written and synced in this many pieces, so that it never delays the journal's sync for long.
 const PIECES: u64 = 128;
-/// The number of pieces for the first file, whose preallocation delays no sync.
+/// The number of pieces for the first file. It is lower because preallocating that file does not delay any journal
+/// sync.
 const FIRST_FILE_PIECES: u64 = 8;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];

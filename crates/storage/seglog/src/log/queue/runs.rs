@@ -1,7 +1,7 @@
 //! The large runs in the commit queue. A *run* is the queued appends of one partition.
 //!
-//! A run stays in the queue while it is written in place. If the queue is rejected meanwhile, all appends of the partition
-//! therefore fail in order.
+//! A run stays in the queue while it is written in place. So if the queued changes are rejected in the meantime, all
+//! appends of the partition fail in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -33,8 +33,8 @@ pub(in super::super) struct LargeRun {
 }
 
 impl QueuedAppends {
-    /// Returns true if the run is left to the in-place step: it has at least `bytes_min` bytes, and that step has not
-    /// declined it.
+    /// Returns true if the in-place step is responsible for the run: the run has at least `bytes_min` bytes, and that
+    /// step has not declined it.
     pub(in super::super) fn is_large(&self, bytes_min: usize) -> bool {
         self.bytes.load(SeqCst) >= bytes_min && !self.is_declined.load(SeqCst)
     }

@@ -126,8 +126,8 @@ impl JournalTail {
         let rows = table.partitions.iter_mut();
         let mut rows: SortedMap<_, _> = rows.map(|row| (row.id, row)).collect();
         for (group, partition, segment) in &self.extents {
-            // A checkpoint may reflect changes from groups that it does not cover. It may then already include this run, or
-            // no longer list the partition.
+            // A checkpoint may reflect changes from groups that it does not cover. So it may already include this run,
+            // or may no longer list the partition.
             let row = rows.get_mut(partition);
             let Some(row) = row.filter(|row| row.flushed < segment.extent.end) else {
                 continue;
@@ -164,9 +164,9 @@ impl JournalTail {
         })
     }
 
-    /// Rewrites and syncs the last group. After a failed sync it may exist only in the page cache, and readers must not
-    /// see data that is not durable. Earlier groups were synced before it was written. The bytes do not change, so a
-    /// crash during the rewrite is harmless.
+    /// Rewrites and syncs the last group. After a failed sync, that group may exist only in the page cache, and readers
+    /// must not see data that is not durable. Earlier groups need no rewrite, because they were synced before the last
+    /// group was written. The bytes do not change, so a crash during the rewrite is harmless.
     pub(super) fn rewrite_last_group(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let Some(last) = self.groups.last() else {
             return Ok(());
@@ -190,7 +190,7 @@ impl JournalTail {
         right.map(|(number, _)| *number).collect()
     }
 
-    /// Removes the files of any other size. Call this only after a checkpoint covers them.
+    /// Removes the journal files that do not have the configured size. Call this only after a checkpoint covers them.
     pub(super) fn remove_unusable(&self, disk: &dyn Disk, file_bytes: u64) -> io::Result<()> {
         let wrong = self
             .files
@@ -266,10 +266,11 @@ impl<'a> GroupSearch<'a> {
         }
     }
 
-    /// Searches all files for a group with a number above `sequence`. The chain ended at `end`.
+    /// Searches all files for a group with a sequence number above `sequence`. `end` is the position at which the chain
+    /// of consecutive groups ended.
     ///
-    /// Files are filled from the start, so a file that begins with an older group has no newer ones, unless the chain
-    /// ended in that file.
+    /// Files are filled from the start, so a file that begins with an older group has no newer groups, and is skipped.
+    /// The exception is the file in which the chain ended, which is searched from `end` on.
     fn later(&self, end: JournalPosition, sequence: u64) -> io::Result<Option<GroupHead>> {
         for file in &self.files {
             let from = match file.first {

@@ -1,4 +1,4 @@
-//! Truncates segments to their durable ends. The journal has all acknowledged data beyond those.
+//! Truncates segments to their durable ends. All acknowledged data beyond those ends is in the journal.
 
 use std::io;
 use std::sync::Arc;
@@ -63,8 +63,8 @@ impl Log {
         let bytes = segment.extent().bytes;
         match length.cmp(&bytes) {
             std::cmp::Ordering::Greater => match file.set_len(bytes) {
-                // Truncation rewrites the last block on some file systems, which needs space. The excess is never read,
-                // and later appends overwrite it.
+                // Ignore a full disk: on some file systems, truncation rewrites the last block, which needs space. The
+                // excess bytes are never read, and later appends overwrite them.
                 Err(error) if files::durable::is_full(&error) => Ok(()),
                 cut => cut,
             },

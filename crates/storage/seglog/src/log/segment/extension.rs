@@ -10,7 +10,7 @@ use crate::DiskFile;
 use super::super::stored::StoredBatch;
 use super::{Extent, Segment};
 
-/// A claim on the end of a segment. Until it is dropped, retention and compaction leave the segment alone.
+/// A claim on the end of a segment. Until the claim is dropped, retention and compaction do not touch the segment.
 #[derive(Debug)]
 pub(in super::super) struct Extension {
     pub(in super::super) segment: Arc<Segment>,

@@ -87,8 +87,8 @@ impl Segment {
         self.state.lock().hint = Some((offset, position));
     }
 
-    /// Discards the index and its file if the index was loaded from that file, which may be stale. Returns true if it
-    /// did.
+    /// If the index was loaded from its file, which may be stale, discards both the index and the file. Returns true if
+    /// it did so.
     pub(in super::super) fn distrust_index(&self, disk: &dyn Disk) -> io::Result<bool> {
         let distrusted = {
             let mut state = self.state.lock();

@@ -2,8 +2,9 @@
 //! outage of the endpoint.
 //!
 //! After a fault, all requests pause. One job at a time then probes the endpoint, starting with the job that has the
-//! fewest faults. If one job causes the faults itself, another job's request succeeds. That is the evidence on which
-//! the failing job is *charged*: its failure counts as one of its message's attempts.
+//! fewest faults. If a single job causes the faults, the request of another job succeeds, which shows that the endpoint
+//! works. Only on that evidence is the failing job *charged*: its failure counts as one of its message's delivery
+//! attempts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,9 +14,10 @@ use tokio::time::Instant;
 
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The longest wait of a job that is rate limited while others get through.
+/// The maximum backoff of a job that is rate limited while other jobs succeed.
 const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The maximum number of extra jobs that the worker takes, one for each failing job, to find a job that succeeds.
+/// The maximum number of extra jobs that the worker takes in order to find a job that succeeds. It takes one for each
+/// failing job.
 const SUSPECTS_MAX: usize = 32;
 /// The number of strikes at which a job is charged an attempt. A single strike is common at the start of an outage.
 const STRIKES_MAX: u32 = 2;
@@ -32,7 +34,8 @@ pub(super) struct Breaker {
     /// The number of responses that have shown the endpoint to work.
     responses: u64,
     failing: FailingJobs,
-    /// The ids of the last jobs that were charged. They need no new evidence when the queue delivers them again.
+    /// The ids of the most recently charged jobs. If the queue redelivers one of them, it is charged without new
+    /// evidence from another job's success.
     charged: VecDeque<String>,
     /// The jobs in the order of their arrival.
     jobs: Vec<Job>,
@@ -48,8 +51,8 @@ pub(super) struct Fault {
     pub(super) kind: FaultKind,
     pub(super) retry_after: Option<Duration>,
     /// True if the job has blocked later messages of its key for longer than the user allows. The job is then charged
-    /// without the evidence of another job's success, because the blocked messages cannot be tried. Such a job cannot
-    /// be distinguished from an outage, so only the user can set this limit.
+    /// without the evidence of another job's success, because the blocked messages cannot be tried. This case cannot be
+    /// distinguished from an outage, so the limit applies only if the user sets it.
     pub(super) has_blocked_too_long: bool,
 }
 
@@ -65,12 +68,12 @@ pub(super) enum FaultKind {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The job waits for another turn. The endpoint gets no request for this time.
+    /// The job waits for another turn. No request is sent to the endpoint for the given duration.
     Retry(Duration),
     CountAttempt,
 }
 
-/// The jobs that have reached the endpoint and failed since its last response.
+/// The jobs whose requests have reached the endpoint and failed since its last good response.
 #[derive(Debug)]
 enum FailingJobs {
     None,
@@ -89,7 +92,7 @@ struct Job {
     faults: u32,
     /// The value of `responses` at the job's first fault. The job is a suspect from then on.
     suspect_since: Option<u64>,
-    /// The number of times that this job was the only one to fail, after another job had succeeded.
+    /// The number of times that this job was the only failing job after another job had succeeded.
     strikes: u32,
 }
 
@@ -148,14 +151,15 @@ impl Breaker {
         job.map_or(self.paused_until, |it| it.not_before.max(self.paused_until))
     }
 
-    /// Returns true if it is the job's turn. It must then report the outcome of its request, or leave.
+    /// Returns true if it is the job's turn to send. The job must then either report the outcome of its request, or
+    /// leave the breaker.
     pub(super) fn try_send(&mut self, ticket: Ticket, now: Instant) -> bool {
         let sending = self.jobs.iter().filter(|it| it.state != JobState::Waiting);
         if now < self.paused_until || sending.count() >= self.window {
             return false;
         }
-        // During an outage, suspects of earlier outages come last, because they may fail for reasons of their own. They
-        // get their turn while the endpoint is up.
+        // During an outage, the jobs that are suspects from earlier outages come last, because they may fail even if
+        // the endpoint has recovered. They get their turn while the endpoint is up.
         let is_down = self.is_down;
         let rank = |it: &&mut Job| (it.faults, is_down && it.suspect_since.is_some());
         let is_ready = |it: &&mut Job| it.state == JobState::Waiting && it.not_before <= now;
@@ -198,8 +202,8 @@ impl Breaker {
             job.not_before = now + job.backoff.next_delay();
         }
 
-        // A rate limit counts against a job only if its request was a probe. So a job that runs into a rate limit keeps
-        // its place for the first probe. Newer jobs would starve it otherwise.
+        // A rate limit counts as a job's fault only if its request was a probe. So a job that hits a rate limit keeps
+        // its place in line, and can send the first probe. Otherwise newer jobs would starve it.
         if fault.kind == FaultKind::Failed || (is_rate_limited && is_probe) {
             job.faults += 1;
             job.suspect_since.get_or_insert(self.responses);
@@ -234,7 +238,7 @@ impl Breaker {
 }
 
 impl FailingJobs {
-    /// Returns true if this is the only failing job.
+    /// Adds a failing job. Returns true if it is the only one.
     fn add(&mut self, id: &str) -> bool {
         *self = match self {
             Self::None => Self::One(id.to_owned()),

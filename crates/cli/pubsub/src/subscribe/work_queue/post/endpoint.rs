@@ -23,7 +23,8 @@ use tokio::time::timeout;
 use super::breaker::FaultKind;
 use crate::webhook_secrets::WebhookSecrets;
 
-/// The record headers that are forwarded as HTTP headers. Others could change the request's framing or forge a login.
+/// The record headers that are forwarded as HTTP headers. Other headers are dropped, because they could change the
+/// request's framing or forge credentials.
 const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
 const ID_BYTES: usize = 16;
 /// The timeout for reading the start of a response's body. It is short, because the status already decides the outcome.
@@ -68,7 +69,7 @@ pub(super) enum ReplyKind {
     Fault(FaultKind),
 }
 
-/// Parses `--post`. An error does not quote it, because the path of a webhook is often a secret.
+/// Parses `--post`. Errors do not quote the URL, because the path of a webhook is often a secret.
 pub(super) fn parse_url(text: &UrlText) -> Outcome<Url> {
     let why = match Url::parse(text.exposed()) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => return Ok(url),
@@ -144,7 +145,7 @@ impl Endpoint {
 }
 
 impl Webhook {
-    /// Takes the decrypted payload as `body` if the record `is_sealed`.
+    /// Builds the webhook for a record. If `is_sealed` is set, `body` is the decrypted payload.
     pub(in crate::subscribe::work_queue) fn new(
         topic: &str,
         record: &RecordAnswer<'_>,
