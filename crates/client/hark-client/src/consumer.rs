@@ -2,34 +2,44 @@
 //!
 //! Applications use [`Consumer`], [`GroupConsumer`] and [`MultiTopicConsumer`]. The other items are their building
 //! blocks, for programs that need their own flow control, such as `hark sub`.
+//!
+//! Every member of a group has the same three parts. [`GroupMember`] is the state machine of the protocol, and
+//! [`MemberDriver`] sends its requests. An [`OffsetTracker`] holds the fetched records, and decides up to which offsets they
+//! can be committed.
 
+mod driver;
 mod fetch;
 mod filtered;
 mod group;
 mod member;
 mod membership;
 mod multi_topic;
+mod paused;
 mod positions;
 mod progress;
 mod received;
 mod revocations;
 mod standalone;
 mod topics;
+mod tracker;
 
 use std::time::Duration;
 
+pub use self::driver::{FetchResponse, MemberDriver, MemberEvent};
 pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
 pub use self::filtered::KeyFilter;
 use self::filtered::LastMessages;
 pub use self::group::GroupConsumer;
-pub use self::member::{GroupMember, PollCursors};
+pub use self::member::{GroupMember, PollCursors, PollPlan};
 pub use self::membership::Membership;
 pub use self::multi_topic::{MultiTopicConsumer, TopicMessage};
+pub use self::paused::PausedTopics;
 pub use self::positions::Positions;
 pub use self::progress::Progress;
 pub use self::revocations::Revocations;
 pub use self::standalone::Consumer;
 pub use self::topics::{Selection, Topics};
+pub use self::tracker::{FetchedRecords, OffsetTracker, RewindCause};
 pub use crate::message::decode_field;
 use crate::{Client, Gap};
 

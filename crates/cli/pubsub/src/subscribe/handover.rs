@@ -31,16 +31,21 @@ impl Member {
     /// Unblocks the group one session timeout after the worker read its last message or was last seen busy.
     pub(super) async fn end_overdue_handover(&mut self) {
         // Probing is costly, so probe the worker only if it has held its messages for `INCONCLUSIVE_MIN`.
-        let taken = self.group.progress.processing_since();
+        let taken = self.progress().processing_since();
         let Some(taken) = taken.filter(|taken| taken.elapsed() >= INCONCLUSIVE_MIN) else {
             return;
         };
 
         let reader_activity = self.reader.stdout.reader_activity().await;
         let now = Instant::now();
-        let limit = self.group.membership.session().max(WORKER_GRACE_PERIOD);
+        let limit = self
+            .driver
+            .member
+            .membership
+            .session()
+            .max(WORKER_GRACE_PERIOD);
         let at = match (reader_activity, self.handover) {
-            (ReaderActivity::Waiting, _) => return self.group.progress.finish(),
+            (ReaderActivity::Waiting, _) => return self.progress_mut().finish(),
             (ReaderActivity::Busy, _) => now + limit,
             (_, Some(deadline)) if deadline.taken == taken => deadline.at,
             _ => (taken + limit).max(now + INCONCLUSIVE_MIN),
@@ -54,18 +59,18 @@ impl Member {
         self.handover = Some(HandoverDeadline { taken, at });
         if self.has_successor().await {
             // The group reads the successor topic only after this one is fully committed, so assume the worker is done.
-            self.group.progress.finish();
-        } else if self.group.progress.has_revoked() {
+            self.progress_mut().finish();
+        } else if self.progress().has_revoked() {
             note(
                 "hark: the last message of a partition is redelivered to another member: cannot detect whether the worker finished it",
             );
-            self.group.progress.abandon_revoked();
+            self.progress_mut().abandon_revoked();
         }
     }
 
     /// Returns whether the worker's messages hold back a topic that has changed its mode or its number of partitions.
     async fn has_successor(&self) -> bool {
-        let group = &self.group;
+        let group = &self.driver.member;
         let client = &self.reader.context.client;
         let unassigned = group.topics.unassigned();
         for (topic, read) in unassigned.filter(|(_, id)| group.progress.is_held_back(*id)) {

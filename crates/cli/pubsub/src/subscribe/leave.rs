@@ -2,12 +2,8 @@
 
 use std::time::Duration;
 
-use hark_client::consumer::{Membership, Selection};
-use hark_client::{CallError, Client, Request};
-use http_api::PollAnswer;
 use terminal::output::note;
-use terminal::stop::HURRY;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::member::Member;
 use super::reader_probe::ReaderActivity;
@@ -26,43 +22,20 @@ impl Member {
         end: Option<&StopReason>,
         close_watcher: &CloseWatcher,
     ) {
+        self.driver.cancel_fetch();
         if !self.reader.context.out.kept().is_empty() {
-            self.group.progress.withdraw();
+            self.progress_mut().withdraw();
         }
 
-        if let Some(end) = end {
-            if self.has_reader_finished(*end, close_watcher).await {
-                self.group.progress.finish();
-            }
-
-            let client = &self.reader.context.client;
-            let group = &self.group;
-            let membership = &group.membership;
-            if let Some(place) = group.progress.uncommitted()
-                && let Err(error) = membership.commit_last(client, &group.topics, place).await
-                && !error.is_stale_cursor()
-            {
-                let of_topic = match &self.reader.topic {
-                    Selection::One(topic) => format!(" of '{topic}'"),
-                    Selection::Several(_) => String::new(),
-                };
-                note(&format!(
-                    "hark: the last messages{of_topic} were not committed, and will be delivered again: {error}"
-                ));
-            }
+        let Some(end) = end else {
+            // The user gets the error that has stopped the reader, so a second one is not reported.
+            let _ = self.driver.leave().await;
+            return;
+        };
+        if self.has_reader_finished(*end, close_watcher).await {
+            self.progress_mut().finish();
         }
-
-        // Await the heartbeat in flight: if it arrived after the leave request, the member would rejoin.
-        let _ = timeout(HURRY, self.heartbeat.answer()).await;
-        let client = &self.reader.context.client;
-        if !self.reader.retry.has_reached() {
-            let (poll, _) = self.group.poll(1, Duration::ZERO);
-            leave_during_first_poll(client, &self.group.membership, &poll).await;
-        } else if let Err(error) = self.group.membership.leave(client).await
-            && end.is_some()
-        {
-            note(&format!("hark: the group was not left: {error}"));
-        }
+        self.reader.commit_and_leave(&mut self.driver).await;
     }
 
     /// Waits for the worker, and returns whether it finished its last messages. A worker that exits before reading
@@ -81,10 +54,10 @@ impl Member {
 
         loop {
             // A worker that leaves new lines unread is still busy with the previous ones.
-            let mut is_working = self.group.progress.processing_since().is_some();
+            let mut is_working = self.progress().processing_since().is_some();
             if self.reader.stdout.is_taken() {
                 self.note_taken();
-                if self.group.progress.processing_since().is_none() {
+                if self.progress().processing_since().is_none() {
                     return true;
                 }
                 match self.reader.stdout.reader_activity().await {
@@ -123,32 +96,9 @@ impl Member {
             tokio::select! {
                 biased;
                 () = close_watcher.gone() => return false,
-                beat = self.heartbeat.next() => self.beat(beat),
+                _heartbeat = self.driver.next() => {}
                 () = sleep(PROBE_INTERVAL.max(begun.elapsed() / 50)) => {}
             }
         }
     }
-
-    pub(super) async fn commit(&mut self) -> Result<(), CallError> {
-        let Some(uncommitted) = self.group.progress.uncommitted().cloned() else {
-            return Ok(());
-        };
-        let client = &self.reader.context.client;
-        let cursor = self.group.topics.commit_cursor(&uncommitted);
-        self.group.membership.commit(client, cursor).await?;
-        self.group.progress.committed(Some(uncommitted));
-        Ok(())
-    }
-}
-
-/// Leaves the group while the first poll is still unanswered. That poll could arrive after the leave request, and make
-/// the member join again. To rule that out, this first waits for the response to a `second` poll, because the
-/// coordinator handles a member's polls in order.
-pub(super) async fn leave_during_first_poll(
-    client: &Client,
-    member: &Membership,
-    second: &Request,
-) {
-    let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(second)).await;
-    let _ = timeout(HURRY, member.leave(client)).await;
 }

@@ -112,6 +112,12 @@ impl TopicReader {
         (!self.partitions.is_empty()).then(|| joined(&self.partitions, ","))
     }
 
+    /// Returns whether a poll must return soon: to check for `--until end`, or because no server is responding. Only a
+    /// response pins the start offset and enables unlimited retries.
+    pub(super) const fn needs_brief_polls(&self) -> bool {
+        !self.retry.is_connected() || self.until.is_some()
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.is_at_end || self.printer.is_done() || self.is_gone()
     }

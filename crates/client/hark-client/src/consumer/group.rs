@@ -1,20 +1,20 @@
-//! The group consumer: a [`GroupMember`] that a background task keeps polling.
+//! The group consumer: a [`MemberDriver`] that a background task keeps fetching.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use http_api::PollAnswer;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
 use super::membership::parse_cursor;
 use super::received::ReceivedOffsets;
 use super::{
-    ConsumerBuilder, GroupMember, Membership, POLL_WAIT, POLL_WAIT_BRIEF, PollCursors, Selection,
-    Start, record_gaps,
+    ConsumerBuilder, FetchResponse, GroupMember, MemberDriver, MemberEvent, Membership, POLL_WAIT,
+    POLL_WAIT_BRIEF, PollPlan, Selection, Start, record_gaps,
 };
 use crate::error::topic_name;
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Transacted, Transaction};
@@ -33,18 +33,18 @@ const COMMIT_RETRY_MAX: Duration = Duration::from_secs(30);
 /// reporting errors, if the runtime keeps running.
 #[derive(Debug)]
 pub struct GroupConsumer {
-    driver: Arc<Driver>,
+    core: Arc<ConsumerCore>,
     task: Option<JoinHandle<()>>,
     is_closed: bool,
 }
 
 /// The part of a [`GroupConsumer`] that it shares with its task.
 #[derive(Debug)]
-struct Driver {
+struct ConsumerCore {
     client: Client,
-    membership: Membership,
+    group: String,
     retry_for: Duration,
-    state: Mutex<State>,
+    state: Mutex<ConsumerState>,
     /// Wakes `recv` when there are records or an error.
     filled: Notify,
     /// Wakes the task when `recv` has taken the last record or the error.
@@ -52,17 +52,22 @@ struct Driver {
 }
 
 #[derive(Debug)]
-struct State {
-    member: GroupMember,
+struct ConsumerState {
+    driver: MemberDriver,
     gaps: Vec<Gap>,
     /// The poll error for `recv` to return. Only heartbeats are sent until then.
     error: Option<CallError>,
     /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
     lost: Option<CallError>,
     received: ReceivedOffsets,
-    /// The number of failed transactions. A poll that began before such a failure has read from the wrong position, so its
-    /// response is discarded.
-    restarts: u64,
+}
+
+/// The result of one poll of the background task.
+enum PollOutcome {
+    /// A fetch has ended. `lacks_position` is true if an assigned partition has no position yet.
+    Fetched { lacks_position: bool },
+    /// The poll was a heartbeat, or the member must fetch again.
+    NotFetched,
 }
 
 impl ConsumerBuilder {
@@ -80,17 +85,17 @@ impl ConsumerBuilder {
                 self.member_name.unwrap_or_else(Membership::unique_name),
             )
         };
-        let state = State {
-            member: GroupMember::new(Selection::One(topic_name(&self.topic)?), membership.clone()),
+        let member = GroupMember::new(Selection::One(topic_name(&self.topic)?), membership);
+        let state = ConsumerState {
+            driver: MemberDriver::new(self.client.clone(), member),
             gaps: Vec::new(),
             error: None,
             lost: None,
             received: ReceivedOffsets::default(),
-            restarts: 0,
         };
-        let driver = Arc::new(Driver {
+        let core = Arc::new(ConsumerCore {
             client: self.client,
-            membership,
+            group: group.to_owned(),
             retry_for: self.retry_for,
             state: Mutex::new(state),
             filled: Notify::new(),
@@ -99,22 +104,22 @@ impl ConsumerBuilder {
 
         // Created before the first poll, so that a cancelled join leaves the group.
         let mut consumer = GroupConsumer {
-            driver: Arc::clone(&driver),
+            core: Arc::clone(&core),
             task: None,
             is_closed: false,
         };
 
-        while driver.state.lock().member.progress.fetched.is_none() {
-            let lacks_position = driver.fetch().await?;
+        while core.state.lock().driver.member.progress.fetched.is_none() {
+            let lacks_position = core.fetch().await?;
             // The coordinator skips a new partition whose leader is down, and would later start it at a newer end.
             if let Some(probe) = end_probe.take_if(|_| lacks_position) {
                 probe.subscribe().await?;
-                driver.state.lock().member.rewind();
+                core.state.lock().driver.rewind();
             }
         }
 
-        driver.client.discover_servers().await;
-        consumer.task = Some(tasks::spawn(async move { driver.run().await }));
+        core.client.discover_servers().await;
+        consumer.task = Some(tasks::spawn(async move { core.run().await }));
         Ok(consumer)
     }
 }
@@ -125,21 +130,21 @@ impl GroupConsumer {
     pub async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
         tokio::task::coop::consume_budget().await;
         loop {
-            if let Some(result) = self.driver.next_message() {
+            if let Some(result) = self.core.next_message() {
                 return Ok(result?);
             }
             if self.task.as_ref().is_none_or(JoinHandle::is_finished) {
                 return Err(Error::Stopped);
             }
-            self.driver.filled.notified().await;
+            self.core.filled.notified().await;
         }
     }
 
     /// Marks all received messages as processed. The background task commits them, usually within a second.
     pub fn mark_processed(&mut self) {
-        let mut state = self.driver.state.lock();
+        let mut state = self.core.state.lock();
         state.received = ReceivedOffsets::default();
-        state.member.progress.finish();
+        state.driver.member.progress.finish();
     }
 
     /// Marks all received messages as processed, and waits until they are committed. Fails with
@@ -148,7 +153,7 @@ impl GroupConsumer {
     /// commit.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.mark_processed();
-        self.driver.commit_with_retries().await
+        self.core.commit_with_retries().await
     }
 
     /// Publishes a transaction's messages and commits all received messages, all or nothing. So each message is processed
@@ -158,25 +163,18 @@ impl GroupConsumer {
     /// After any error, or if the future is dropped, the consumer continues at the group's commits: discard the results,
     /// and continue to receive.
     pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
-        let driver = &self.driver;
-        let mut restart = RewindGuard(Some(&self.driver));
+        let core = &self.core;
+        let mut restart = RewindGuard(Some(&self.core));
         // Commit the finished messages first, because the transaction's commit must begin at the group's stored position.
-        driver.commit_with_retries().await?;
-        let commit = driver
-            .state
-            .lock()
-            .received
-            .commit(&driver.membership.group)?;
-        let transacted = driver
-            .client
-            .transact(transaction.committing(commit))
-            .await?;
+        core.commit_with_retries().await?;
+        let commit = core.state.lock().received.commit(&core.group)?;
+        let transacted = core.client.transact(transaction.committing(commit)).await?;
         restart.0 = None;
-        let mut state = driver.state.lock();
+        let mut state = core.state.lock();
         state.received = ReceivedOffsets::default();
         // Mark the positions as committed, so that no plain commit is sent for them. It could arrive after the next transaction,
         // and undo that transaction's commit.
-        let progress = &mut state.member.progress;
+        let progress = &mut state.driver.member.progress;
         progress.finish();
         progress.committed(progress.uncommitted().cloned());
         Ok(transacted)
@@ -184,13 +182,13 @@ impl GroupConsumer {
 
     /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
     pub fn take_gaps(&mut self) -> Vec<Gap> {
-        std::mem::take(&mut self.driver.state.lock().gaps)
+        std::mem::take(&mut self.core.state.lock().gaps)
     }
 
     /// Commits the messages marked as processed, and leaves the group. Other members receive the remaining messages. Does not
     /// retry, so it returns soon during an outage.
     pub async fn close(mut self) -> Result<(), Error> {
-        let result = self.driver.leave(self.task.take()).await;
+        let result = self.core.leave(self.task.take()).await;
         self.is_closed = true;
         Ok(result?)
     }
@@ -198,41 +196,41 @@ impl GroupConsumer {
 
 impl Drop for GroupConsumer {
     fn drop(&mut self) {
-        let driver = Arc::clone(&self.driver);
+        let core = Arc::clone(&self.core);
         let task = self.task.take();
         task.iter().for_each(JoinHandle::abort);
         if let (false, Ok(runtime)) = (self.is_closed, Handle::try_current()) {
-            runtime.spawn(async move { driver.leave(task).await });
+            runtime.spawn(async move { core.leave(task).await });
         }
     }
 }
 
 /// A guard that rewinds the consumer to the group's committed offsets when it is dropped, unless it was emptied.
-struct RewindGuard<'a>(Option<&'a Driver>);
+struct RewindGuard<'a>(Option<&'a ConsumerCore>);
 
 impl Drop for RewindGuard<'_> {
     fn drop(&mut self) {
-        if let Some(driver) = self.0 {
-            let mut state = driver.state.lock();
-            state.member.rewind();
+        if let Some(core) = self.0 {
+            let mut state = core.state.lock();
+            state.driver.rewind();
             state.received = ReceivedOffsets::default();
-            state.restarts += 1;
-            driver.drained.notify_one();
+            core.drained.notify_one();
         }
     }
 }
 
-impl Driver {
+impl ConsumerCore {
     async fn run(&self) {
-        let interval = self.membership.heartbeat_interval();
         loop {
             let has_undelivered = {
                 let state = self.state.lock();
-                state.error.is_some() || !state.member.buffered().is_empty()
+                state.error.is_some() || !state.driver.member.buffered().is_empty()
             };
             if has_undelivered {
-                if timeout(interval, self.drained.notified()).await.is_err() {
-                    self.heartbeat().await;
+                tokio::select! {
+                    () = self.drained.notified() => {}
+                    // No fetch was asked for, so the driver sends heartbeats.
+                    _ = poll_fn(|context| self.state.lock().poll_event(context)) => {}
                 }
             } else {
                 if let Err(error) = self.fetch().await {
@@ -249,65 +247,15 @@ impl Driver {
         let mut backoff = Backoff::lasting(self.retry_for);
         let mut is_retry = false;
         loop {
-            let ((request, sent), restarts) = {
-                let State {
-                    member, restarts, ..
-                } = &*self.state.lock();
-                let is_idle = member.progress.fetched.is_some()
-                    && member.progress.processing_since().is_none();
-                let wait = if is_idle && !is_retry {
-                    POLL_WAIT
-                } else {
-                    POLL_WAIT_BRIEF
-                };
-                (
-                    member.poll(RECORDS_MAX, self.client.poll_wait(wait)),
-                    *restarts,
-                )
-            };
-
-            let error = match self.client.ask::<PollAnswer<'static>>(&request).await {
-                Ok(mut response) => {
-                    let has_only_duplicates = {
-                        let mut state = self.state.lock();
-                        if state.restarts != restarts {
-                            continue;
-                        }
-                        record_gaps(&mut state.gaps, std::mem::take(&mut response.gaps));
-                        state.member.on_records(sent, &mut response)?
-                    };
-                    if has_only_duplicates {
-                        sleep(POLL_WAIT_BRIEF).await;
-                    }
-
-                    let assigned: usize = response
-                        .assignment
-                        .into_iter()
-                        .flatten()
-                        .map(|(_, partitions)| partitions.len())
-                        .sum();
-                    return Ok(parse_cursor(&response.cursor)?.positions().len() < assigned);
+            self.state.lock().start_fetch(is_retry);
+            match poll_fn(|context| self.state.lock().poll_event(context)).await {
+                Ok(PollOutcome::Fetched { lacks_position }) => return Ok(lacks_position),
+                Ok(PollOutcome::NotFetched) => {}
+                Err(error) if error.is_transient() && backoff.pause(&error).await => {
+                    is_retry = true;
                 }
-                Err(error) => error,
-            };
-
-            if self.state.lock().recover(&sent, &error) {
-                continue;
+                Err(error) => return Err(error),
             }
-            is_retry = true;
-            if !(error.is_transient() && backoff.pause(&error).await) {
-                return Err(error);
-            }
-        }
-    }
-
-    async fn heartbeat(&self) {
-        let (request, sent) = self.state.lock().member.poll(1, Duration::ZERO);
-        let response = self.client.ask::<PollAnswer<'static>>(&request).await;
-        let mut state = self.state.lock();
-        match &response {
-            Ok(_) => state.member.on_heartbeat(sent, &response),
-            Err(error) => drop(state.recover(&sent, error)),
         }
     }
 
@@ -317,14 +265,14 @@ impl Driver {
             self.drained.notify_one();
             return Some(Err(error));
         }
-        let mut up_to = state.member.progress.last_offered()?;
-        let record = state.member.pop(&mut up_to)?;
-        if let Some(id) = state.member.topics.partition_of(&record) {
+        let mut up_to = state.driver.member.progress.last_offered()?;
+        let record = state.driver.member.pop(&mut up_to)?;
+        if let Some(id) = state.driver.member.topics.partition_of(&record) {
             state.received.add(id, record.offset);
         }
-        state.member.progress.deliver(up_to);
+        state.driver.member.progress.deliver(up_to);
         state.lost = None;
-        if state.member.buffered().is_empty() {
+        if state.driver.member.buffered().is_empty() {
             self.drained.notify_one();
         }
         Some(ReceivedMessage::from_json(record))
@@ -341,59 +289,84 @@ impl Driver {
     }
 
     async fn commit(&self) -> Result<(), CallError> {
-        let (poll, positions, cursor) = {
+        let commit_result = || poll_fn(|context| self.state.lock().driver.poll_commit(context));
+        // A cancelled call may have left its request in flight.
+        commit_result().await;
+
+        let (poll, sent) = {
             let mut state = self.state.lock();
             state.lost.take().map_or(Ok(()), Err)?;
-            let (poll, sent) = state.member.poll(1, Duration::ZERO);
-            let Some(positions) = sent.commit else {
+            if !state.driver.start_commit() {
                 return Ok(());
-            };
-            let cursor = state.member.topics.commit_cursor(&positions);
-            (poll, positions, cursor)
+            }
+            state.driver.member.poll(1, Duration::ZERO)
         };
-        match self.membership.commit(&self.client, cursor).await {
+
+        match commit_result().await.unwrap_or(Ok(())) {
             // The server rejects a commit request that names a revoked partition. A poll can still carry that commit.
             Err(error) if error.is_membership_lost() => drop(self.client.call_bytes(&poll).await?),
             Err(error) if error.is_stale_cursor() => {}
-            result => result?,
+            result => return result,
         }
-        self.state.lock().member.progress.committed(Some(positions));
+        let mut state = self.state.lock();
+        state.driver.member.progress.committed(sent.commit);
         Ok(())
     }
 
     async fn leave(&self, task: Option<JoinHandle<()>>) -> Result<(), CallError> {
-        // Stop the poll task first: a poll that arrived after the leave request would make the member rejoin.
+        // Stop the task first: a poll that arrived after the leave request would make the member rejoin.
         if let Some(task) = task {
             task.abort();
             let _ = task.await;
         }
-        let (topics, positions) = {
-            let member = &self.state.lock().member;
-            (
-                member.topics.clone(),
-                member.progress.uncommitted().cloned(),
-            )
-        };
-        let client = &self.client;
-        let membership = &self.membership;
-        let committed = match &positions {
-            Some(positions) => membership.commit_last(client, &topics, positions).await,
-            None => Ok(()),
-        };
-        // The offsets of a deleted topic need no commit.
-        let committed = committed.or_else(|it| it.is_stale_cursor().then_some(()).ok_or(it));
-        committed.and(membership.leave(client).await)
+
+        let commit = self.state.lock().driver.commit_last();
+        let committed = commit.await;
+        let leave = self.state.lock().driver.leave();
+        committed.and(leave.await)
     }
 }
 
-impl State {
-    fn recover(&mut self, sent: &PollCursors, error: &CallError) -> bool {
-        let progress = &self.member.progress;
-        if error.is_membership_lost()
-            && (progress.processing_since().is_some() || progress.uncommitted().is_some())
-        {
-            self.lost = Some(error.clone());
-        }
-        self.member.recover(sent, error)
+impl ConsumerState {
+    fn start_fetch(&mut self, is_retry: bool) {
+        let progress = &self.driver.member.progress;
+        let is_idle = progress.fetched.is_some() && progress.processing_since().is_none();
+        let wait = if is_idle && !is_retry {
+            POLL_WAIT
+        } else {
+            POLL_WAIT_BRIEF
+        };
+        self.driver.fetch(PollPlan::new(RECORDS_MAX, wait));
+    }
+
+    /// Waits for the end of a poll, and applies it under the same lock, so that no rewind can come in between.
+    fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<PollOutcome, CallError>> {
+        let progress = &self.driver.member.progress;
+        let has_uncommitted =
+            progress.processing_since().is_some() || progress.uncommitted().is_some();
+
+        Poll::Ready(match ready!(self.driver.poll_fetch_or_heartbeat(context)) {
+            MemberEvent::Fetched(response) => self.accept(*response),
+            MemberEvent::FetchFailed(error) => Err(error),
+            MemberEvent::Discarded => Ok(PollOutcome::Fetched {
+                lacks_position: false,
+            }),
+            MemberEvent::Recovered(error) if has_uncommitted && error.is_membership_lost() => {
+                self.lost = Some(error);
+                Ok(PollOutcome::NotFetched)
+            }
+            _ => Ok(PollOutcome::NotFetched),
+        })
+    }
+
+    /// Buffers the records of a fetch.
+    fn accept(&mut self, response: FetchResponse) -> Result<PollOutcome, CallError> {
+        let answer = self.driver.accept(response)?;
+        record_gaps(&mut self.gaps, answer.gaps);
+
+        let assignment = answer.assignment.into_iter().flatten();
+        let assigned: usize = assignment.map(|(_, partitions)| partitions.len()).sum();
+        let lacks_position = parse_cursor(&answer.cursor)?.positions().len() < assigned;
+        Ok(PollOutcome::Fetched { lacks_position })
     }
 }

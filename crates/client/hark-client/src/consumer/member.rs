@@ -1,29 +1,56 @@
 //! The state machine of a group member. It builds polls and applies their responses, without I/O.
 //!
-//! A poll also commits the finished records and serves as a heartbeat. While records are buffered, the member sends polls
-//! for a single record and discards that record.
+//! A poll also commits the finished records. A heartbeat is a poll for a single record, which the member discards.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use http_api::{PollAnswer, RecordAnswer};
+use tokio::time::Instant;
 
-use super::{Membership, Positions, Progress, Revocations, Selection, Topics};
+use super::{
+    FetchedRecords, Membership, OffsetTracker, PausedTopics, Positions, Progress, Revocations,
+    RewindCause, Selection, Topics,
+};
 use crate::{CallError, ErrorCode, Request};
 
-/// A group member's buffered records, positions and revoked partitions.
+/// The generation in a response while the group's rebalance is still waiting for other members.
+const GENERATION_REBALANCING: Option<u32> = Some(0);
+
+/// A group member's topics, positions and revoked partitions.
 #[derive(Debug)]
-pub struct GroupMember {
+pub struct GroupMember<T = Progress> {
     /// The member's identity and settings.
     pub membership: Membership,
-    /// The fetched, delivered and committed positions.
-    pub progress: Progress,
-    /// The topics of the last fetch. A heartbeat does not update them, because the buffered records belong to them.
+    /// The fetched records, and the positions up to which they are processed and committed.
+    pub progress: T,
+    /// The topics of the last fetch. A heartbeat does not update them, because the fetched records belong to them.
     pub topics: Topics,
-    buffered: VecDeque<RecordAnswer<'static>>,
     revocations: Revocations,
+    last_full_poll: Option<FullPoll>,
     /// Whether the server is of an earlier release that rejects `after` and always reads from the group's commits.
     reads_at_commits: bool,
+}
+
+/// A response to a poll that paused no topic.
+#[derive(Debug, Clone, Copy)]
+struct FullPoll {
+    at: Instant,
+    generation: Option<u32>,
+}
+
+/// The size and timing of a poll.
+#[derive(Debug, Clone, Default)]
+pub struct PollPlan {
+    /// The most records in the response.
+    pub max: u64,
+    /// The longest time for which the server waits for records.
+    pub wait: Duration,
+    /// The shortest time between the previous response and this poll.
+    pub delay: Duration,
+    /// The topics to leave out.
+    pub paused: PausedTopics,
 }
 
 /// The cursors that a poll has sent, which are needed to apply its response.
@@ -31,24 +58,60 @@ pub struct GroupMember {
 pub struct PollCursors {
     pub(super) commit: Option<Positions>,
     after: Option<Positions>,
+    paused: PausedTopics,
+}
+
+impl PollPlan {
+    /// Creates the plan of a poll of all topics that is sent at once.
+    pub fn new(max: u64, wait: Duration) -> Self {
+        Self {
+            max,
+            wait,
+            ..Self::default()
+        }
+    }
+
+    /// Creates the plan of the smallest poll: one record, without waiting.
+    pub fn minimal() -> Self {
+        Self::new(1, Duration::ZERO)
+    }
 }
 
 impl GroupMember {
-    /// Creates a member that joins the group with its first poll.
+    /// Creates a member whose records are processed in order. It joins the group with its first poll.
     pub fn new(selection: Selection, membership: Membership) -> Self {
-        Self {
-            revocations: Revocations::new(membership.never_commits),
-            membership,
-            progress: Progress::new(),
-            topics: Topics::new(selection),
-            buffered: VecDeque::new(),
-            reads_at_commits: false,
-        }
+        Self::with_tracker(selection, membership, Progress::new())
     }
 
     /// Returns the records that are fetched and not delivered yet.
     pub const fn buffered(&self) -> &VecDeque<RecordAnswer<'static>> {
-        &self.buffered
+        &self.progress.buffered
+    }
+
+    /// Removes the next buffered record, and advances the delivery position `up_to` past it.
+    pub fn pop(&mut self, up_to: &mut Positions) -> Option<RecordAnswer<'static>> {
+        let record = self.progress.buffered.pop_front()?;
+        if let Some(partition) = self.topics.partition_of(&record) {
+            self.progress.advance_past(up_to, partition, record.offset);
+        }
+        if self.buffered().is_empty() {
+            *up_to = self.progress.with_fetched(up_to);
+        }
+        Some(record)
+    }
+}
+
+impl<T: OffsetTracker> GroupMember<T> {
+    /// Creates a member that passes its records to `tracker`. It joins the group with its first poll.
+    pub fn with_tracker(selection: Selection, membership: Membership, tracker: T) -> Self {
+        Self {
+            revocations: Revocations::new(membership.never_commits),
+            membership,
+            progress: tracker,
+            topics: Topics::new(selection),
+            last_full_poll: None,
+            reads_at_commits: false,
+        }
     }
 
     /// Returns whether the server redelivers uncommitted records on every poll, as earlier releases do.
@@ -56,114 +119,156 @@ impl GroupMember {
         self.reads_at_commits
     }
 
-    /// Removes the next buffered record, and advances the delivery position `up_to` past it.
-    pub fn pop(&mut self, up_to: &mut Positions) -> Option<RecordAnswer<'static>> {
-        let record = self.buffered.pop_front()?;
-        if let Some(partition) = self.topics.partition_of(&record) {
-            self.progress.advance_past(up_to, partition, record.offset);
-        }
-        if self.buffered.is_empty() {
-            *up_to = self.progress.with_fetched(up_to);
-        }
-        Some(record)
-    }
-
     /// Builds a poll that commits the finished records and reads on after the fetched ones.
     pub fn poll(&self, max: u64, wait: Duration) -> (Request, PollCursors) {
-        let fetched = || {
-            self.progress
-                .fetched
-                .clone()
-                .filter(|_| self.membership.never_commits)
-        };
-        let after = self
-            .progress
-            .after()
-            .or_else(fetched)
-            .filter(|_| !self.reads_at_commits);
-        let commit = self.progress.uncommitted().cloned();
-        let keep_alive = after.as_ref().map(|_| Positions::default());
-        let done = commit.as_ref().or(keep_alive.as_ref());
-        let request = self.topics.member_poll((max, wait), done, after.as_ref());
-        (
-            self.membership.identify(request),
-            PollCursors { commit, after },
-        )
+        self.build_poll(PollPlan::new(max, wait), self.progress.to_commit())
     }
 
-    /// Buffers the records of a poll response. Returns true if all were duplicates: the caller should then pause.
-    pub fn on_records(
+    /// Builds a poll that follows `plan`, and commits `commit`.
+    pub(super) fn planned_poll(
+        &self,
+        now: Instant,
+        plan: PollPlan,
+        commit: Option<Positions>,
+    ) -> (Request, PollCursors) {
+        // Only a poll of all topics hands over the revoked partitions of paused topics, so one is sent periodically.
+        let interval = self.membership.heartbeat_interval();
+        let is_full_poll_due = self.last_full_poll.is_none_or(|it| now >= it.at + interval);
+        if is_full_poll_due && !plan.paused.is_empty() {
+            self.build_poll(PollPlan::minimal(), commit)
+        } else {
+            self.build_poll(plan, commit)
+        }
+    }
+
+    fn build_poll(&self, plan: PollPlan, commit: Option<Positions>) -> (Request, PollCursors) {
+        let after = self.after();
+        // An empty commit shows that the member is still working, so that it keeps its hold on revoked partitions.
+        let keep_alive = (after.is_some() && self.progress.may_be_busy()).then(Positions::default);
+        let done = commit.as_ref().or(keep_alive.as_ref());
+
+        let mut topics = Cow::Borrowed(&self.topics);
+        if let Some(narrowed) = plan.paused.narrow(&self.topics.selection) {
+            topics.to_mut().selection = narrowed;
+        }
+        let request = topics.member_poll((plan.max, plan.wait), done, after.as_ref());
+
+        let sent = PollCursors {
+            commit,
+            after,
+            paused: plan.paused,
+        };
+        (self.membership.identify(request), sent)
+    }
+
+    /// Returns the positions from which the next poll reads, or `None` to read from the group's commits.
+    fn after(&self) -> Option<Positions> {
+        if self.reads_at_commits {
+            return None;
+        }
+        match self.progress.read_from() {
+            None if self.membership.never_commits => self.progress.fetched().cloned(),
+            after => after,
+        }
+    }
+
+    /// Records the commit of a successful poll, and adds the paused topics to its response. Returns false if a rebalance
+    /// has made the response unusable. The next poll then reads its records again.
+    pub(super) fn admit(
         &mut self,
-        sent: PollCursors,
+        now: Instant,
+        sent: &mut PollCursors,
         response: &mut PollAnswer<'static>,
     ) -> Result<bool, CallError> {
-        self.progress.committed(sent.commit);
-        if response.generation == Some(0) {
-            // Generation 0 means that the group's rebalance is still waiting for other members.
+        self.record_commit(sent);
+        let generation = response.generation;
+        if generation == GENERATION_REBALANCING {
+            return Ok(false);
+        }
+
+        if sent.paused.is_empty() {
+            self.last_full_poll = Some(FullPoll {
+                at: now,
+                generation,
+            });
+            return Ok(true);
+        }
+
+        // A new generation may have revoked partitions of the paused topics, which this response does not show.
+        self.last_full_poll
+            .take_if(|it| it.generation != generation);
+        if self.last_full_poll.is_none() {
+            return Ok(false);
+        }
+        sent.paused.complete(response)?;
+        Ok(true)
+    }
+
+    /// Takes the records of a poll response. Returns true if all were duplicates: the caller should then pause.
+    pub fn on_records(
+        &mut self,
+        mut sent: PollCursors,
+        response: &mut PollAnswer<'static>,
+    ) -> Result<bool, CallError> {
+        self.record_commit(&mut sent);
+        if response.generation == GENERATION_REBALANCING {
             return Ok(false);
         }
 
         let topics = Topics::parse(&self.topics.selection, response)?;
         let after = sent.after.as_ref();
-        let fetched = self.revocations.owned(&topics, response.generation, after);
+        let up_to = self.revocations.owned(&topics, response.generation, after);
         let obsolete = self.topics.update(topics).into_iter().collect();
-        self.progress.fetch(fetched, after, &obsolete);
 
         let has_records = !response.records.is_empty();
-        self.buffered = std::mem::take(&mut response.records).into();
-        if let Some(after) = after {
-            // A coordinator of an earlier release ignores `after` and repeats records. Drop those already fetched.
-            self.buffered.retain(|record| {
-                let next = self
-                    .topics
-                    .partition_of(record)
-                    .and_then(|id| after.get(id));
-                next.is_none_or(|next| record.offset >= next.get())
-            });
-        }
-
-        if self.buffered.is_empty() {
-            self.progress.skip_fetched();
-        }
-        Ok(has_records && self.buffered.is_empty())
+        let new_records = self.progress.on_fetch(FetchedRecords {
+            records: std::mem::take(&mut response.records),
+            topics: &self.topics,
+            after,
+            up_to,
+            obsolete,
+        });
+        Ok(has_records && new_records == 0)
     }
 
-    /// Applies the response to a heartbeat, and drops the buffered records of revoked partitions.
+    /// Applies the response to a heartbeat, and drops the waiting records of revoked partitions.
     pub fn on_heartbeat(
         &mut self,
-        sent: PollCursors,
+        mut sent: PollCursors,
         response: &Result<PollAnswer<'_>, CallError>,
     ) {
-        match response {
-            Ok(response) => {
-                self.progress.committed(sent.commit);
-                if response.generation != Some(0)
-                    && let Ok(topics) = Topics::parse(&self.topics.selection, response)
-                {
-                    let after = sent.after.as_ref();
-                    let owned = self.revocations.owned(&topics, response.generation, after);
-                    let owned = owned.partitions();
-                    self.buffered.retain(|record| {
-                        let partition = self.topics.partition_of(record);
-                        partition.is_some_and(|id| owned.contains(&id))
-                    });
-                    self.progress.keep(&owned);
-                }
+        let response = match response {
+            Ok(response) => response,
+            Err(error) if error.is_membership_lost() => {
+                return self.progress.on_rewind(RewindCause::MembershipLost);
             }
-            Err(error) if error.is_membership_lost() => self.rewind(),
             // If the error persists, the next fetch reports it.
-            Err(_) => {}
+            Err(_) => return,
+        };
+
+        self.record_commit(&mut sent);
+        if response.generation != GENERATION_REBALANCING
+            && let Ok(topics) = Topics::parse(&self.topics.selection, response)
+        {
+            let after = sent.after.as_ref();
+            let owned = self.revocations.owned(&topics, response.generation, after);
+            self.progress
+                .on_assignment(&owned.partitions(), &self.topics);
         }
     }
 
     /// Handles a failed poll. Returns true if the member has recovered and can poll again at once.
     pub fn recover(&mut self, sent: &PollCursors, error: &CallError) -> bool {
-        if (error.is_membership_lost() || error.is_stale_cursor())
-            && self.progress.fetched.is_some()
-        {
-            self.rewind();
+        let has_positions = self.progress.fetched().is_some();
+        if has_positions && error.is_membership_lost() {
+            self.progress.on_rewind(RewindCause::MembershipLost);
             return true;
         }
+        if has_positions && error.is_stale_cursor() {
+            self.progress.on_rewind(RewindCause::PositionsVoid);
+            return true;
+        }
+
         let rejects_after = sent.after.is_some()
             && !self.topics.selection.is_several()
             && error.code() == Some(ErrorCode::InvalidQuery);
@@ -171,9 +276,9 @@ impl GroupMember {
         rejects_after
     }
 
-    /// Restarts from the group's commits. The buffered records may now belong to another member.
-    pub(super) fn rewind(&mut self) {
-        self.buffered.clear();
-        self.progress.reset();
+    fn record_commit(&mut self, sent: &mut PollCursors) {
+        if let Some(positions) = sent.commit.take() {
+            self.progress.on_commit(positions);
+        }
     }
 }

@@ -7,21 +7,25 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use http_api::RecordAnswer;
 use model::{Offset, PartitionId, TopicId};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
-use super::Positions;
+use super::{FetchedRecords, OffsetTracker, Positions, RewindCause, Topics};
 
 /// The latency below which the burst size doubles. A slower reader gets one message at a time.
 const FAST_READ: Duration = Duration::from_millis(10);
 const BURST_MAX: usize = 4096;
 
-/// A member's positions, from newest to oldest.
+/// The [`OffsetTracker`] for records that are processed in order. Its positions are listed from newest to oldest.
 #[derive(Debug)]
 pub struct Progress {
+    /// The records that are fetched and not offered yet.
+    pub(super) buffered: VecDeque<RecordAnswer<'static>>,
     /// The position after the last fetched record.
     pub fetched: Option<Positions>,
     /// The end of the burst that was written but not yet read, and the time of writing.
@@ -43,6 +47,7 @@ pub struct Progress {
 impl Progress {
     pub(super) const fn new() -> Self {
         Self {
+            buffered: VecDeque::new(),
             fetched: None,
             offered: None,
             processing: None,
@@ -74,7 +79,7 @@ impl Progress {
     }
 
     /// Records a fetch that started at `after` and ended at `up_to`, and drops the positions in `obsolete` topics.
-    pub(super) fn fetch(
+    fn fetch(
         &mut self,
         mut up_to: Positions,
         after: Option<&Positions>,
@@ -92,7 +97,7 @@ impl Progress {
     }
 
     /// Advances past fetched positions that contained no records to deliver.
-    pub(super) fn skip_fetched(&mut self) {
+    fn skip_fetched(&mut self) {
         let up_to = self.last_offered().map(|it| self.with_fetched(&it));
         match (&mut self.processing, up_to) {
             (Some((taken, _)), Some(up_to)) => *taken = up_to,
@@ -184,16 +189,8 @@ impl Progress {
         self.keep(&self.owned());
     }
 
-    /// Returns the next poll's `after`. It includes revoked partitions, so that their new owners wait.
-    pub(super) fn after(&self) -> Option<Positions> {
-        let after = self.last_offered().map(|it| self.with_fetched(&it));
-        let is_busy = self.offered.is_some() || self.processing.is_some();
-        // An idle member omits `after`. The poll then reads from the group's commits, and so sees an offset reset.
-        after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
-    }
-
     /// Drops all partitions except the `owned` ones and those with uncommitted offered records.
-    pub(super) fn keep(&mut self, owned: &SortedSet<PartitionId>) {
+    fn keep(&mut self, owned: &SortedSet<PartitionId>) {
         if let Some(fetched) = &mut self.fetched {
             fetched.retain(|id| owned.contains(&id));
         }
@@ -228,9 +225,60 @@ impl Progress {
             .map(Positions::partitions)
             .unwrap_or_default()
     }
+}
 
-    /// Drops all positions, so that the next poll starts at the group's commits.
-    pub(super) fn reset(&mut self) {
+impl OffsetTracker for Progress {
+    fn fetched(&self) -> Option<&Positions> {
+        self.fetched.as_ref()
+    }
+
+    fn read_from(&self) -> Option<Positions> {
+        let after = self.last_offered().map(|it| self.with_fetched(&it));
+        let is_busy = self.offered.is_some() || self.processing.is_some();
+        // An idle member reads from the group's commits, and so sees an offset reset.
+        after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
+    }
+
+    fn to_commit(&self) -> Option<Positions> {
+        self.uncommitted().cloned()
+    }
+
+    fn may_be_busy(&self) -> bool {
+        true
+    }
+
+    fn on_fetch(&mut self, fetch: FetchedRecords<'_>) -> usize {
+        self.fetch(fetch.up_to, fetch.after, &fetch.obsolete);
+
+        self.buffered = fetch.records.into();
+        if let Some(after) = fetch.after {
+            // A coordinator of an earlier release ignores `after` and repeats records. Drop those already fetched.
+            self.buffered.retain(|record| {
+                let partition = fetch.topics.partition_of(record);
+                let next = partition.and_then(|id| after.get(id));
+                next.is_none_or(|next| record.offset >= next.get())
+            });
+        }
+
+        if self.buffered.is_empty() {
+            self.skip_fetched();
+        }
+        self.buffered.len()
+    }
+
+    fn on_assignment(&mut self, owned: &SortedSet<PartitionId>, topics: &Topics) {
+        self.buffered.retain(|record| {
+            let partition = topics.partition_of(record);
+            partition.is_some_and(|id| owned.contains(&id))
+        });
+        self.keep(owned);
+    }
+
+    fn on_commit(&mut self, positions: Positions) {
+        self.committed(Some(positions));
+    }
+
+    fn on_rewind(&mut self, _: RewindCause) {
         *self = Self {
             burst: self.burst,
             last_taken: self.last_taken,

@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use hark_client::consumer::Positions;
+use hark_client::consumer::{FetchedRecords, OffsetTracker, Positions, RewindCause, Topics};
 use http_api::{Encoding, RecordAnswer};
 use model::{Offset, PartitionId, TopicId};
 use sorted::{SortedMap, SortedSet};
@@ -26,6 +26,8 @@ pub(super) struct Queue {
     busy: SortedSet<Key>,
     /// Empty without a group.
     partitions: SortedMap<PartitionId, Partition>,
+    /// In a group: the end of the last fetch in the member's partitions.
+    fetched: Option<Positions>,
 }
 
 #[derive(Debug)]
@@ -72,11 +74,7 @@ impl Queue {
     }
 
     /// Adds a group poll's response, whose positions list the member's partitions. Returns the number of new messages.
-    pub(super) fn fetch(
-        &mut self,
-        messages: Vec<(PartitionId, Message)>,
-        up_to: &Positions,
-    ) -> usize {
+    fn fetch(&mut self, messages: Vec<(PartitionId, Message)>, up_to: &Positions) -> usize {
         let places: SortedMap<_, _> = up_to
             .iter()
             .filter(|(_, at)| !is_unresolved(*at))
@@ -110,7 +108,7 @@ impl Queue {
     }
 
     /// Drops the positions and waiting messages of topics that are fully committed or were deleted.
-    pub(super) fn drop_topics(&mut self, topics: &SortedSet<TopicId>) {
+    fn drop_topics(&mut self, topics: &SortedSet<TopicId>) {
         self.partitions.retain(|id, _| !topics.contains(&id.topic));
         self.drop_closed();
     }
@@ -121,21 +119,6 @@ impl Queue {
             let partition = job.partition.and_then(|id| self.partitions.get(&id));
             partition.is_some_and(|it| it.open.contains_key(&job.message.offset))
         });
-    }
-
-    /// Drops everything but the keys of running messages.
-    pub(super) fn clear(&mut self) {
-        self.partitions.clear();
-        self.waiting.clear();
-    }
-
-    /// Restarts at the group's commits after a lost membership. Running and finished messages are not started again.
-    pub(super) fn rewind(&mut self) {
-        self.waiting.clear();
-        for partition in self.partitions.values_mut() {
-            partition.open.retain(|_, state| *state != State::Waiting);
-            partition.fetched = None;
-        }
     }
 
     /// Starts the next message whose key is free, among the first `window` waiting ones.
@@ -215,19 +198,8 @@ impl Queue {
         Some(counts.into_keys().collect())
     }
 
-    /// Returns the positions from which the next poll reads. They include revoked partitions that are still held, which
-    /// makes the new owners of those partitions wait.
-    pub(super) fn after(&self) -> Option<Positions> {
-        self.positions(|partition| partition.fetched)
-    }
-
     pub(super) fn commits(&self) -> Option<Positions> {
         self.positions(|partition| Some(partition.committed))
-    }
-
-    /// Returns the positions that are done and not committed yet.
-    pub(super) fn uncommitted(&self) -> Option<Positions> {
-        self.positions(Partition::uncommitted)
     }
 
     /// Returns whether messages started before their partition was revoked are still uncommitted.
@@ -242,21 +214,70 @@ impl Queue {
         partitions.any(|it| it.is_handing_over() && it.uncommitted().is_some())
     }
 
-    /// Records a commit, and drops the revoked partitions that it completes.
-    pub(super) fn committed(&mut self, place: &Positions) {
-        for (id, at) in place.iter() {
-            if let Some(partition) = self.partitions.get_mut(&id) {
-                partition.skip_to(at.get());
-            }
-        }
-        self.partitions
-            .retain(|_, it| !it.is_revoked || it.is_handing_over());
-    }
-
     fn positions(&self, position: impl Fn(&Partition) -> Option<u64>) -> Option<Positions> {
         let partitions = self.partitions.iter();
         let positions = partitions.filter_map(|(id, it)| Some((*id, Offset::new(position(it)?)?)));
         Some(positions.collect::<Positions>()).filter(|it| !it.is_empty())
+    }
+}
+
+impl OffsetTracker for Queue {
+    fn fetched(&self) -> Option<&Positions> {
+        self.fetched.as_ref()
+    }
+
+    fn read_from(&self) -> Option<Positions> {
+        self.positions(|partition| partition.fetched)
+    }
+
+    fn to_commit(&self) -> Option<Positions> {
+        self.positions(Partition::uncommitted)
+    }
+
+    fn may_be_busy(&self) -> bool {
+        let mut states = self.partitions.values().flat_map(|it| it.open.values());
+        states.any(|state| *state == State::Running)
+    }
+
+    fn on_fetch(&mut self, fetch: FetchedRecords<'_>) -> usize {
+        self.drop_topics(&fetch.obsolete);
+
+        let with_partition = |record| Some((fetch.topics.partition_of(&record)?, record));
+        let messages = fetch.records.into_iter().filter_map(with_partition);
+        let new_messages = self.fetch(messages.collect(), &fetch.up_to);
+        self.fetched = Some(fetch.up_to);
+        new_messages
+    }
+
+    fn on_assignment(&mut self, owned: &SortedSet<PartitionId>, _: &Topics) {
+        self.partitions
+            .retain(|id, partition| owned.contains(id) || partition.revoke());
+        self.drop_closed();
+    }
+
+    fn on_commit(&mut self, positions: Positions) {
+        for (id, at) in positions.iter() {
+            if let Some(partition) = self.partitions.get_mut(&id) {
+                partition.skip_to(at.get());
+            }
+        }
+        // The commit may have completed the handover of revoked partitions.
+        self.partitions
+            .retain(|_, it| !it.is_revoked || it.is_handing_over());
+    }
+
+    fn on_rewind(&mut self, cause: RewindCause) {
+        self.fetched = None;
+        self.waiting.clear();
+        if cause == RewindCause::PositionsVoid {
+            self.partitions.clear();
+        }
+
+        // Running and finished messages stay known, so that they are not started again when they are redelivered.
+        for partition in self.partitions.values_mut() {
+            partition.open.retain(|_, state| *state != State::Waiting);
+            partition.fetched = None;
+        }
     }
 }
 

@@ -77,7 +77,7 @@ fn revoked() -> Progress {
     let mut up_to = progress.last_offered().unwrap();
     progress.advance_past(&mut up_to, PARTITION, 0);
     progress.offer(up_to, Instant::now());
-    assert_eq!(progress.after(), Some(place(5)));
+    assert_eq!(progress.read_from(), Some(place(5)));
     progress.taken(Instant::now());
     progress.keep(&SortedSet::new());
     progress.skip_fetched();
@@ -88,14 +88,14 @@ fn revoked() -> Progress {
 fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
     let mut progress = revoked();
     assert_eq!(
-        (progress.after(), progress.uncommitted()),
+        (progress.read_from(), progress.uncommitted()),
         (Some(place(1)), None)
     );
     progress.finish();
     assert_eq!(progress.uncommitted(), Some(&place(1)));
     assert!(progress.has_revoked());
     progress.committed(Some(place(1)));
-    assert!(!progress.has_revoked() && progress.after().is_none_or(|it| it.is_empty()));
+    assert!(!progress.has_revoked() && progress.read_from().is_none_or(|it| it.is_empty()));
     assert_eq!(progress.uncommitted(), None);
 }
 
@@ -103,7 +103,7 @@ fn a_revoked_partition_is_kept_until_its_offered_messages_are_committed() {
 fn an_abandoned_partition_is_released_without_a_commit() {
     let mut progress = revoked();
     progress.abandon_revoked();
-    assert!(progress.after().is_none_or(|it| it.is_empty()));
+    assert!(progress.read_from().is_none_or(|it| it.is_empty()));
     progress.finish();
     assert!(progress.uncommitted().is_none_or(|it| it.is_empty()));
 }

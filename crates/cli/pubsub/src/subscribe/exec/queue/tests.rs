@@ -52,8 +52,8 @@ impl Worker {
     }
 
     fn commit(&mut self) -> Option<u64> {
-        let place = self.queue.uncommitted()?;
-        self.queue.committed(&place);
+        let place = self.queue.to_commit()?;
+        self.queue.on_commit(place.clone());
         place.get(PARTITION).map(Offset::get)
     }
 }
@@ -96,7 +96,7 @@ fn topics_share_neither_keys_nor_commits() {
     assert_eq!(worker.start(1), [0]);
     let second = worker.queue.start(1).unwrap();
     worker.queue.end(second, JobEnd::Done);
-    assert_eq!(worker.queue.uncommitted(), Some(other));
+    assert_eq!(worker.queue.to_commit(), Some(other));
 }
 
 #[test]
@@ -129,21 +129,21 @@ fn a_revoked_partition_is_finished_up_to_its_last_started_message() {
     assert_eq!(worker.start(9), [0, 2]);
     worker.revoke();
     worker.finish(2);
-    assert_eq!(worker.queue.after(), Some(at(PARTITION, 3)));
+    assert_eq!(worker.queue.read_from(), Some(at(PARTITION, 3)));
     assert!(worker.start(9).is_empty() && !worker.queue.has_handover_commit());
     worker.finish(0);
     assert_eq!(worker.start(9), [1]);
     worker.finish(1);
     assert!(worker.queue.has_handover_commit());
     assert_eq!(worker.commit(), Some(3));
-    assert!(!worker.queue.is_handing_over() && worker.queue.after().is_none());
+    assert!(!worker.queue.is_handing_over() && worker.queue.read_from().is_none());
 }
 
 #[test]
 fn a_revoked_partition_without_started_messages_is_released_at_once() {
     let mut worker = Worker::with("ab");
     worker.revoke();
-    assert!(worker.start(9).is_empty() && worker.queue.after().is_none());
+    assert!(worker.start(9).is_empty() && worker.queue.read_from().is_none());
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_lost_membership_neither_repeats_nor_skips_messages() {
     let mut worker = Worker::with("aab-");
     assert_eq!(worker.start(2), [0, 2]);
     worker.finish(0);
-    worker.queue.rewind();
+    worker.queue.on_rewind(RewindCause::MembershipLost);
     assert_eq!(worker.commit(), None);
     // The response ends before message 1, which has not run.
     assert_eq!(worker.fetch(0, "a"), 0);
@@ -191,7 +191,7 @@ fn a_lost_membership_neither_repeats_nor_skips_messages() {
     assert_eq!(worker.fetch(1, "ab-"), 2);
     assert_eq!(worker.start(9), [1, 3]);
     // Another member has committed up to 9 in between.
-    worker.queue.rewind();
+    worker.queue.on_rewind(RewindCause::MembershipLost);
     assert_eq!(worker.fetch(9, "-"), 1);
     worker.finish(1);
     assert_eq!(worker.commit(), None);
@@ -209,7 +209,7 @@ fn a_job_of_a_deleted_topic_finishes_nothing_in_the_new_one() {
     worker.queue.fetch(messages, &replaced);
     assert_eq!(worker.start(1), [0]);
     worker.queue.end(old, JobEnd::Done);
-    assert_eq!(worker.queue.uncommitted(), None);
+    assert_eq!(worker.queue.to_commit(), None);
 }
 
 #[test]

@@ -1,27 +1,33 @@
-//! Leaves a topic out of polls while all its fetched messages wait for a slow command with the same key, so that the
-//! other topics continue.
+//! Leaves topics out of polls while the reader has enough of their records, so that the other topics continue.
 
-use hark_client::CallError;
-use hark_client::consumer::Selection;
 use http_api::PollAnswer;
 use sorted::SortedMap;
 use wire::cursor::{Cursor, MultiCursor};
+
+use super::Selection;
+use super::membership::broken_cursor;
+use crate::CallError;
 
 /// The server's limit on the patterns and exclusions of a poll.
 const PATTERNS_MAX: usize = 100;
 
 /// The reader's position in each topic that a poll leaves out.
-#[derive(Debug, Default)]
-pub(super) struct PausedTopics(pub(super) SortedMap<String, Cursor>);
+#[derive(Debug, Clone, Default)]
+pub struct PausedTopics(SortedMap<String, Cursor>);
 
 impl PausedTopics {
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns true if no topic is paused.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the selection without the paused topics. Returns `None` if no topic is left, or if the selection would
-    /// exceed the server's limit on patterns.
-    pub(super) fn narrow(&self, selection: &Selection) -> Option<Selection> {
+    /// Returns the selection without the paused topics. Returns `None` if none is paused, if none is left, or if the
+    /// selection would exceed the server's limit on patterns.
+    pub fn narrow(&self, selection: &Selection) -> Option<Selection> {
+        if self.is_empty() {
+            return None;
+        }
+
         let has_patterns = selection.as_str().contains('*');
         let kept = selection.as_str().split(',');
         let kept = kept
@@ -38,9 +44,8 @@ impl PausedTopics {
     }
 
     /// Adds the paused topics to a response, as if they had no new messages.
-    pub(super) fn complete(&self, answer: &mut PollAnswer<'_>) -> Result<(), CallError> {
-        let broken = |why| CallError::InvalidResponse(format!("broken cursor: {why}"));
-        let mut all: MultiCursor = answer.cursor.parse().map_err(broken)?;
+    pub fn complete(&self, answer: &mut PollAnswer<'_>) -> Result<(), CallError> {
+        let mut all: MultiCursor = answer.cursor.parse().map_err(broken_cursor)?;
         let ids = answer.topic_ids.get_or_insert_default();
         for (name, cursor) in &self.0 {
             all.insert(cursor);
@@ -48,6 +53,13 @@ impl PausedTopics {
         }
         answer.cursor = all.encode();
         Ok(())
+    }
+}
+
+/// Collects pairs of a topic's name and the reader's position in it.
+impl FromIterator<(String, Cursor)> for PausedTopics {
+    fn from_iter<I: IntoIterator<Item = (String, Cursor)>>(topics: I) -> Self {
+        Self(topics.into_iter().collect())
     }
 }
 
