@@ -44,7 +44,7 @@ use self::issuers::KeyFetches;
 pub use self::issuers::{IssuerDescription, KeyFetcher};
 use self::jwt_login::JwtSessions;
 pub use self::keys::KeyRights;
-use self::log_in::Logins;
+use self::log_in::LoginState;
 pub use self::permit::{Permit, RequiredAccess, Right};
 use self::principal::Identity;
 pub use self::principal::Principal;
@@ -58,7 +58,7 @@ pub struct AccessControl {
     rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
     /// The latest catalog that changed users or rules.
     changes: watch::Sender<Arc<Catalog>>,
-    logins: Logins,
+    logins: LoginState,
     jwt_sessions: RwLock<JwtSessions>,
     fetches: KeyFetches,
     checks: CheckQueues,
@@ -69,7 +69,7 @@ impl AccessControl {
         Arc::new(Self {
             changes: watch::Sender::new(node.catalog()),
             rules: RwLock::default(),
-            logins: Logins::default(),
+            logins: LoginState::default(),
             jwt_sessions: RwLock::default(),
             fetches: KeyFetches::default(),
             checks: CheckQueues::default(),

@@ -27,7 +27,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Caches and throttles for recent logins. The caches are created on first use.
 #[derive(Debug, Default)]
-pub(super) struct Logins {
+pub(super) struct LoginState {
     verified: RwLock<Option<VerifiedLogins>>,
     rejected: Mutex<Option<RejectedLogins>>,
     password_throttle: Mutex<Throttle>,
@@ -42,7 +42,7 @@ pub(super) struct Logins {
     last_refresh: tokio::sync::Mutex<u64>,
 }
 
-impl Logins {
+impl LoginState {
     const fn throttle(&self, proof: &LoginProof) -> &Mutex<Throttle> {
         match proof {
             LoginProof::Password { .. } => &self.password_throttle,

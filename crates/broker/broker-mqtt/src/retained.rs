@@ -16,7 +16,7 @@ use broker_partitions::node::Node;
 use broker_partitions::node::tenants::budget_of;
 use broker_partitions::topic::Topic;
 pub(crate) use broker_read::IndexFreshness;
-use broker_read::{IndexState, IndexedRead, KeyIndex, KeyTable};
+use broker_read::{IndexState, KeyIndex, KeyTable, KeyTableInput};
 use memory::PoolShare;
 use model::{Timestamp, TopicName};
 use mqtt::{Refusal, RetainedIndex, RetainedSource, RetainedView};
@@ -81,7 +81,7 @@ impl KeyTable for RetainedTable {
         self.index = RetainedIndex::default();
     }
 
-    fn apply(&mut self, node: &Node, read: &IndexedRead<'_>) {
+    fn apply(&mut self, node: &Node, read: &KeyTableInput<'_>) {
         let source = RetainedSource {
             link: read.polled.cursor.topic(),
             generation_of: &|link| read.cursor.generation_of(link),

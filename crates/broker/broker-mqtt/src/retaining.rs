@@ -25,7 +25,7 @@ const BATCH_OVERHEAD_BYTES: usize = 96;
 /// An upper bound on the size of the headers that are added later: the position of the message's copy, and its id.
 const LATE_HEADERS_BYTES: usize = 128;
 
-/// The will of a publisher, if it has the retain flag.
+/// An MQTT will message that has the retain flag.
 #[derive(Debug, Clone)]
 pub(crate) enum RetainedWill {
     /// Its name, and its connection, which is open.

@@ -1,9 +1,9 @@
 //! Recognises the retry of a batch that a predecessor of the topic has stored.
 //!
-//! A closed partition responds to a retry with the original receipt, and rejects every other batch. A predecessor is
-//! therefore queried by appending to it, which nodes of all releases understand. The query is needed only once per
-//! producer and partition: once the current topic has a batch of a producer, its later batches cannot be in a
-//! predecessor.
+//! A closed partition responds to a retry with the original receipt, and rejects every other batch. To check a
+//! predecessor, the node therefore sends it the batch as an ordinary append, which every release supports. The check is
+//! needed only once per producer and partition: once the current topic has a batch of a producer, its later batches
+//! cannot be in a predecessor.
 
 use std::sync::Arc;
 use std::time::Duration;

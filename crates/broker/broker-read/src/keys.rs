@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::hashed::HashedKeys;
 pub(crate) use self::hashed::KeyLookup;
-pub use self::index::{IndexFreshness, IndexState, IndexedRead, KeyIndex, KeyTable};
+pub use self::index::{IndexFreshness, IndexState, KeyIndex, KeyTable, KeyTableInput};
 use crate::ReadService;
 
 /// The minimum time that a request spends on building an index before it proceeds without one. The next request continues the

@@ -71,7 +71,7 @@ use self::ahead::PrefetchReader;
 pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
-pub use self::keys::{IndexFreshness, IndexState, IndexedRead, KeyIndex, KeyIndexes, KeyTable};
+pub use self::keys::{IndexFreshness, IndexState, KeyIndex, KeyIndexes, KeyTable, KeyTableInput};
 pub use self::output::ScanOutput;
 pub use self::position::{ChainBounds, TopicExtents};
 pub use self::progress::ActiveRead;

@@ -74,7 +74,8 @@ pub enum Command {
         /// name.
         id: TopicId,
     },
-    /// Creates, switches or deletes a topic together with the topic for its retained MQTT messages.
+    /// Creates a topic, changes its mode or deletes it, and does the same to its companion, which stores its retained MQTT
+    /// messages.
     WithCompanion(crate::TopicCommand),
     /// Marks the id of a [`crate::ProvisionalTopic`] as deleted, unless a topic was already created with that id.
     DiscardTopic {

@@ -64,7 +64,7 @@ pub enum JumpCause {
     ReplicaAhead,
     OutdatedDirectory,
     UnconfirmedDirectory,
-    /// The log's start offset depends on a predecessor of the topic that is still open.
+    /// The topic's predecessor is still open, and this log's start offset depends on where that one ends.
     OpenPredecessor,
     /// Another node, whose registration was lost in a rollback, may have used the same slot and written the same log.
     ReusedSlot,

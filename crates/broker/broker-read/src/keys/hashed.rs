@@ -16,7 +16,7 @@ use sorted::SortedMap;
 use tokio::time::Instant;
 use wire::RecordVersion;
 
-use super::{IndexState, IndexedRead, KeyTable};
+use super::{IndexState, KeyTable, KeyTableInput};
 
 /// The number of buckets. Many small buckets grow in small steps, whereas a single hash table would double its memory, and need
 /// three times as much while it does.
@@ -228,7 +228,7 @@ impl KeyTable for HashedKeys {
         self.built_at = Instant::now();
     }
 
-    fn apply(&mut self, _: &Node, read: &IndexedRead<'_>) {
+    fn apply(&mut self, _: &Node, read: &KeyTableInput<'_>) {
         let polled = read.polled;
         if polled.gaps.iter().any(|it| it.reason == GapReason::Damaged) {
             self.give_up();

@@ -30,12 +30,12 @@ pub trait KeyTable: Send {
 
     fn clear(&mut self);
 
-    fn apply(&mut self, node: &Node, read: &IndexedRead<'_>);
+    fn apply(&mut self, node: &Node, read: &KeyTableInput<'_>);
 }
 
 /// The records of one read, for a [`KeyTable`].
 #[derive(Debug)]
-pub struct IndexedRead<'a> {
+pub struct KeyTableInput<'a> {
     pub topic: &'a Topic,
     pub polled: &'a PollResponse,
     /// The position after the records.
@@ -211,7 +211,7 @@ impl ReadService {
             if cursor == progress.cursor {
                 return Ok(());
             }
-            let read = IndexedRead {
+            let read = KeyTableInput {
                 topic,
                 polled: &polled,
                 cursor: &cursor,

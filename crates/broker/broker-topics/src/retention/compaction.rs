@@ -300,7 +300,7 @@ struct CompactionPass {
     is_full: bool,
 }
 
-/// Adjacent parts that are merged into one.
+/// Adjacent parts of a log that compaction merges into one part.
 #[derive(Debug, Default)]
 struct MergeRun {
     offsets: Range<Offset>,

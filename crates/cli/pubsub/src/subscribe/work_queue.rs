@@ -22,7 +22,7 @@ use terminal::text::counted;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::jobs::Action;
+use self::jobs::JobAction;
 pub(super) use self::post::PostArgs;
 use self::post::Poster;
 use super::{StopEvents, SubscribeArgs, TopicReader};
@@ -56,7 +56,7 @@ pub(super) async fn run(
     let describe = group_request(queue, Request::get, &[])?;
     let jobs_max = args.jobs.map_or(1, usize::from);
     let poster = Poster::new(&args.webhook, jobs_max, &reader.context.client, &describe)?;
-    let action = poster.map(|it| Action::Post(Box::new(it)));
+    let action = poster.map(|it| JobAction::Post(Box::new(it)));
     let worker = reader.context.client.worker(reader.topic.as_str(), queue);
     let worker = worker
         .name(args.consumer.clone().unwrap_or_default())
@@ -69,7 +69,7 @@ pub(super) async fn run(
         has_reported_stall: false,
         pending: None,
     };
-    match action.or_else(|| args.exec.clone().map(Action::Exec)) {
+    match action.or_else(|| args.exec.clone().map(JobAction::Exec)) {
         Some(action) => jobs::run(source, action, jobs_max, stop_events).await,
         None => print::run(source, stop_events).await,
     }

@@ -1,4 +1,4 @@
-//! Finds the topic or group from which Hark has derived another.
+//! Maps a topic or group that Hark has derived, such as the topic for retained MQTT messages, to its source.
 
 use std::borrow::Cow;
 

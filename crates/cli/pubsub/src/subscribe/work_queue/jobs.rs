@@ -33,7 +33,7 @@ const EXIT_REJECT: i32 = 65;
 
 /// The work for each message.
 #[derive(Debug)]
-pub(super) enum Action {
+pub(super) enum JobAction {
     Exec(String),
     Post(Box<Poster>),
 }
@@ -52,7 +52,7 @@ struct Runner {
 #[derive(Debug)]
 struct Handler {
     worker: Worker,
-    action: Action,
+    action: JobAction,
     topic: String,
     phase: watch::Receiver<Phase>,
 }
@@ -66,7 +66,7 @@ struct JobEnd {
 
 pub(super) async fn run(
     source: QueueSource,
-    action: Action,
+    action: JobAction,
     jobs_max: usize,
     mut stop_events: StopEvents,
 ) -> Outcome {
@@ -111,8 +111,8 @@ impl Runner {
             }
 
             let capacity = match &self.handler.action {
-                Action::Exec(_) => self.jobs_max,
-                Action::Post(poster) => poster.capacity(),
+                JobAction::Exec(_) => self.jobs_max,
+                JobAction::Post(poster) => poster.capacity(),
             };
             let slots = capacity.min(self.source.wanted());
             match slots.saturating_sub(self.jobs.len()) {
@@ -162,8 +162,8 @@ impl Runner {
         self.source.cancel_take().await;
         if !self.drain(DRAIN_TIMEOUT).await {
             let noun = match self.handler.action {
-                Action::Exec(_) => "command",
-                Action::Post(_) => "request",
+                JobAction::Exec(_) => "command",
+                JobAction::Post(_) => "request",
             };
             note(&format!(
                 "hark: {} did not finish in time, and will run again for the same messages",
@@ -187,7 +187,7 @@ impl Runner {
     }
 }
 
-impl Action {
+impl JobAction {
     async fn capacity_changed(&self) {
         match self {
             Self::Exec(_) => pending().await,
@@ -236,8 +236,8 @@ impl Handler {
             OpenResult::Unopenable(why) => return Ok(Verdict::Reject(why.to_string())),
         };
         let poster = match &self.action {
-            Action::Exec(command) => return self.exec(command, leased, &input, is_sealed).await,
-            Action::Post(poster) => poster,
+            JobAction::Exec(command) => return self.exec(command, leased, &input, is_sealed).await,
+            JobAction::Post(poster) => poster,
         };
         let delivery = Delivery {
             webhook: Webhook::new(&self.topic, &leased.record, input, is_sealed),
