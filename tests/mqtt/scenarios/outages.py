@@ -66,6 +66,29 @@ def finish_publishing(scene: Scene, publisher: Device, name: str) -> None:
     eventually(resend).release(7)
 
 
+@scenario(GROUP, slow=True)
+def a_new_coordinator_learns_that_a_node_has_restarted(scene: Scene) -> None:
+    """Otherwise it would take the silence of the node's previous run for a slow link, and hold the wills for a minute."""
+    cluster = scene.own_cluster()
+    eventually(lambda: scene.connect().publish(scene.name("first"), "creates the topic"))
+    cluster.wait_until_healthy()
+    victim, coordinator, _ = cluster.nodes
+    status = scene.name("status")
+    # Enough devices to have sessions at the coordinators on every node.
+    devices = [scene.connect(at=victim.address, will=Will(status)) for _ in range(24)]
+
+    victim.kill()
+    victim.start()
+    # The restarted node sends its first heartbeats to the present coordinators.
+    time.sleep(4)
+    coordinator.stop()
+    moved_at = time.monotonic()
+    coordinator.start()
+
+    eventually(lambda: expect(len(stored(cluster, "mqtt", status)), len(devices), "the wills"))
+    expect(time.monotonic() - moved_at < 60, True, "the wills came before the timeout for a slow link")
+
+
 @scenario(GROUP)
 def nodes_share_sessions_and_wait_for_each_other(scene: Scene) -> None:
     """A takeover and a shared subscription span nodes. While the replicas stall, pings get responses and publishes wait."""

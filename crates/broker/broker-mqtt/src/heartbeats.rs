@@ -39,10 +39,11 @@ impl Mqtt {
         SESSIONS.exists_in(&self.node.catalog()) || self.coordinators.has_local_log()
     }
 
-    /// Sends heartbeats to one coordinator. At least one is sent, so that the coordinator learns that the node has
-    /// restarted. After that, a node without connections sends no more.
+    /// Sends heartbeats to the coordinator of one log. Each coordinator gets at least one, so that it learns that the node
+    /// has restarted and ends the connections of the previous run. After that, a node without connections sends no more.
     async fn send_heartbeats_to(&self, index: PartitionIndex, idle_at: Instant) {
         let mut is_known_idle = index == LOCAL_PARTITION;
+        let mut last_epoch = self.epoch_of(index);
         let mut mismatches = 0;
         let mut in_contact_at = Instant::now();
         let mut heard_at = idle_at;
@@ -59,6 +60,10 @@ impl Mqtt {
                 let unknown = open.iter().filter(|it| !it.is_uploaded.load(SeqCst));
                 unknown.for_each(|it| it.began_alone.store(true, SeqCst));
             }
+
+            // A new coordinator does not know what its predecessor has heard.
+            let epoch = self.epoch_of(index);
+            is_known_idle &= std::mem::replace(&mut last_epoch, epoch) == epoch;
 
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
