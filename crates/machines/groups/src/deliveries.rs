@@ -135,7 +135,9 @@ impl DeliveryTracker {
         consumer.last_seen = now;
         consumer.requested_session = claim.requested_session;
         consumer.session = claim.session;
-        consumer.is_displaced = false;
+        // A member that reads ahead keeps its positions when it rejoins. They may be behind the commits of the member that
+        // displaced it.
+        consumer.is_overtaken |= core::mem::take(&mut consumer.is_displaced);
         consumer.is_overtaken &= claim.after.is_some();
         consumer.will_commit |= claim.max_uncommitted.is_some();
         self.restore_holds(claim, &mut consumer, group);

@@ -28,7 +28,8 @@ pub(super) struct Consumer {
     pub(super) will_commit: bool,
     /// True if another member has taken over this consumer's uncommitted records since its last poll.
     pub(super) is_displaced: bool,
-    /// True if another consumer's late commit has advanced a partition that this consumer reads.
+    /// True if another consumer may have committed beyond this consumer's positions: late, or after displacing this one. The
+    /// commits of this consumer then cannot rewind the group.
     pub(super) is_overtaken: bool,
     /// True if the consumer's poll is blocked by its limit on uncommitted records.
     pub(super) is_throttled: bool,

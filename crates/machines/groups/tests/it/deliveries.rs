@@ -184,6 +184,24 @@ fn a_handover_waits_while_the_previous_owner_commits() {
 }
 
 #[test]
+fn a_displaced_member_cannot_rewind_the_group_while_it_keeps_its_positions() {
+    let mut world = World::default();
+    let name: InstanceId = "a".parse().unwrap();
+    world.read("a");
+    world.state.expired.push(name.clone());
+    world.read("b");
+    world.commit("b", 500);
+
+    world.state.expired.clear();
+    world.poll("a", &[PARTITION], Some(1));
+    assert!(world.deliveries.is_overtaken(&name));
+
+    // A poll without `after` starts at the group's commits.
+    world.read("a");
+    assert!(!world.deliveries.is_overtaken(&name));
+}
+
+#[test]
 fn empty_commits_delay_a_handover_indefinitely() {
     let mut world = World::default();
     world.read("a");
