@@ -67,8 +67,15 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    def functions(outcome: str) -> set[str]:
+        return {it.nodeid.rpartition("::")[2].partition("[")[0] for it in terminalreporter.stats.get(outcome, [])}
+
+    # The logs of a scenario's own nodes begin with the name of its function. The others are shared.
+    passed = functions("passed") - functions("failed")
     for directory in config.stash[KEPT_DIRECTORIES]:
         for log in sorted(directory.glob("*.log")):
+            if log.stem.partition("-")[0] in passed:
+                continue
             if lines := log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]:
                 terminalreporter.write_sep("-", f"the end of {log.name}")
                 terminalreporter.write_line("\n".join(line[:300] for line in lines))
