@@ -80,6 +80,7 @@ fn compile(copy: &Path, target: &Path) -> Result<PathBuf> {
             "build",
             "--quiet",
             "--offline",
+            "--keep-going",
             "--workspace",
             "--bin",
             BINARY,

@@ -57,8 +57,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "successor-starts-before-the-close",
         file: "machines/catalog/src/offsets.rs",
-        find: "end => end.map(|end| end.max(first.unwrap_or_default())),",
-        replace: "end => end.max(first),",
+        find: "end => end.map(|end| end.max(start.unwrap_or_default())),",
+        replace: "end => end.max(start),",
         caught_by: &["O1", "O2"],
         why: "an unknown end counts as none",
     },

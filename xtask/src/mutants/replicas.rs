@@ -153,7 +153,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "group-commits-are-on-one-disk",
         file: "broker/broker-partitions/src/replica/append.rs",
         find: "batch, Acks::All, budget",
-        replace: "(batch, at.map_or(Acks::Leader, |_| Acks::All)), budget",
+        replace: "batch, at.map_or(Acks::Leader, |_| Acks::All), budget",
         caught_by: &["C3"],
         why: "commits are small and frequent, which invites a weaker acknowledgement",
     },

@@ -111,10 +111,7 @@ impl Catalog {
 
             let first = next;
             if let Some(succession) = succession.filter(|_| has_partition) {
-                next = match succession.stored_end(index) {
-                    Some(UNWRITTEN_END) => first,
-                    end => end.map(|end| end.max(first.unwrap_or_default())),
-                };
+                next = next_start(first, succession.stored_end(index));
             }
             (link, first)
         })
@@ -160,4 +157,13 @@ impl Catalog {
 
 fn jump_offset_at(change: Timestamp) -> Offset {
     OriginEpoch::after(Offset::ZERO, change).first_offset()
+}
+
+/// Returns the offset at which a partition starts in the next link, given its start and its stored end in this link. Returns
+/// `None` while the end is unknown.
+fn next_start(start: Option<Offset>, stored_end: Option<Offset>) -> Option<Offset> {
+    match stored_end {
+        Some(UNWRITTEN_END) => start,
+        end => end.map(|end| end.max(start.unwrap_or_default())),
+    }
 }
