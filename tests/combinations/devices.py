@@ -63,8 +63,12 @@ def retained_values(node: Node, names: Collection[str]) -> dict[str, str]:
         device, values = session.connect(node), dict[str, str]()
         device.try_subscribe(dict.fromkeys(names, 0))
         while len(values) < len(names):
-            if (packet := device.receive()).retain:
+            packet = device.receive()
+            if packet.retain:
                 values[packet.name] = packet.text
+            elif packet.name not in values:
+                # In gossip mode a value may reach the node after the subscription. It is then sent as a live message.
+                raise NotYet(f"the value of {packet.name} came without the retain flag")
         return values
     finally:
         session.drop()
