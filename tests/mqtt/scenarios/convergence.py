@@ -1,5 +1,9 @@
 """An ended session stays ended, a will arrives once, a resend is not lost, and a value never goes back."""
 
+import json
+import time
+from typing import Any
+
 from confluent_kafka import Producer
 
 from tests.harktest.cluster import SingleNode
@@ -13,6 +17,25 @@ from .records import stored
 from .scene import Scene, scenario
 
 GROUP = "failures"
+
+
+@scenario(GROUP)
+def a_subscription_waits_for_a_retained_value_that_arrives_after_its_message(scene: Scene) -> None:
+    """Gossip may deliver a topic ahead of its companion. Here the two records are published in that order instead."""
+    server = scene.own_node()
+    server.create_topic("mqtt", mode="gossip")
+    scene.connect().publish(scene.name("first"), "creates the companion", retain=True)
+
+    def publish(topic: str, key: str, headers: dict[str, str]) -> Any:
+        record = {"topic": topic, "key": key, "message": "value", "headers": {"mqtt-retain": "1", **headers}}
+        return json.loads(request(server.address, "/publish", record))
+
+    last = publish("mqtt.retained", scene.name("second"), {})
+    publish("mqtt", scene.name("late"), {"mqtt-copy": f"{last['partition']}.{last['offset'] + 1}.{last['timestamp']}"})
+    subscriber = scene.subscriber("late")
+    time.sleep(0.3)
+    publish("mqtt.retained", scene.name("late"), {})
+    subscriber.expect_only("value")
 
 
 @scenario(GROUP)

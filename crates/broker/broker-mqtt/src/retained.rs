@@ -1,9 +1,11 @@
 //! Keeps a [key index](KeyIndex) of each companion topic, whose table has the names in order.
 //!
 //! A publish writes to the companion topic before the main topic. A subscription joins the feed before it reads the
-//! retained messages. So a value may arrive twice, but none is missed.
+//! retained messages. So a value may arrive twice, but none is missed. In gossip mode, that order is
+//! [restored](late_copies) on the other nodes.
 
 mod cache;
+mod late_copies;
 mod replay;
 mod unread;
 
@@ -50,6 +52,8 @@ struct SharedIndex {
     /// The number of messages in the index after its last update. It is kept separately for metrics, which must not
     /// wait for the lock.
     messages: AtomicUsize,
+    /// In gossip mode: the position in the main topic up to which replays have waited for the copies of messages.
+    searched_for_copies: tokio::sync::Mutex<Option<Cursor>>,
 }
 
 #[derive(Debug)]
@@ -215,6 +219,7 @@ impl Mqtt {
             Arc::new(SharedIndex {
                 index: KeyIndex::new(companion.id, table),
                 messages: AtomicUsize::new(0),
+                searched_for_copies: Default::default(),
             })
         });
         Arc::clone(shared)

@@ -114,6 +114,9 @@ impl MqttConnection {
                     .then(|| (self.handle().client.clone(), self.connected_at));
                 let overlap_from = self.overlap_from(&replay);
                 Box::pin(async move {
+                    if freshness == IndexFreshness::Current {
+                        Box::pin(service.wait_for_copies(&replay.topic)).await;
+                    }
                     let mut page = service
                         .replay(&publisher.rights, &publisher.tenant, replay, max, freshness)
                         .await?;
