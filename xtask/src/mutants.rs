@@ -52,6 +52,8 @@ const CPU_SECONDS_MAX: u32 = 600;
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The most seeds to try for one mutant. A run ends at the first violation.
 const SEEDS_MAX: u64 = 400;
+/// The invariant that the simulator reports for a failed assertion in the product, which may catch any mutant.
+const ASSERTION: &str = "P1";
 /// The exit code of a test binary after a failure.
 const TEST_FAILED: i32 = 101;
 
@@ -197,7 +199,7 @@ impl Mutant {
         );
         let id = first.split(' ').next().unwrap_or_default();
         ensure!(
-            self.caught_by.contains(&id),
+            id == ASSERTION || self.caught_by.contains(&id),
             "{}: expected {:?}, but: {first}",
             self.name,
             self.caught_by
@@ -214,6 +216,8 @@ fn simulate(binary: &Path, arguments: &str, number: u32) -> Result<Output> {
         .arg(binary)
         .args(arguments.split(' '))
         .env(plant::SWITCH, number.to_string())
+        // The pipes are read only at the end, and backtraces would fill them.
+        .env("RUST_BACKTRACE", "0")
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;

@@ -38,14 +38,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "offsets jump on a new disk anyway, so the loss looks like unused offsets",
     },
     Mutant {
-        name: "epoch-begins-within-the-last-one",
-        file: "broker/broker-partitions/src/replica/origin.rs",
-        find: "OriginEpoch::after(previous_end.max(elsewhere), now)",
-        replace: "OriginEpoch::after(Offset::ZERO, now)",
-        caught_by: &["G1", "G4", "G5", "G7"],
-        why: "the clock is assumed to have advanced since the last boot",
-    },
-    Mutant {
         name: "two-nodes-write-one-log",
         file: "broker/broker-partitions/src/node.rs",
         find: "PartitionIndex(node.slot.0)",

@@ -30,6 +30,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "the group number that a boot skips looks like a lost group until a checkpoint covers it",
     },
     Mutant {
+        name: "epoch-begins-within-the-last-one",
+        file: "broker/broker-partitions/src/replica/origin.rs",
+        find: "OriginEpoch::after(previous_end.max(elsewhere), now)",
+        replace: "OriginEpoch::after(Offset::ZERO, now)",
+        caught_by: &["G1", "G4", "G5", "G7"],
+        why: "the clock is assumed to have advanced since the last boot",
+    },
+    Mutant {
         name: "new-epoch-fits-whatever-is-missing",
         file: "broker/broker-partitions/src/replica/origin.rs",
         find: "start.previous_end <= end",

@@ -10,6 +10,7 @@ mod clocks;
 mod commands;
 mod ledger;
 mod membership;
+mod panics;
 pub mod pure;
 pub mod replicas;
 mod timer;
@@ -18,6 +19,7 @@ pub mod whole;
 
 /// Runs a simulation on one thread, with a clock that jumps to the next timer.
 fn in_simulated_time<R>(simulation: impl Future<Output = R>) -> R {
+    panics::watch();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -1,5 +1,7 @@
-//! A script: a node pushes the start of a new epoch to nodes that lack the end of its previous one.
+//! A script: a node pushes the start of a new epoch to nodes that lack the end of its previous one. Then it restarts
+//! with a clock that is behind that epoch.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use simcluster::{Machine, NetworkFault};
@@ -11,6 +13,7 @@ use super::SETTLE_TIME;
 use crate::check::Violation;
 
 const ORIGIN: Machine = 0;
+const CLOCK_ERROR_MS: i64 = -3_600_000;
 const ATTEMPTS: usize = 200;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -32,7 +35,20 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
 
     world.heal();
     world.converge().await?;
+    world.read_everywhere(&topic).await?;
+
+    restart_with_earlier_clock(world);
+    publish(world, &topic).await?;
+    world.converge().await?;
     world.read_everywhere(&topic).await
+}
+
+fn restart_with_earlier_clock(world: &World) {
+    world.lock().kill(ORIGIN, None);
+    world.lock().machines[ORIGIN]
+        .clock_error_ms
+        .store(CLOCK_ERROR_MS, Ordering::Relaxed);
+    world.start(ORIGIN);
 }
 
 async fn publish(world: &World, topic: &Topic) -> Result<(), Violation> {
