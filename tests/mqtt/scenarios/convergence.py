@@ -38,6 +38,24 @@ def a_subscription_waits_for_a_retained_value_that_arrives_after_its_message(sce
     subscriber.expect_only("value")
 
 
+@scenario(GROUP, slow=True)
+def a_subscription_on_another_node_gets_a_value_that_was_just_retained(scene: Scene) -> None:
+    """The other node may have heard of the message, and lack the message, its copy, or both."""
+    cluster = scene.own_cluster()
+    cluster.create_topic("mqtt", mode="gossip")
+    publisher = eventually(scene.connect)
+    publisher.publish(scene.name("first"), "creates the companion", retain=True)
+    cluster.wait_for_topic("mqtt.retained")
+
+    for number in range(1000):
+        name = scene.name(str(number))
+        subscriber = scene.connect(at=cluster.nodes[1 + number % 2].address)
+        publisher.publish(name, "value", retain=True)
+        subscriber.try_subscribe({name: 0})
+        expect(subscriber.receive().name, name, "the name of the first message")
+        subscriber.drop()
+
+
 @scenario(GROUP)
 def sessions_stay_ended_whichever_node_has_missed_that(scene: Scene) -> None:
     """The two nodes run in turns, and each ends sessions that were last on the other."""

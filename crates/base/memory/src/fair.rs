@@ -13,6 +13,8 @@ use sorted::SortedMap;
 
 /// By default, the reserve for small holders is the pool's capacity divided by this.
 const RESERVE_DIVISOR: usize = 4;
+/// An overdraft may use the reserve divided by this.
+const OVERDRAFT_DIVISOR: usize = 4;
 
 #[derive(Debug)]
 pub struct FairPool {
@@ -164,6 +166,13 @@ impl PoolShare {
         pool.unreserved().max(part.saturating_sub(held))
     }
 
+    /// Like [`room`](Self::room), but includes a part of the reserve. This is for growth that can no longer be refused.
+    pub fn room_with_overdraft(&self) -> usize {
+        let pool = &self.holder.pool;
+        let limit = pool.capacity - pool.reserve + pool.reserve / OVERDRAFT_DIVISOR;
+        self.room().max(limit.saturating_sub(pool.used()))
+    }
+
     /// Returns true if this share's holder is *small*: it uses no more than the reserve divided equally among all
     /// holders.
     pub fn has_small_holder(&self) -> bool {
@@ -219,6 +228,7 @@ mod tests {
         assert_eq!(large.room(), 900);
         large.set(900);
         assert_eq!((large.room(), small.room()), (0, 150));
+        assert_eq!(large.room_with_overdraft(), 75);
         small.set(100);
         assert_eq!((small.room(), pool.share().room()), (50, 66));
         assert!(large.should_shrink() && !small.should_shrink());

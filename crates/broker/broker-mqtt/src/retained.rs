@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use wire::Cursor;
 
 pub(crate) use self::cache::RetainedCache;
+use self::late_copies::AwaitedPositions;
 use crate::Mqtt;
 use crate::lookup::without_unresolved;
 use crate::rights::Rights;
@@ -52,8 +53,7 @@ struct SharedIndex {
     /// The number of messages in the index after its last update. It is kept separately for metrics, which must not
     /// wait for the lock.
     messages: AtomicUsize,
-    /// In gossip mode: the position in the main topic up to which replays have waited for the copies of messages.
-    searched_for_copies: tokio::sync::Mutex<Option<Cursor>>,
+    awaited: tokio::sync::Mutex<AwaitedPositions>,
 }
 
 #[derive(Debug)]
@@ -95,7 +95,8 @@ impl KeyTable for RetainedTable {
         let mut skipped = 0;
         for record in &read.polled.records {
             let tenant = node.tenants.of_record(&record.record);
-            let open = self.memory.room();
+            // Concurrent publishes, here and on other nodes, can exceed the limit together, and all are acknowledged.
+            let open = self.memory.room_with_overdraft();
             let room =
                 tenant.byte_room(Quota::RetainedNames, budget_of(&node.budget.sessions, open));
             if !self.index.apply(source, record, tenant, room.max(open)) {
@@ -219,7 +220,7 @@ impl Mqtt {
             Arc::new(SharedIndex {
                 index: KeyIndex::new(companion.id, table),
                 messages: AtomicUsize::new(0),
-                searched_for_copies: Default::default(),
+                awaited: Default::default(),
             })
         });
         Arc::clone(shared)

@@ -1,9 +1,9 @@
 //! Makes a replay wait for the retained values that are still on their way to this node.
 //!
-//! In gossip mode a topic and its companion are replicated independently, so a retained message can arrive before its
-//! copy in the companion. A subscription that began in between would get the value from neither: it starts after the
-//! message, and its replay lacks the copy. Each retained message names the position of its copy, so the newest messages
-//! show how far the companion must have got.
+//! In gossip mode a subscription starts after every message that the node has heard of, even those that have not arrived.
+//! The copies of those messages may not have arrived either, because the companion is replicated independently. The
+//! subscription would get such a value neither as a message nor from its replay. Each retained message names the position
+//! of its copy, so the newest messages show how far the companion must have got.
 
 use std::time::Duration;
 
@@ -19,12 +19,19 @@ use crate::lookup::without_unresolved;
 
 /// The number of records at the end of each origin log that are searched for retained messages.
 const SEARCHED_RECORDS_MAX: u64 = 1_000;
-/// The longest wait for copies. They may never arrive, because the link to their node may have just failed.
+/// The longest wait for records. They may never arrive, because the link to their node may have just failed.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The positions that earlier replays have waited for. No replay waits for the same record again.
+#[derive(Debug, Default)]
+pub(super) struct AwaitedPositions {
+    messages: Option<Cursor>,
+    copies: Option<Cursor>,
+}
 
 impl Mqtt {
-    /// Waits until this node has the copies of the newest retained messages in its replicas of a gossip topic.
+    /// Waits until this node has the copies of the retained messages that it has heard of in a gossip topic.
     pub(crate) async fn wait_for_copies(&self, name: &TopicName) {
         // The replay itself reports an outage.
         if let Err(why) = self.try_wait_for_copies(name).await {
@@ -41,45 +48,63 @@ impl Mqtt {
 
         // Subscriptions take turns, so that each record is searched, and each copy is awaited, only once.
         let shared = self.shared_index(&companion);
-        let mut searched = shared.searched_for_copies.lock().await;
-        let end = without_unresolved(&*self.end_of(name).await?);
-        let from = search_start(&topic, &end, searched.as_ref());
-        if end.topic() != topic.id || from == end {
+        let mut awaited = shared.awaited.lock().await;
+        let messages = without_unresolved(&*self.end_of(name).await?);
+        if awaited.messages.as_ref() == Some(&messages) {
             return Ok(());
         }
+        until_arrived(&topic, &messages, awaited.messages.as_ref(), deadline).await;
 
-        let mut needed = Cursor::new(companion.id, []);
+        let mut copies = without_unresolved(&*self.end_of(&companion.name).await?);
         let mut visit = |record: Record| {
             if let Some(copy) = RetainedCopy::of(&record) {
                 let after_copy = (copy.partition, copy.offset.saturating_add(1));
-                needed.advance_to(&Cursor::new(companion.id, [after_copy]));
+                copies.advance_to(&Cursor::new(companion.id, [after_copy]));
             }
             true
         };
+        let from = search_start(&topic, awaited.messages.as_ref());
         self.scan(name, &from, Isolation::Uncommitted, &mut visit)
             .await?;
+        until_arrived(&companion, &copies, awaited.copies.as_ref(), deadline).await;
 
-        while !self.end_of(&companion.name).await?.has_reached(&needed) && Instant::now() < deadline
-        {
-            sleep(CHECK_INTERVAL).await;
-        }
-
-        *searched = Some(end);
+        awaited.messages = Some(messages);
+        awaited.copies = Some(copies);
         Ok(())
     }
 }
 
-/// Returns the position from which to search up to `end`. Leaves out the records before `searched`.
-fn search_start(topic: &Topic, end: &Cursor, searched: Option<&Cursor>) -> Cursor {
-    let starts = end.positions().iter().map(|&(index, end)| {
-        let recent = Offset::new(end.get().saturating_sub(SEARCHED_RECORDS_MAX));
-        let first = topic.replica(index).map_or(end, |it| it.start());
-        (index, first.max(recent.unwrap_or_default()).min(end))
-    });
+/// Waits until this node's replicas reach `wanted`. Leaves out the logs that have not grown since `awaited`.
+async fn until_arrived(
+    topic: &Topic,
+    wanted: &Cursor,
+    awaited: Option<&Cursor>,
+    deadline: Instant,
+) {
+    let awaited = awaited.filter(|it| it.topic() == topic.id);
+    let is_on_its_way = |&(index, end): &(_, Offset)| {
+        let stored = topic.replica(index).map(|it| it.end());
+        let given_up = awaited.and_then(|it| it.position(index));
+        stored.max(given_up).unwrap_or_default() < end
+    };
 
-    let mut start = Cursor::new(end.topic(), starts);
-    if let Some(searched) = searched.filter(|it| it.topic() == end.topic()) {
-        start.advance_to(searched);
+    while wanted.topic() == topic.id
+        && wanted.positions().iter().any(is_on_its_way)
+        && Instant::now() < deadline
+    {
+        sleep(CHECK_INTERVAL).await;
     }
-    start
+}
+
+/// Returns the position from which to search this node's replicas. Leaves out the records before `searched`.
+fn search_start(topic: &Topic, searched: Option<&Cursor>) -> Cursor {
+    let searched = searched.filter(|it| it.topic() == topic.id);
+    let starts = topic.indexes().filter_map(|index| {
+        let replica = topic.replica(index)?;
+        let end = replica.end();
+        let recent = Offset::new(end.get().saturating_sub(SEARCHED_RECORDS_MAX));
+        let unsearched = recent.max(searched.and_then(|it| it.position(index)));
+        Some((index, unsearched?.max(replica.start()).min(end)))
+    });
+    Cursor::new(topic.id, starts)
 }
