@@ -16,7 +16,7 @@ from tests.harktest.mqtt.device import Device
 from tests.harktest.mqtt.packets import V5, Kind
 from tests.harktest.mqtt.transports import Stream
 from tests.harktest.options import OPTIONS
-from tests.harktest.waiting import NotYet, expect
+from tests.harktest.waiting import NotYet, eventually, expect
 
 pb, services = grpc.protos_and_services("hark/v1/hark.proto")
 
@@ -111,9 +111,14 @@ class Tenant(ExitStack):
         return kafka_verdict(self._kafka(44, 0, struct.pack(">ib", 1, 32) + string(group) + (1).to_bytes(4) + setting + b"\0"), 8)
 
     def kafka_begin(self, transactional_id: str, topic: str) -> None:
-        response = self._kafka(22, 0, string(transactional_id) + (900_000).to_bytes(4))
-        expect(response[4:6], b"\0\0", "the error of InitProducerId")
-        response = self._kafka(24, 0, string(transactional_id) + response[6:16] + one_partition(topic))
+        def init() -> bytes:
+            response = self._kafka(22, 0, string(transactional_id) + (900_000).to_bytes(4))
+            expect(response[4:6], b"\0\0", "the error of InitProducerId")
+            return response[6:16]
+
+        # The coordinator may still be loading.
+        producer = eventually(init)
+        response = self._kafka(24, 0, string(transactional_id) + producer + one_partition(topic))
         expect(response[-2:], b"\0\0", "the error of AddPartitionsToTxn")
 
     def _kafka(self, api: int, version: int, body: bytes) -> bytes:

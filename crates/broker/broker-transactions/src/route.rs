@@ -7,6 +7,7 @@ use broker_api::error::{Outage, TopicError, TransactionError};
 use broker_coordinator::{CoordinatorLocation, Failover, NoCoordinatorReason};
 use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use broker_remote::{RpcError, unexpected_response};
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use model::{NodeId, PartitionIndex};
 use seglog::Health;
@@ -16,7 +17,7 @@ use transactions::{Error, Reply, Request, TransactionalId};
 use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The time for which a request is retried while its coordinator fails over. Every request is safe to retry.
+/// The time for which a request is retried while its coordinator fails over.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -106,7 +107,8 @@ impl Transactions {
             };
             let is_unavailable =
                 matches!(replied, Err(TransactionError::CoordinatorUnavailable(_)));
-            if !is_unavailable || !failover.wait(&self.node).await {
+            let may_retry = is_unavailable && request.may_be_delayed();
+            if !may_retry || !failover.wait(&self.node).await {
                 return replied;
             }
         }
@@ -126,7 +128,14 @@ impl Transactions {
         index: PartitionIndex,
         request: Request,
     ) -> Result<Reply, TransactionError> {
-        let coordinator = self.local_coordinator(index).await?;
+        let found = self.local_coordinator(index);
+        let coordinator = if request.may_be_delayed() {
+            found.await?
+        } else {
+            let at_once = found.now_or_never();
+            at_once.ok_or_else(|| unavailable(self.why_not_running()))??
+        };
+
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or_else(|| unavailable(self.why_not_running()))?;

@@ -126,6 +126,12 @@ impl Request {
         )
     }
 
+    /// Returns false if the request does harm when it takes effect late. A producer may have abandoned its first `Init`
+    /// and sent another, and the late one would fence that producer. So it must never wait for its coordinator.
+    pub const fn may_be_delayed(&self) -> bool {
+        !matches!(self, Self::Init { current: None, .. })
+    }
+
     /// Returns `None` for a request about several ids.
     pub const fn id(&self) -> Option<&TransactionalId> {
         match self {

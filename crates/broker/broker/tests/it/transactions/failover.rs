@@ -213,3 +213,19 @@ async fn only_an_isolated_node_sends_clients_to_other_replicas_of_a_coordinator(
     hub.cut(nodes[0].id, true);
     assert_eq!(named().await, (3, 3, [true; 2]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_init_that_finds_no_coordinator_does_not_fence_a_later_producer() {
+    let (hub, nodes, name) = replicated().await;
+    let first = Producer::new(&nodes[0], "id").await.transaction;
+    let coordinator = nodes[0].transaction_coordinator(&first.id).unwrap();
+    let other = nodes.iter().find(|it| it.id != coordinator).unwrap();
+    hub.set_down(coordinator, true);
+
+    let abandoned = other.init_transactions(first.id, Duration::from_secs(60), None);
+    let (abandoned, mut producer) = tokio::join!(abandoned, Producer::new(other, "id"));
+    assert!(abandoned.is_err(), "{abandoned:?}");
+
+    producer.run(&name, "committed", Commit).await;
+    assert_eq!(all_texts(other, &name).await, ["committed"]);
+}
