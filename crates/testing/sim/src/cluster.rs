@@ -10,7 +10,6 @@ mod clocks;
 mod commands;
 mod ledger;
 mod membership;
-mod panics;
 pub mod pure;
 pub mod replicas;
 mod timer;
@@ -19,7 +18,7 @@ pub mod whole;
 
 /// Runs a simulation on one thread, with a clock that jumps to the next timer.
 fn in_simulated_time<R>(simulation: impl Future<Output = R>) -> R {
-    panics::watch();
+    crate::panics::watch();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -21,6 +21,7 @@ mod engine;
 pub mod flip;
 mod history;
 pub mod offsets;
+pub mod panics;
 mod plan;
 pub mod rare_faults;
 mod trace;

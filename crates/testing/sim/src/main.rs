@@ -171,7 +171,10 @@ fn run_seeds<R>(
 ) -> Result<Vec<R>, String> {
     let replay = |seed| format!("{command} --seed {seed} --seeds 1");
     (args.seed..args.seed.saturating_add(args.seeds))
-        .map(|seed| run(seed).map_err(|violation| failed(&violation, &replay(seed))))
+        .map(|seed| {
+            let result = sim::panics::catch(|| run(seed));
+            result.map_err(|violation| failed(&violation, &replay(seed)))
+        })
         .collect()
 }
 

@@ -203,7 +203,7 @@ fn simulate(
         let world = World::new(seed, trace, files.path(), scenario);
         let result = live(&world).await;
         // A panic comes first, because it is the likely cause of any other violation.
-        let result = super::panics::check().and(result);
+        let result = crate::panics::check().and(result);
         let at = world.now().since(model::Instant::ZERO);
         let mut state = world.lock();
         let result = result.map(|()| state.summary());

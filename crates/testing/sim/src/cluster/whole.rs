@@ -75,7 +75,7 @@ fn simulate(
         let world = World::new(seed, machines, trace);
         drop(tokio::spawn(world.clone().run_gossip()));
         let lived = life(&world).await;
-        let lived = super::panics::check().and(lived);
+        let lived = crate::panics::check().and(lived);
         let mut state = world.lock();
         if lived.is_err() {
             state.note_statuses();

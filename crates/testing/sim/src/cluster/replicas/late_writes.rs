@@ -33,9 +33,12 @@ async fn live(world: &World) -> Result<(), Violation> {
             .after(Duration::from_millis(rng.below(HANG_MS_MAX)));
         world.lock().machines[rng.index(3)].disk_hangs_until = until;
         for _ in 0..STEPS {
+            // A cancelled batch is not resent, so the next leader may see a gap in its node's sequence numbers.
+            let impatient = [(); PUBLISHERS].map(|()| publish());
             world
                 .pass(Duration::from_millis(rng.below(STEP_MS_MAX)))
                 .await?;
+            impatient.iter().for_each(JoinHandle::abort);
             world.lock().hand_over(&mut rng);
         }
     }

@@ -37,8 +37,11 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     world.converge().await?;
     world.read_everywhere(&topic).await?;
 
+    // The node cannot have the end of its log confirmed, so it begins another epoch.
+    world.lock().cluster.links.isolate(ORIGIN);
     restart_with_earlier_clock(world);
     publish(world, &topic).await?;
+    world.heal();
     world.converge().await?;
     world.read_everywhere(&topic).await
 }

@@ -1,15 +1,18 @@
-//! Turns a panic in a task of a simulated node into a violation.
+//! Turns a panic into a violation, so that a failed assertion in the product is reported with its seed.
 //!
-//! The runtime catches such a panic, and the cluster may recover from the loss of the task. A failed assertion in the
-//! product would then go unnoticed.
+//! The runtime catches a panic in a task, and the cluster may recover from the loss of the task. Without this module,
+//! such a panic would go unnoticed.
+//!
+//! | id | invariant |
+//! |---|---|
+//! | P1 | nothing panics |
 
 use std::cell::RefCell;
-use std::panic::{set_hook, take_hook};
+use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
 use crate::check::Violation;
 
-/// No task panics.
 const P1: &str = "P1";
 
 thread_local! {
@@ -17,8 +20,15 @@ thread_local! {
     static FIRST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
+/// Runs a simulation, and returns a panic that ends it as a violation.
+pub fn catch<R>(simulation: impl FnOnce() -> Result<R, Violation>) -> Result<R, Violation> {
+    watch();
+    let finished = catch_unwind(AssertUnwindSafe(simulation));
+    finished.unwrap_or_else(|_| Err(Violation::new(P1, FIRST_PANIC.take().unwrap_or_default())))
+}
+
 /// Begins to record the panics on this thread.
-pub(super) fn watch() {
+pub(crate) fn watch() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let print = take_hook();
@@ -33,7 +43,7 @@ pub(super) fn watch() {
 }
 
 /// Fails if this thread has panicked since [`watch`].
-pub(super) fn check() -> Result<(), Violation> {
+pub(crate) fn check() -> Result<(), Violation> {
     match FIRST_PANIC.take() {
         Some(panic) => Err(Violation::new(P1, panic)),
         None => Ok(()),
