@@ -1,7 +1,6 @@
 //! The `--count` limit, shared by all topics.
 
 use std::cell::Cell;
-use std::pin::pin;
 
 use tokio::sync::Notify;
 
@@ -51,15 +50,17 @@ impl Quota {
         self.ended.notify_waiters();
     }
 
+    pub async fn until_used_up(&self) {
+        if !self.is_used_up() {
+            self.ended.notified().await;
+        }
+    }
+
     /// Awaits a future. Returns `None` if the quota is used up first.
     pub async fn unless_used_up<T>(&self, waiting: impl Future<Output = T>) -> Option<T> {
-        let ended = pin!(self.ended.notified());
-        if self.is_used_up() {
-            return None;
-        }
         tokio::select! {
             biased;
-            () = ended => None,
+            () = self.until_used_up() => None,
             came = waiting => Some(came),
         }
     }

@@ -13,7 +13,6 @@ mod source;
 mod standalone;
 mod watchdog;
 
-use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,9 +69,7 @@ pub(super) async fn run(
     // Terminates the commands that still run.
     runner.running.shutdown().await;
     if !is_over && let Some(group) = runner.source.group() {
-        group.driver.cancel_fetch();
-        let membership = &group.driver.member.membership;
-        let _ = timeout(HURRY, membership.leave(&runner.reader.context.client)).await;
+        let _ = timeout(HURRY, group.driver.leave_at_once()).await;
     }
     runner.reader.finish(end?, &mut stop_events).await
 }
@@ -142,7 +139,7 @@ impl Runner {
                 self.on_job_ended(job, outcome)
             }
             event = self.source.next() => self.source.handle(&mut self.reader, event).await,
-            _ = quota.unless_used_up(pending::<()>()), if !quota.is_used_up() => Ok(()),
+            () = quota.until_used_up(), if !quota.is_used_up() => Ok(()),
         }
     }
 

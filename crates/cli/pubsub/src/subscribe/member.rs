@@ -52,8 +52,7 @@ pub(super) async fn run(
         };
         if !is_over {
             // A second signal cut the shutdown short. Still leave, or the group would wait for the session timeout.
-            let client = &member.reader.context.client;
-            let _ = timeout(HURRY, member.driver.member.membership.leave(client)).await;
+            let _ = timeout(HURRY, member.driver.leave_at_once()).await;
         }
     }
 

@@ -91,7 +91,7 @@ struct CommitInFlight {
     response: RequestTask<()>,
 }
 
-/// How far the member has got in contacting the coordinator.
+/// The state of the member's contact with the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Contact {
     None,
@@ -330,6 +330,12 @@ impl<T: OffsetTracker> MemberDriver<T> {
                 result => result,
             }
         }
+    }
+
+    /// Leaves the group without waiting for the polls in flight, for an owner that must end at once.
+    pub async fn leave_at_once(&mut self) -> Result<(), CallError> {
+        self.cancel_fetch();
+        self.member.membership.leave(&self.client).await
     }
 
     /// Leaves the group. A poll that reached the coordinator after the request to leave would make the member join again,
