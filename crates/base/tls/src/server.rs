@@ -49,7 +49,7 @@ struct LoadedConfig {
     report: Arc<CertificateReport>,
 }
 
-/// How many clients can accept a certificate chain, ordered from none to all.
+/// The clients that can accept a certificate chain, ordered from none to all.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ChainUsability {
     InvalidLeaf,

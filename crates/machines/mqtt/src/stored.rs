@@ -81,7 +81,7 @@ pub struct SessionProgress {
     pub replays: Vec<RetainedReplay>,
 }
 
-/// How far a session's in-flight publishes can be trusted to match the QoS 2 packet ids that its client holds.
+/// The extent to which a session's in-flight publishes can be trusted to match the QoS 2 packet ids that its client holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PacketIdState {
     /// No connection has saved the session yet. It may have replaced a session whose packet ids the client still holds.

@@ -40,7 +40,7 @@ pub type OriginEnds = Vec<(PartitionIndex, Offset)>;
 pub struct Timings {
     /// The time without an acknowledgement after which a peer is suspected of being down.
     pub ack_timeout: Duration,
-    /// How long pushes avoid a suspected peer.
+    /// The time for which pushes avoid a suspected peer.
     pub suspicion: Duration,
     /// The interval between announcements while a log grows.
     pub announce_interval: Duration,

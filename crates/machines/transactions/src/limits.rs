@@ -6,7 +6,7 @@ pub const ID_BYTES_MAX: usize = 1024;
 /// The longest transaction timeout. Flink asks for an hour by default.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 pub const PARTICIPANTS_MAX: usize = 100_000;
-/// How long an id is remembered after its last transaction.
+/// The time for which an id is remembered after its last transaction.
 pub const ID_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The minimum idle time, since its last transaction, before an id may be evicted to make room.
 pub const ID_IDLE_MIN: Duration = Duration::from_secs(10 * 60);
@@ -14,5 +14,5 @@ pub const ID_IDLE_MIN: Duration = Duration::from_secs(10 * 60);
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
 /// The timeout of a single-request transaction. If the request's node fails, readers are blocked until this timeout.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a retry of a single-request transaction is recognised.
+/// The time for which a retry of a single-request transaction is recognised.
 pub const REQUEST_RETENTION: Duration = Duration::from_secs(5 * 60);

@@ -34,7 +34,7 @@ const NO_MAJORITY_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for the TCP connection that tests whether a node's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long progress on a slow transfer counts as proof that a node is alive, so that no ping is needed.
+/// The time for which progress on a slow transfer counts as proof that a node is alive, so that no ping is needed.
 const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]

@@ -25,7 +25,7 @@ pub struct RebuildState {
     pub pacer: ByteRateLimiter,
 }
 
-/// How much disk space is available for rebuilding the replicas of a lost node.
+/// The disk space that is available for rebuilding the replicas of a lost node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RebuildSpace {
     Ample,

@@ -11,7 +11,7 @@ use model::{Instant, PartitionId};
 use super::Disseminator;
 use crate::Peer;
 
-/// How long after a pull a peer still counts as pulling that log. It is longer than one transfer takes.
+/// The time after a pull for which a peer still counts as pulling that log. It is longer than one transfer takes.
 const PULL_TURN: Duration = Duration::from_secs(6);
 
 impl Disseminator {

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use model::Instant;
 
-/// How long after being served a worker is expected to send another take.
+/// The time within which a worker that was served is expected to send another take.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The workers that are between two takes. If they were not counted, the first worker to return would get all the messages
