@@ -1,4 +1,4 @@
-//! An ordered map and an ordered set for keys that mostly come in runs, such as offsets and message numbers.
+//! An ordered map and an ordered set for keys that are mostly consecutive, such as offsets and message numbers.
 //!
 //! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit per key. The map of blocks is up to 64
 //! times smaller than a map of keys, and most insertions and removals do not add or remove a block.
@@ -37,7 +37,7 @@ type BlockId<K> = (<K as DenseKey>::Prefix, u64);
 
 #[derive(Debug)]
 struct Block<V> {
-    /// Never 0.
+    /// One bit for each key that is present. Never 0, because an empty block is removed.
     bits: u64,
     /// One value for each set bit, lowest bit first. At least half of the capacity is in use.
     values: VecDeque<V>,
@@ -67,7 +67,7 @@ impl<K: DenseKey, V> DenseMap<K, V> {
         block.values.get_mut(block.rank(bit))
     }
 
-    /// Returns the value that it replaces.
+    /// Inserts a value, and returns the key's previous value, if any.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (id, bit) = locate(key);
         let block = self.blocks.entry(id).or_insert_with(|| Block {

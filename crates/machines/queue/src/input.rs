@@ -21,20 +21,22 @@ use crate::{
 /// of older copies that remain.
 pub const CHOSEN_COPIES_MAX: usize = 10_000;
 
-/// A request id, which matches a reply to its request. Waiting takes are served in the order of their ids.
+/// A request id, which matches a reply to its request. Takes (requests for messages) that are waiting are served in the
+/// order of their ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// Gets exactly one [`Output::Reply`](crate::Output::Reply).
+    /// A request, to which the queue responds with exactly one [`Output::Reply`](crate::Output::Reply).
     Request {
         token: CallId,
         request: Request,
     },
     /// Ends the wait of a pending take, which then returns no messages.
     EndWait(CallId),
-    /// Delivers the records that a read has found between two cursors. Ignored unless `from` is still the queue's cursor.
+    /// The messages that the host has read from the topic between two cursors. Ignored unless `from` is still the
+    /// queue's cursor.
     Found {
         from: Cursor,
         to: Cursor,
@@ -54,24 +56,24 @@ pub enum Input {
     /// Leases that never reached their worker. Their messages become ready again, and the delivery does not count as an
     /// attempt.
     Undelivered(Vec<Lease>),
-    /// Like `Undelivered`, for messages that turned out to be in a partition that the take had not selected. Each lease
-    /// is paired with the message's actual partition.
+    /// Like `Undelivered`, for redriven copies whose original message is in a partition that the take had not selected.
+    /// Each lease is paired with that partition.
     Misrouted(Vec<(Lease, PartitionId)>),
     /// Share sessions whose member or node is gone. Their leases end as if they had expired.
     Abandoned(SortedSet<SessionId>),
     /// Refuses the waiting takes of these users, and ends their leases like `Undelivered`.
     UsersDeleted(Arc<SortedSet<String>>),
-    /// Leased or failed messages whose records no longer exist.
+    /// Leased or failed messages whose records no longer exist. The queue closes them, and counts them as lost.
     Missing(Vec<Lease>),
     /// Retention has deleted the records before this offset.
     Trimmed(PartitionId, Offset),
     TopicDeleted(TopicId),
-    /// Failed messages whose copies are on disk in the failed topic.
+    /// Failed messages that the host has durably copied to the failed (dead-letter) topic. The queue closes them.
     Copied(Vec<Lease>),
-    /// Another coordinator has finished the messages before these offsets. Messages that this queue has delivered itself
-    /// stay open.
+    /// Another coordinator of this queue has finished the messages before these offsets, which can happen on a gossip
+    /// topic. Messages that this queue has delivered itself stay open.
     DoneBefore(Vec<(PartitionId, Offset)>),
-    /// Like `DoneBefore`, for ranges of open messages.
+    /// Like `DoneBefore`, for ranges of offsets. Closes only open messages, and does not move the cursor.
     DoneWithin(Vec<(PartitionId, Range<Offset>)>),
     /// The latest write is on disk.
     Persisted,
@@ -93,7 +95,8 @@ pub enum Request {
         leases: Vec<Lease>,
         verdict: Verdict,
     },
-    /// Stages acks for these leases atomically: either all are staged, or none.
+    /// Stores acks for these leases that take effect only if the transaction commits. Either all acks are staged, or
+    /// none.
     Stage(Transaction, Vec<Lease>),
     EndTransaction(Transaction, Outcome),
     Configure(SettingsChange),
@@ -119,7 +122,7 @@ pub enum Request {
         open: Vec<MessageNumber>,
         copies: Vec<Message>,
     },
-    /// Closes all messages, and continues at this cursor.
+    /// Closes all messages, and continues reading at this cursor. Fails if the queue has leases or waiting takes.
     Reset(Cursor),
     Seek(SeekRequest),
     /// Closes all messages, and forgets the topic.
@@ -135,7 +138,7 @@ pub enum Request {
     Delete,
 }
 
-/// An operator's decision about chosen messages.
+/// An operator's decision about individually selected messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disposal {
     /// Makes a failed message ready and resets its attempts, or ends the retry delay of a waiting message.
@@ -155,24 +158,30 @@ pub struct TakeRequest {
     pub lease: Option<Duration>,
     /// `None` takes from all partitions.
     pub selection: Option<Arc<PartitionSelection>>,
-    /// Set for a share consumer. Only the queue of a share group stores it.
+    /// The node through which a Kafka share consumer fetches, or `None` for other workers. Only the queue of a share
+    /// group stores it.
     pub gateway: Option<ShareGateway>,
-    /// The user whose deletion ends the leases.
+    /// The user who sent the take. If that user is deleted, the take's leases end.
     pub user: Option<Arc<str>>,
 }
 
 /// The partitions from which a take accepts messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSelection {
-    /// The queue's topic and its predecessors. A message from any other topic is a redriven copy. Every take accepts
-    /// such a copy, until it is reported as [misrouted](Input::Misrouted).
+    /// The ids of the queue's topic and of its predecessors, which are its logs from before a change of mode, a change
+    /// of partition count, or a restore.
+    ///
+    /// A message from any other topic is a copy that was redriven from the failed topic. The queue does not know the
+    /// partition of its original, so every take accepts the copy until it is reported as [misrouted](Input::Misrouted).
     pub links: Vec<TopicId>,
     pub partitions: SortedSet<PartitionIndex>,
     /// The maximum total size of the messages. Only the first message of a take may exceed it.
     pub max_bytes: usize,
-    /// A higher limit than `max` on the total number of messages, which applies if it lets the take complete a whole
-    /// [batch](crate::Queue::mark_batch). The take splits a batch only if it would otherwise be empty. If this is 0,
-    /// the take ignores batches.
+    /// The number of messages up to which the take may exceed [`TakeRequest::max`] in order to include a whole [stored
+    /// batch](crate::Queue::mark_batch).
+    ///
+    /// A batch that does not fit is split only if the take would otherwise get no messages. If this is 0, the take
+    /// ignores batches.
     pub max_with_batch: usize,
 }
 
@@ -188,7 +197,8 @@ pub struct SeekRequest {
     /// The partitions whose open messages are discarded.
     pub moved: SortedSet<PartitionId>,
     pub cursor: Cursor,
-    /// The start offsets for the partitions of the successors of the cursor's topic.
+    /// The offsets at which to start reading the successors of the cursor's topic, once the queue reaches them. A
+    /// successor replaces a topic after a change of mode or partition count, or a restore.
     pub floors: Vec<(PartitionId, Offset)>,
 }
 

@@ -20,7 +20,7 @@ pub struct Lease {
     pub serial: u32,
 }
 
-/// The reason why an answer had no effect.
+/// The reason why a worker's answer (an ack, nack, extension or rejection) had no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LeaseError {
     #[error(
@@ -38,7 +38,8 @@ pub enum LeaseError {
 }
 
 impl Lease {
-    /// Returns the lease of a later message in the same run.
+    /// Returns the lease of the message that is `count` numbers later, for consecutive messages that were leased
+    /// together.
     #[must_use]
     #[inline]
     pub const fn after(self, count: usize) -> Self {
@@ -46,7 +47,7 @@ impl Lease {
         Self { number, ..self }
     }
 
-    /// Prevents a mistyped lease from naming another message.
+    /// Returns the checksum of the text form, which prevents a mistyped lease from naming another message.
     const fn checksum(&self) -> u64 {
         mix(mix(self.queue ^ mix(self.number.0)) ^ self.serial as u64) >> 40
     }

@@ -4,6 +4,11 @@
 //! *open* (unfinished) messages before that cursor. All other messages before the cursor are done, and the backlog
 //! after it costs no memory. The machine sees the positions, sizes and key hashes of messages, never their contents.
 //!
+//! A *take* is a worker's request for messages. The *host* is the broker code that drives the machine: it reads the
+//! topic and stores the queue's writes, on the node that is the queue's *coordinator*. The *failed topic* is the
+//! optional dead-letter topic, and a *copy* is a failed message's record in it. To *redrive* a failed message or a copy
+//! is to make it deliverable again.
+//!
 //! ```text
 //!                    the key is busy
 //!   topic ──Found──┬────────────────► Blocked
@@ -22,8 +27,8 @@
 //! Keys are not assigned to workers, so there is no rebalancing. A busy key does not fill the queue: its later messages
 //! are [parked](ParkingPolicy), and read again shortly before they can be delivered.
 //!
-//! **Runs.** Consecutive messages that are not subject to key order share one status, so the per-message cost of takes
-//! and acks is low.
+//! **Runs.** Consecutive messages that are not subject to key order form a *run*, and share one status, so the
+//! per-message cost of takes and acks is low.
 //!
 //! **Share groups.** A take can [select](PartitionSelection) partitions, because Kafka's clients ask each node only for
 //! the partitions that it leads. [`Members`] and [`ShareGroupConfig`] hold the remaining state of a share group.

@@ -20,7 +20,7 @@ use crate::{Message, MessageNumber, ParkedRange, Queue, Record, ShareGroupConfig
 #[derive(Debug, Default)]
 pub struct Loader {
     stored: Option<StoredQueue>,
-    /// The parts of a write whose last record has not appeared yet.
+    /// The records read so far of a write that spans several records, until its last record appears.
     parts: Vec<Record>,
     has_gap: bool,
 }

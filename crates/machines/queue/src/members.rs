@@ -72,7 +72,7 @@ pub struct Heartbeat {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberError {
     Unknown,
-    /// The member sent an epoch that it was never given.
+    /// The member sent an epoch that is higher than its current one.
     Fenced,
     /// The group has too many members or subscriptions, or the node too little memory.
     GroupFull,
@@ -130,7 +130,7 @@ impl Members {
         Ok(member.epoch)
     }
 
-    /// Returns false if the member is unknown.
+    /// Removes a member. Returns false if it is unknown.
     pub fn leave(&mut self, id: &str) -> bool {
         let Some(left) = self.all.remove(id) else {
             return false;
@@ -224,7 +224,8 @@ impl Members {
 }
 
 impl Member {
-    /// Counts each topic twice, because it is also assigned or awaited.
+    /// Estimates the member's memory. Each subscribed topic counts twice, because its name also appears in the
+    /// assignment or in `awaited`.
     fn bytes(&self) -> usize {
         let MemberIdentity {
             id,

@@ -34,7 +34,7 @@ pub struct Message {
 pub enum MessageState {
     #[default]
     Ready,
-    /// Behind another message with the same key.
+    /// Held back until the earlier messages with the same key are done or have failed.
     Blocked,
     Leased,
     /// In the delay before a retry.
@@ -46,11 +46,11 @@ pub enum MessageState {
 pub(crate) struct Status {
     pub(crate) state: MessageState,
     pub(crate) attempts: u32,
-    /// The serial of the latest lease; 0 before the first.
+    /// The serial of the latest lease (see `Lease::serial`), or 0 if the message was never delivered.
     pub(crate) serial: u32,
     /// The full duration of the current lease or retry delay. In a stored record, a retry delay has only its remaining time.
     pub(crate) period_ms: u32,
-    /// The take that got the latest lease.
+    /// The worker and the take request that got the latest lease.
     pub(crate) holder: Option<Arc<Holder>>,
     /// True if the latest lease ended without an answer from the worker.
     pub(crate) has_expired: bool,
@@ -61,7 +61,8 @@ pub(crate) struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub(crate) consumer: Arc<str>,
-    /// The sum of the take's id and its retry count.
+    /// The sum of the take's id and its retry count. A retried take thus finds the leases of its earlier attempts in a
+    /// range that starts at its id.
     pub(crate) take: u64,
     pub(crate) gateway: Option<ShareGateway>,
     /// The user that holds the lease. It is not encoded: the host stores it [beside the
@@ -76,7 +77,7 @@ impl MessageNumber {
         Self(self.0.saturating_add(count as u64))
     }
 
-    /// Returns 0 unless `earlier` is lower.
+    /// Returns the distance from `earlier` to this number, or 0 if `earlier` is not lower.
     pub(crate) fn since(self, earlier: Self) -> usize {
         usize::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(usize::MAX)
     }

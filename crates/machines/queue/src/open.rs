@@ -33,7 +33,7 @@ const LAST: MessageNumber = MessageNumber(u64::MAX);
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenMessages {
-    /// By the number of their first message.
+    /// The runs of consecutive messages that share a status, keyed by the number of their first message.
     runs: DenseMap<MessageNumber, Run>,
     /// The number of messages in `runs`.
     len: usize,
@@ -78,7 +78,8 @@ impl OpenMessages {
         run.entry(number.since(first))
     }
 
-    /// Returns the number of messages from this one to the end of its run. A closed message counts as one.
+    /// Returns the number of messages from `number` to the end of its run, inclusive. Returns 1 if the message is not
+    /// open.
     pub(crate) fn rest_of_run(&self, number: MessageNumber) -> usize {
         self.run_of(number)
             .map_or(1, |(first, run)| run.len() - number.since(first))
@@ -182,8 +183,7 @@ impl OpenMessages {
         self.index.deadlines.first()
     }
 
-    /// Returns the first message of the key with the most waiting messages, and the number of messages that wait behind
-    /// it.
+    /// Finds the key with the most blocked messages. Returns the message that blocks them, and their number.
     pub(crate) fn worst_blocker(&self) -> Option<(Entry<'_>, u64)> {
         let (key, behind) = self.index.blocked.iter().max_by_key(|(_, count)| **count)?;
         let (_, _, head) = self
@@ -194,7 +194,8 @@ impl OpenMessages {
         Some((self.get(*head)?, *behind))
     }
 
-    /// Returns the number of leading messages that can be opened as one run.
+    /// Returns how many of the first `messages` can be opened as one run. They must have consecutive offsets in one
+    /// readable partition, and must not be subject to key order.
     pub(crate) fn run_length(&self, messages: &[Message]) -> usize {
         let may_join = |it: &Message| {
             (it.key.is_none() || !self.index.key_order)
@@ -223,7 +224,8 @@ impl OpenMessages {
         self.index_run(first, run);
     }
 
-    /// Splits these messages off as a run, and marks it as a batch. Returns false unless they are part of one run.
+    /// Makes `count` messages from `first` on a run of their own, and marks it as one stored batch. Returns false
+    /// unless the messages are all in the same run.
     pub(crate) fn mark_batch(&mut self, first: MessageNumber, count: usize) -> bool {
         let is_in_run = self.rest_of_run(first) >= count;
         if is_in_run {
@@ -240,7 +242,8 @@ impl OpenMessages {
         self.update_run(number, 1, change);
     }
 
-    /// Changes `count` messages of one run, which become a run of their own.
+    /// Splits `count` messages from `first` on off their run, and applies `change` to them. They must all be in the
+    /// same run.
     pub(crate) fn update_run(
         &mut self,
         first: MessageNumber,
@@ -336,8 +339,8 @@ impl OpenMessages {
         !self.changed.is_empty()
     }
 
-    /// Returns and clears the changed messages, as ascending ranges that are not adjacent. No run crosses the bound of a
-    /// range.
+    /// Returns and clears the changed messages, as ascending ranges that are not adjacent. Each run lies either wholly
+    /// inside a range, or outside all of them.
     pub(crate) fn take_changed(&mut self) -> Vec<Range<MessageNumber>> {
         let mut changed = core::mem::take(&mut self.changed);
         changed.sort_unstable_by_key(|it| it.start);
@@ -384,8 +387,8 @@ impl OpenMessages {
         self.advance_line(key);
     }
 
-    /// Updates a key's line after one of its messages has changed: unblocks the new head, and blocks the previous head
-    /// if it was displaced.
+    /// Updates a key's line (its unfinished messages in delivery order) after one of its messages has changed: unblocks
+    /// the new head, and blocks the previous head if it was displaced.
     fn advance_line(&mut self, key: Option<KeyHash>) {
         let Some(key) = key else { return };
         let line = (key, Rank::Leased, FIRST)..=(key, Rank::Queued, LAST);

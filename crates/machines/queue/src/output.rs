@@ -24,7 +24,7 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueReply {
     Done,
-    /// Empty if the wait ended first.
+    /// The leases granted to a take. Empty if its wait ended before a message was ready.
     Leased(Vec<GrantedLease>),
     /// One result for each lease, in order.
     Answered(Vec<Result<(), LeaseError>>),
@@ -39,7 +39,8 @@ pub enum Error {
     WrongTopic,
     /// The queue has leases or waiting takes.
     InUse,
-    /// Too many copies were redriven or discarded ahead of older ones.
+    /// Too many records of the failed topic were redriven or discarded individually; see
+    /// [`CHOSEN_COPIES_MAX`](crate::CHOSEN_COPIES_MAX).
     TooManyChosen,
     /// The queue is being deleted, or the user of a waiting take was deleted.
     Deleted,
@@ -52,13 +53,13 @@ pub struct GrantedLease {
     pub lease: Lease,
     pub duration: Duration,
     pub message: Message,
-    /// Counts from 1.
+    /// The number of this delivery attempt, from 1.
     pub attempt: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// `None` before the first take.
+    /// The topic that the queue reads, or `None` while it is not [bound](crate::Request::Bind) to one.
     pub topic: Option<TopicName>,
     pub settings: Settings,
     pub open: StateCounts,
@@ -85,7 +86,7 @@ pub struct Totals {
     pub acked: u64,
     /// Attempts that ended with a nack.
     pub nacked: u64,
-    /// Attempts whose lease expired.
+    /// Attempts whose lease expired, or whose share session was abandoned.
     pub expired: u64,
     pub failed: u64,
     /// Messages whose records were deleted or damaged before they were done.

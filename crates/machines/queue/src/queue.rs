@@ -37,6 +37,8 @@ use crate::{
     QueueReply, Request, Settings, ShareGroupConfig, TakeRequest, Totals,
 };
 
+/// A work queue that leases the messages of one topic to workers.
+///
 /// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
 /// later than [`deadline`](Self::deadline). It reads the topic while [`wanted`](Self::wanted) is above zero.
 #[derive(Debug)]
@@ -55,9 +57,10 @@ pub struct Queue {
     staged: StagedAcks,
     totals: Totals,
     takes: SortedMap<CallId, TakeRequest>,
-    /// The first take that has arrived since the takes were last served.
+    /// The lowest id among the takes that have arrived since `serve_takes` last checked the waiting takes.
     first_unserved: Option<CallId>,
-    /// Set if the queue [spreads](Self::spread_bursts) its messages.
+    /// The workers that were served recently and are expected to take again. `None` unless the queue
+    /// [spreads](Self::spread_bursts) its messages over its workers.
     returning: Option<ReturningWorkers>,
     storage: Storage,
     outputs: VecDeque<Output>,
@@ -73,8 +76,10 @@ pub(crate) struct Cursors {
 /// The copies in the failed topic that lie beyond its cursor, and were redriven or discarded individually.
 pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
-/// The offsets at which the queue will start in the partitions of successor topics, after a
-/// [`SeekRequest`](crate::SeekRequest).
+/// The start offsets that a [`SeekRequest`](crate::SeekRequest) has set for topics that the queue has not reached yet.
+///
+/// Those topics are successors: they replaced the cursor's topic after a change of mode or partition count, or a
+/// restore.
 pub(crate) type Floors = SortedMap<PartitionId, Offset>;
 
 impl Queue {
@@ -273,8 +278,8 @@ impl Queue {
     }
 
     fn move_cursor(&mut self, to: Cursor) {
-        // A start position that stood for the end of a partition has been resolved to an offset, so persist it.
-        // Resolving it again after a restart would skip messages.
+        // Persist the cursor if the read has replaced a placeholder, such as "the current end of the partition", with
+        // an offset. Resolving the placeholder again after a restart would skip the messages published in between.
         let is_resolved = |&(index, at): &_| {
             is_unresolved(at) && at != UNRESOLVED_START && to.position(index) != Some(at)
         };
@@ -303,8 +308,8 @@ impl Queue {
         self.next.0 += 1;
     }
 
-    /// Closes a message. If `is_acked` is set, its latest lease counts as acknowledged from then on. No other lease
-    /// does.
+    /// Closes a message. If `is_acked` is set, a repeated ack with its latest lease succeeds from then on. Acks with
+    /// any other lease are refused.
     fn close(&mut self, number: MessageNumber, is_acked: bool) {
         self.close_run(number, 1, is_acked);
     }

@@ -2,7 +2,7 @@
 //!
 //! A write is either a snapshot, which replaces the state, or a delta on the previous write. A long write is split into
 //! several records, and takes effect with its last record. The encoding is that of [`wire::codec`] with varints, after
-//! a version byte. The table at the end of this file gives the order of the fields.
+//! a version byte. The `wire::coded!` table in this file gives the order of the fields.
 
 mod runs;
 
@@ -25,10 +25,10 @@ use crate::{
 };
 
 const VERSION: u8 = 1;
-/// Keeps a record below 1 MiB, even with the longest names and reasons.
+/// The maximum number of changes in one record. It keeps a record below 1 MiB, even with the longest names and reasons.
 const CHANGES_PER_RECORD_MAX: usize = 1024;
 
-/// One part of a write.
+/// One log record of a queue's stored state. It holds a whole write, or one piece of a long write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Numbers the queue's writes, so that a missing one is detected.
@@ -49,21 +49,22 @@ pub(crate) enum Change {
     Opened(MessageNumber, Message),
     Status(MessageNumber, Status),
     Closed(MessageNumber),
-    /// The leases of a closed message below this serial are invalid. The serial 0 marks the highest message whose entry was
-    /// forgotten.
+    /// The leases of a closed message below this serial are invalid. With the serial 0, the change instead names the
+    /// highest message whose entry was evicted (see `superseded.rs`).
     Superseded(MessageNumber, u32),
-    /// Moves a cursor to the start of a topic.
+    /// Points a cursor at a topic, and clears its positions. `Position` changes then set them.
     Topic(Source, TopicId),
     Position(Source, PartitionIndex, Offset),
     /// Replaces or removes a parked range. This change and `Chosen` exist from command version 17 on.
     Parked(MessageNumber, Option<ParkedRange>),
     /// A copy in the failed topic was redriven or discarded.
     Chosen(PartitionId, Offset),
-    /// Follows the status of a message whose ack is staged. From version 18 on.
+    /// Marks a message's ack as staged in a transaction. It follows the message's status, and exists from command
+    /// version 18 on.
     Staged(MessageNumber, Transaction),
-    /// The share group settings. This change and all that follow exist from version 19 on.
+    /// The share group settings. This change and all that follow exist from command version 19 on.
     Sharing(Arc<ShareGroupConfig>),
-    /// The offset at which the queue will start in a partition of a successor topic.
+    /// The start offset that a seek has set in a partition of a successor topic, which the queue has not reached yet.
     Floor(PartitionId, Offset),
     OpenedRun(OpenedRun),
     /// The status of a run, with the gateway of its holder. The encoding of a status does not include the gateway.

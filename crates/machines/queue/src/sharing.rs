@@ -80,7 +80,8 @@ impl Default for ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// Returns the subset of the share group `owner`'s settings that applies to the queues for its additional topics.
+    /// Returns the settings for a queue that reads an additional topic of the share group `owner`. A share group has
+    /// one queue per topic, and only some settings of its main queue apply to the others.
     #[must_use]
     pub fn for_further_queue(&self, owner: &str) -> Self {
         Self {

@@ -132,7 +132,8 @@ impl From<Envelope> for Frame {
 }
 
 impl FrameHead {
-    /// Reads the head at the start of `bytes` without verifying a checksum, for skipping over frames.
+    /// Reads the header fields of the frame at the start of `bytes` without verifying its checksum, so that the caller
+    /// can skip the frame.
     pub fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         match magic(bytes)? {
             BATCH_MAGIC => Self::peek_batch(bytes),

@@ -9,8 +9,12 @@
 //! 3. [`Log::checkpoint_step`] syncs the segments and records their ends in a checkpoint. The journal files that the
 //!    checkpoint covers can then be reused.
 //!
-//! Large appends are written once: [`Log::in_place_step`] puts them straight into their segments, while the commits of
-//! other partitions continue. [`Log::make_journal_step`] adds files to the journal's ring ahead of need.
+//! Large appends bypass the journal: [`Log::in_place_step`] writes them *in place*, that is, straight into their
+//! segments, while the commits of other partitions continue. The journal then records only the segment's new *extent*
+//! (its valid length and end offset).
+//!
+//! The journal is a ring of reusable files. [`Log::make_journal_step`] preallocates the next file before it is needed.
+//! A checkpoint *covers* a group if recovery no longer needs to replay that group.
 //!
 //! Lock order: `writing_in_place`, `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's
 //! state, then `garbage` or one segment's state. The first five are held across disk I/O, so readers and `append` never take them.
@@ -98,7 +102,8 @@ pub struct Log {
     writing_in_place: Mutex<()>,
     /// The next journal file, while it is being preallocated.
     making: Mutex<Option<Preallocation>>,
-    /// A copy of [`Journal::is_file_ending`], because a busy commit step nearly always holds the journal lock.
+    /// The latest result of [`Journal::is_file_ending`]. The preallocation step reads it here, because a busy commit
+    /// step nearly always holds the journal lock.
     is_file_ending: AtomicBool,
     /// The disk's free space at the last flush. As it shrinks, segments roll earlier and preallocate less.
     free_bytes: AtomicU64,
@@ -108,14 +113,16 @@ pub struct Log {
     checkpointing: Mutex<CheckpointState>,
     garbage: Mutex<PendingDeletions>,
     files: SegmentFileCache,
-    /// Groups with a smaller sequence number are covered by the checkpoint.
+    /// The sequence number of the first journal group that the latest checkpoint does not cover.
     covered: AtomicU64,
-    /// The first sequence number after recovery. The journal accepts no writes until `covered` reaches it.
+    /// The sequence number of the first group to be written after recovery. The journal accepts no writes until
+    /// `covered` reaches it, that is, until a checkpoint covers all recovered groups.
     begins_at: AtomicU64,
-    /// True after the first large append. From then on, checkpoints allow extent entries in the journal.
+    /// True after the first large append. From then on, checkpoints use the format version that lets the journal record
+    /// writes in place (extent entries).
     wants_extents: AtomicBool,
     poison: PoisonState,
-    /// True after the reserve file was deleted. Some of the space that it released may still be free.
+    /// True after the reserve file (see `full.rs`) was deleted. Some of the space that it released may still be free.
     reserve_released: AtomicBool,
     closed: AtomicBool,
     waits: WaitCounts,
@@ -123,12 +130,13 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens or creates the log and recovers it. Afterwards every acknowledged change is present and the journal is
-    /// empty.
+    /// Opens or creates the log and recovers it. Afterwards every acknowledged change is present. The journal is then
+    /// empty, unless the disk is too full to flush it.
     ///
     /// # Errors
-    /// [`StoreError::Locked`], [`StoreError::Key`], [`StoreError::Damaged`] and [`StoreError::Format`] leave the
-    /// directory unchanged.
+    /// [`StoreError::Locked`], [`StoreError::Key`] and [`StoreError::Format`] leave the directory unchanged. So does
+    /// [`StoreError::Damaged`], unless the damage shows only during the replay of the journal. By then the segments may
+    /// have been truncated to their durable ends.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: LogOptions,

@@ -78,7 +78,8 @@ impl Sealer {
         let key = self.keys.get(&id).ok_or(OpenError::NoKey(id))?;
         let plain = envelope::open(partition, envelope, key).ok_or(OpenError::Forged)?;
         let batch = Batch::parse(Bytes::from(plain)).map_err(|_| OpenError::Forged)?;
-        // The head is authenticated, so a mismatch means a bug in the writer. Reject the batch anyway.
+        // The envelope's header is authenticated, so a mismatch with the decrypted batch means a bug in the writer.
+        // Reject the batch anyway.
         if envelope.describes(&batch) {
             Ok(batch)
         } else {

@@ -14,8 +14,8 @@
 //!
 //! # Corruption
 //! Every read verifies each row's checksum, and that offsets are contiguous. SQLite has no page checksums, so a flipped
-//! bit in its own structures shows only as a malformed page or a missing row. `ends` reveals missing rows at the end of a
-//! partition. `PRAGMA integrity_check` finds more, but reads the whole file, so startup does not run it.
+//! bit in its own structures shows only as a malformed page or a missing row. The `ends` table reveals missing rows at
+//! the end of a partition. `PRAGMA integrity_check` finds more, but reads the whole file, so startup does not run it.
 //!
 //! Start with `schema` for the tables, `writer` for the only thread that changes them, and `read`.
 
@@ -65,7 +65,8 @@ use writer::Writer;
 
 pub use schema::DATABASE_FILE;
 
-/// The size limit of a [`crate::FinishedPart`], because compaction rewrites each part in one transaction.
+/// The size at which a [`crate::FinishedPart`] ends at the latest. It is small because compaction rewrites each part in
+/// one transaction.
 const PART_BYTES_MAX: u64 = 8 << 20;
 /// The subdirectory whose presence shows that a data directory belongs to the log engine.
 const LOG_ENGINE_DIR: &str = "journal";
@@ -99,7 +100,7 @@ pub struct SqliteStore {
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     /// For each partition, the offset at which retention has requested the equivalent of a segment roll. The rows
-    /// before this offset count as finished parts.
+    /// before this offset may be compacted, even if they are the newest ones.
     rolled_before: Mutex<SortedMap<PartitionId, Offset>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,
@@ -163,7 +164,8 @@ impl SqliteStore {
         })
     }
 
-    /// Reads batches as stored, without trimming a leading compaction gap.
+    /// Reads batches as stored. If the first batch is a placeholder for compacted offsets, it is not trimmed to start
+    /// at `from`.
     fn read_whole(
         &self,
         partition: PartitionId,

@@ -20,8 +20,8 @@ pub type AppendDone = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 /// A storage engine, which stores partitions of batches and acknowledges them once they are durable.
 ///
 /// Every implementation gives these guarantees, which the conformance suite checks:
-/// - `done(Ok)` means that the batch survives a power cut. The callbacks of one partition run in order; other
-///   partitions may pass them.
+/// - `done(Ok)` means that the batch survives a power cut. The callbacks of one partition run in order, but those of
+///   other partitions may overtake them.
 /// - A batch is readable from the moment that `done(Ok)` is called, and never before it is durable.
 /// - If one append fails, all queued appends of all partitions fail too, and their callbacks return before another
 ///   append is accepted. So a caller can safely roll back its next offset inside `done`.
@@ -70,14 +70,15 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// range that [`Store::damage_around`] returns.
     fn restore(&self, partition: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError>;
 
-    /// Returns the parts of a partition that receive no more appends and can be compacted, in order.
+    /// Returns the offset ranges of a partition that receive no more appends and can be compacted, in order. In the log
+    /// engine, these are the rolled segments.
     fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
         let _ = partition;
         Ok(Vec::new())
     }
 
-    /// Atomically replaces one or more consecutive finished parts with compacted batches, which must cover exactly the
-    /// same offsets.
+    /// Atomically replaces one or more consecutive ranges from [`Store::finished`] with compacted batches, which must
+    /// cover exactly the same offsets.
     fn replace(
         &self,
         partition: PartitionId,
@@ -135,8 +136,8 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
 pub trait Appender {
     /// Queues a batch and returns immediately. If this returns `Ok`, `done` is always called later.
     ///
-    /// The batch's base offset must equal the partition's end offset, counting queued batches. In an origin log it may
-    /// instead be a later [epoch boundary](Offset::begins_epoch). The skipped offsets are never used.
+    /// The batch's base offset must equal the partition's end offset, counting queued batches. It may instead skip
+    /// ahead to a later [epoch boundary](Offset::begins_epoch), a multiple of 2²². The skipped offsets are never used.
     fn append(
         &self,
         partition: PartitionId,
@@ -172,7 +173,7 @@ pub struct Bounds {
 /// The time that appends have spent waiting, by cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AppendWaits {
-    /// Writing and syncing a group.
+    /// Writing and syncing a group commit, or appends that bypass the journal.
     pub disk: WaitStats,
     /// Waiting for a full flush backlog to shrink.
     pub flushing: WaitStats,
@@ -266,7 +267,8 @@ pub enum Health {
 pub enum AppendError {
     #[error("no such partition")]
     NoPartition,
-    /// The batch's base offset does not match the partition's end offset, which is a bug in the caller.
+    /// The batch's base offset does not match the partition's end offset, which is a bug in the caller. The log engine
+    /// also returns this while a [`Store::set_end`] is unfinished.
     #[error("the batch starts at {given}, the partition ends at {expected}")]
     OutOfOrder { expected: Offset, given: Offset },
     /// The batch exceeds what the engine's configuration can store.
@@ -310,12 +312,13 @@ pub enum StoreError {
     Stopped(String),
     #[error("{0}")]
     TooMany(String),
-    /// The offset is past the partition's end, or the partition does not exist.
+    /// The request does not fit the partition's state. For example, the partition does not exist, an offset is past its
+    /// end, or replacement batches do not match.
     #[error("{0}")]
     Invalid(String),
     #[error("{what}: {source}")]
     Io {
-        /// The attempted operation, as a verb phrase.
+        /// The operation that failed, such as "cannot read checkpoint" or "open the log".
         what: String,
         source: io::Error,
     },

@@ -13,9 +13,9 @@ use crate::{KeyHash, MessageNumber, MessageState, StateCounts};
 pub(super) struct Index {
     pub(super) key_order: bool,
     pub(super) counts: StateCounts,
-    /// The ready messages, without those that are `unreadable`.
+    /// The first message of each ready run, except for runs whose records are `unreadable`.
     pub(super) ready: DenseSet<MessageNumber>,
-    /// The number of messages in `ready`.
+    /// The total number of messages in the runs of `ready`.
     pub(super) deliverable: usize,
     /// The messages of `ready`, grouped by partition. `None` until a take first selects partitions.
     pub(super) lanes: Option<ReadyByPartition>,
@@ -26,7 +26,7 @@ pub(super) struct Index {
     pub(super) ready_bytes: usize,
     /// The sum of the heap memory of all statuses.
     pub(super) status_bytes: usize,
-    /// Empty without `key_order`.
+    /// The line of each key: its unfinished messages and parked ranges, in delivery order. Empty without `key_order`.
     pub(super) lines: SortedSet<(KeyHash, Rank, MessageNumber)>,
     /// The number of blocked messages of each key that has any. Parked messages count as blocked.
     pub(super) blocked: SortedMap<KeyHash, u64>,
@@ -45,7 +45,7 @@ pub(super) enum Rank {
 }
 
 impl Index {
-    /// Indexes a message. A message that joins its key's line is blocked until `advance_line` finds it at the head.
+    /// Indexes a run. A message that joins its key's line is blocked until `advance_line` finds it at the head.
     pub(super) fn add(&mut self, number: MessageNumber, run: &mut Run) {
         let place = self.place(number, run);
         if matches!(

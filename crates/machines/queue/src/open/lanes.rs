@@ -57,7 +57,8 @@ impl LeaseCounts {
 }
 
 impl Run {
-    /// Returns the partition by which takes select the message.
+    /// Returns the partition by which takes select this run: the original's partition for a redriven copy, if it is
+    /// known, and otherwise the partition of the run's records.
     fn lane(&self) -> PartitionId {
         self.origin
             .as_deref()
@@ -96,7 +97,7 @@ impl OpenMessages {
         });
     }
 
-    /// Returns true if a selective take may lease another message of a partition.
+    /// Returns true if the partition is below its lease limit. Only takes that select partitions observe this limit.
     pub(crate) fn may_lock(&self, index: PartitionIndex) -> bool {
         self.free_locks(index) > 0
     }
@@ -118,7 +119,8 @@ impl OpenMessages {
         self.run_of(self.index.lanes.as_ref()?.0.get(&lane)?.first()?)
     }
 
-    /// Returns true if a message has become ready since the last call.
+    /// Returns true if a waiting take may have become servable since the last call: a message became ready, a partition
+    /// dropped below its lease limit, or that limit was set.
     pub(crate) fn take_has_new_ready(&mut self) -> bool {
         core::mem::take(&mut self.index.has_new_ready)
     }

@@ -1,9 +1,11 @@
-//! The parked messages of busy keys. They are stored only as ranges of offsets, and are read again shortly before they
-//! can be delivered.
+//! Parking, which keeps a key with many blocked messages from filling the queue.
 //!
-//! A range has a position in its key's line, so it blocks the key's later messages. It reserves a block of message
-//! numbers, and uses the last number for itself. Messages that are unparked from the range get the other numbers, and
-//! so stay ahead of all messages that were opened later.
+//! Further messages of such a key are *parked*: they are stored only as ranges of offsets, and are read again
+//! (*unparked*) shortly before they can be delivered.
+//!
+//! A range has a position in its key's line (the key's messages in delivery order), so it blocks the key's later
+//! messages. It reserves a block of message numbers, and uses the last number for itself. Messages that are unparked
+//! from the range get the other numbers, and so stay ahead of all messages that were opened later.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -15,12 +17,12 @@ use super::{FIRST, LAST, OpenMessages, Rank};
 use crate::message::Status;
 use crate::{KeyHash, Message, MessageNumber};
 
-/// The message numbers that a range reserves.
+/// The count of message numbers that each parked range reserves.
 pub(crate) const BLOCK: u64 = 1 << 24;
 /// A parked range is read again once fewer than this many messages of its key are ahead of it.
 const AHEAD_MIN: usize = 16;
 
-/// All messages of one key in a range of offsets.
+/// The messages of one key in a range of offsets, which the queue will read again when they are nearly deliverable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ParkedRange {
     pub key: KeyHash,
@@ -67,7 +69,8 @@ impl OpenMessages {
         &self.parked
     }
 
-    /// Parks a message if its key is busy, and returns whether it did.
+    /// Adds a message to a parked range of its key, or starts a new range if the key has enough blocked messages.
+    /// Returns false if the message must be opened instead.
     pub(crate) fn park(
         &mut self,
         message: &Message,
@@ -198,7 +201,8 @@ impl OpenMessages {
         self.advance_line(range.or(before).map(|it| it.key));
     }
 
-    /// Returns the ranges that have changed, and the messages that have left them, since the last call.
+    /// Returns the numbers of the parked ranges that have changed, and of the messages that were unparked, since the
+    /// last call.
     pub(crate) fn take_parking_changes(&mut self) -> (Vec<MessageNumber>, Vec<MessageNumber>) {
         let ranges = Vec::from_iter(core::mem::take(&mut self.changed_ranges));
         (ranges, core::mem::take(&mut self.unparked))

@@ -13,7 +13,8 @@ use crate::{DenseMap, MessageNumber};
 pub(super) struct Positions {
     /// The oldest message at each offset.
     oldest: DenseMap<Offset, MessageNumber>,
-    /// Additional messages at offsets that already have a message. They exist only after a repeated redrive.
+    /// Additional messages at offsets that already have a message. They exist only if the same record of the failed
+    /// topic was redriven more than once.
     repeats: SortedSet<(Offset, MessageNumber)>,
 }
 

@@ -1,7 +1,7 @@
 //! Runs: open messages with consecutive numbers and offsets, which share one status and one entry in each index.
 //!
 //! Runs are formed when messages are read from the topic. After that they can split, but never merge. A run of several
-//! messages is ready or leased, and none of its messages is in a key's line.
+//! messages is ready or leased, and none of its messages is subject to key order.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -20,16 +20,17 @@ pub(crate) struct Run {
     /// The messages after the first. Boxed, because with key order most runs have only one message.
     rest: Option<Box<RunTail>>,
     pub(crate) status: Status,
-    /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
+    /// The end of the lease or retry delay. `None` in other states, for a lease that is not on disk yet, and for a
+    /// lease whose ack is staged in a transaction.
     pub(crate) deadline: Option<Instant>,
-    /// For a redriven copy, the partition of the original message, once the host has reported it. Boxed, because it is
-    /// rarely set.
+    /// For a copy that was redriven from the failed topic, the partition of the original message, once the host has
+    /// reported it. Boxed, because it is rarely set.
     pub(crate) origin: Option<Box<PartitionId>>,
 }
 
 #[derive(Debug)]
 struct RunTail {
-    /// Never empty. At least half of the capacity is used.
+    /// The run's messages after the first, of which there is at least one. At least half of the capacity is used.
     messages: VecDeque<Message>,
     is_batch: bool,
 }

@@ -69,7 +69,8 @@ impl Queue {
         let count = messages.len() as u64;
         messages.into_iter().for_each(|it| self.open_one(it));
         self.move_failed_cursor(cursor, is_at_end);
-        // Retention may have deleted copies, so reset the gauge when the end of the failed topic is reached.
+        // Reset `in_failed_topic` at the end of the failed topic. Subtracting might never reach 0, because retention
+        // may have deleted some of the counted copies.
         self.totals.in_failed_topic = if is_at_end {
             0
         } else {
@@ -211,8 +212,9 @@ impl Queue {
             if id.topic == cursor.topic() && cursor.position(id.index).unwrap_or_default() < mark {
                 cursor.set(id.index, mark);
             }
-            // Keep the messages that this queue has already delivered. The mark may have come from this queue itself,
-            // and its marks move past messages that have failed or are waiting for a retry.
+            // Keep the messages that this queue has already delivered. `mark` may be an offset that this queue reported
+            // itself, and `attempted_before` reports offsets beyond messages that have failed or are waiting for a
+            // retry.
             self.close_before_if(id, mark, |status| status.serial == 0);
             self.open.cut_parked(id, mark, false);
         }

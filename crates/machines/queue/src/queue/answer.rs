@@ -88,7 +88,7 @@ impl Queue {
                 self.open.start_timer(number, self.now);
             }
             (Verdict::Reject { reason }, MessageState::Leased) => self.fail(number, reason.clone()),
-            // Repeats of an answer that was applied.
+            // The worker repeats a nack or rejection that was already applied. Report success again.
             (Verdict::Nack { .. }, _) | (Verdict::Reject { .. }, MessageState::Failed)
                 if !status.has_expired => {}
             _ => return Err(LeaseError::Ended),
@@ -108,7 +108,7 @@ impl Queue {
         }
     }
 
-    /// Ends leases without using an attempt.
+    /// Ends leases without counting their deliveries as attempts. The messages become ready after `delay`.
     pub(super) fn give_back(&mut self, leases: &[Lease], delay: Duration) {
         for lease in leases {
             if self.is_live(lease) {

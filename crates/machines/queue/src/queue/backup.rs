@@ -152,12 +152,14 @@ impl SavedQueue {
         self.floors = self.floors.iter().filter_map(floor).collect();
     }
 
-    /// Returns true if releases before command version 19 cannot read the records of this queue.
+    /// Returns true if the queue has share group settings or start offsets from a seek. Nodes whose command version
+    /// (cluster protocol version) is below 19 cannot read those.
     pub fn has_share_state(&self) -> bool {
         self.sharing.is_some() || !self.floors.is_empty()
     }
 
-    /// Returns true if releases before command version 17 cannot read the records of this queue.
+    /// Returns true if the queue has parked ranges, or individually redriven or discarded copies. Nodes whose command
+    /// version (cluster protocol version) is below 17 cannot read those.
     pub fn has_newer_state(&self) -> bool {
         !self.chosen.is_empty()
             || self

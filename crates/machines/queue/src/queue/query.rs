@@ -31,7 +31,7 @@ impl Queue {
         &self.definition.settings
     }
 
-    /// Returns the position of the first record that is not open yet.
+    /// Returns the position in the topic of the first record that the queue has not read yet.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursors.topic
     }
@@ -59,7 +59,8 @@ impl Queue {
         self.chosen.contains(&(partition, offset))
     }
 
-    /// Returns the parked ranges that the host must read, each with its number.
+    /// Returns the parked ranges whose messages will soon be deliverable, each with its number. The host reads them
+    /// again, and sends [`Input::Unparked`](crate::Input::Unparked).
     pub fn due_ranges(&self) -> impl Iterator<Item = (MessageNumber, ParkedRange)> {
         // Without key order, apply the read-ahead limit here, because nothing else limits how many messages a parked
         // range opens.
@@ -74,7 +75,8 @@ impl Queue {
         self.open.worst_blocker().map_or(0, |(_, blocked)| blocked)
     }
 
-    /// Returns the open messages at an offset of a partition. There are several only after a repeated redrive.
+    /// Returns the open messages at an offset of a partition. There are several only if the same record of the failed
+    /// topic was redriven more than once.
     pub fn numbers_at(&self, partition: PartitionId, offset: Offset) -> Vec<MessageNumber> {
         self.open
             .within(partition, &(offset..offset.saturating_add(1)))
@@ -147,7 +149,8 @@ impl Queue {
         self.deliverable() >= READ_AHEAD || self.open.ready_bytes() >= READ_AHEAD_BYTES
     }
 
-    /// Returns the capacity that reading ahead leaves free, so that a backlog cannot block a redrive.
+    /// Returns the share of `max_open` that reading ahead leaves free for copies from the failed topic, so that a
+    /// backlog in the topic cannot block a redrive.
     fn room_for_redrive(&self) -> usize {
         let shared = match self.deliverable() {
             0 => self.room(),
@@ -161,9 +164,11 @@ impl Queue {
         self.marks(self.open.first_offsets())
     }
 
-    /// Like [`Self::done_before`], but also treats messages that have failed or are waiting for a retry as done. Such
-    /// messages can stay open for days, and another coordinator would otherwise redeliver all later messages. This
-    /// queue remains responsible for them, so its state must be durable. The search starts at the offsets in `known`.
+    /// Like [`Self::done_before`], but also treats messages that have failed or are waiting for a retry as done.
+    ///
+    /// Such messages can stay open for days. If the reported offsets stopped at them, another coordinator of a queue on
+    /// a gossip topic would redeliver all later messages. This queue remains responsible for the skipped messages, so
+    /// its state must be durable. The search starts at the offsets in `known`.
     pub fn attempted_before(
         &self,
         known: &SortedMap<PartitionId, Offset>,
@@ -246,7 +251,8 @@ impl Queue {
         found.filter_map(|number| Some(self.describe(number, self.open.get(number)?)))
     }
 
-    /// Returns the cursor's positions, lowered to the offsets of the `pending` and the parked messages.
+    /// Returns, for each partition, the lowest of the cursor's position, the offset in `pending`, and the starts of the
+    /// parked ranges.
     fn marks(
         &self,
         pending: impl Iterator<Item = (PartitionId, Offset)>,

@@ -24,7 +24,8 @@ impl Queue {
         self.sharing.as_ref()
     }
 
-    /// Returns the offsets at which the queue will start in the partitions of successor topics.
+    /// Returns the start offsets that a seek has set for the successors of the cursor's topic; see
+    /// [`SeekRequest::floors`].
     pub fn floors(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
         self.floors.iter().map(|(id, at)| (*id, *at))
     }
@@ -99,8 +100,8 @@ impl Queue {
         Ok(QueueReply::Done)
     }
 
-    /// Removes from `found` the messages below their partition's floor (its start offset), and raises the cursor to the
-    /// floors.
+    /// Removes from `found` the messages below their partition's floor (the start offset that a seek has set), and
+    /// raises the cursor to the floors.
     pub(super) fn apply_floors(&mut self, found: &mut Vec<Message>) {
         if self.floors.is_empty() {
             return;
@@ -108,8 +109,8 @@ impl Queue {
         found.retain(|it| self.floors.get(&it.partition) <= Some(&it.offset));
         let cursor = &mut self.cursors.topic;
         for (id, floor) in &self.floors {
-            // This leaves an unresolved position unchanged, because it compares higher than every offset. A later read
-            // resolves it.
+            // This leaves a placeholder position, such as "the end of the partition", unchanged, because it compares
+            // higher than every offset. A later read resolves it.
             if id.topic == cursor.topic() && cursor.position(id.index) < Some(*floor) {
                 cursor.set(id.index, *floor);
             }
@@ -128,8 +129,8 @@ impl Queue {
         }
     }
 
-    /// Closes the failed messages whose records have been deleted. They do not count as lost, because the queue is
-    /// allowed to discard failed messages anyway.
+    /// If the queue caps its failed messages, closes those whose records have been deleted. They do not count as lost,
+    /// because such a queue is allowed to discard failed messages anyway.
     pub(super) fn forget_failed_before(&mut self, partition: PartitionId, end: Offset) {
         if self.caps_failed() {
             self.close_before_if(partition, end, |status| {

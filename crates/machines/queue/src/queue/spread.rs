@@ -31,7 +31,8 @@ impl ReturningWorkers {
         self.served_at.push_back(now);
     }
 
-    /// Removes the newest entry, so that the entries of departed workers expire even while other workers keep taking.
+    /// Counts one worker as having returned. Entries do not identify workers, so this removes the newest one. The
+    /// entries of departed workers then expire even while other workers keep taking.
     pub(super) fn on_take(&mut self) {
         self.served_at.pop_back();
     }

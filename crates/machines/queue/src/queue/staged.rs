@@ -19,7 +19,7 @@ impl Queue {
         self.staged.values().copied().collect()
     }
 
-    /// Stages all leases or none.
+    /// Stages an ack for each lease. If any lease is refused, stages none.
     pub(super) fn stage(&mut self, transaction: Transaction, leases: &[Lease]) -> QueueReply {
         let results: Vec<_> = leases
             .iter()
@@ -34,7 +34,7 @@ impl Queue {
                 });
             }
         }
-        // Only a write proves that no other coordinator has taken over.
+        // Write even if nothing was staged. Only a successful write proves that no other coordinator has taken over.
         self.storage.require_write();
         QueueReply::Answered(results)
     }

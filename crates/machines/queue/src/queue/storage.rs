@@ -131,8 +131,8 @@ impl Queue {
         let delay = Duration::from_millis(self.open.len() as u64 / MESSAGES_PER_RETRY_MS);
         self.storage.retry_at = Some(self.now.after(delay));
         self.storage.require_snapshot();
-        // If the failed write was the queue's deletion, the queue is not deleted. A deletion whose reply is still being
-        // held gets its own write.
+        // If the failed write was the queue's deletion, cancel the deletion. If the deletion was requested during the
+        // failed write, its reply is still in `held`, and the next write carries it out.
         self.storage.is_deleted &= !self.storage.held.is_empty();
         for (token, answer) in replies {
             if let QueueReply::Leased(grants) = answer {
@@ -194,8 +194,8 @@ impl Queue {
             changes.extend(self.superseded.entries());
         }
 
-        // Always write the horizon: if this write closes many messages, some of their entries have already been
-        // evicted.
+        // Always write the horizon of `SupersededLeases`, the highest message whose entry was evicted. If this write
+        // closes many messages, some of their entries have been evicted before they could be written.
         changes.extend(self.superseded.horizon());
         changes.push(Change::Counters {
             next: self.next,

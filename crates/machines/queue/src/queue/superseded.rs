@@ -13,16 +13,17 @@ use crate::record::Change;
 use crate::{Lease, MessageNumber};
 
 const ENTRIES_MAX: usize = 4096;
-/// The serial that marks a stored entry as the horizon. It invalidates no lease, so a release without horizons ignores it.
+/// The serial that marks a stored `Change::Superseded` as the horizon. No lease has a lower serial, so the entry has no
+/// effect on an older release that does not know about the horizon.
 const HORIZON_SERIAL: u32 = 0;
 
 #[derive(Debug, Default)]
 pub(crate) struct SupersededLeases {
-    /// The lowest valid serial of recently closed messages.
+    /// For each recently closed message with an entry, the lowest lease serial with which an ack still succeeds.
     valid: SortedMap<MessageNumber, u32>,
     /// The keys of `valid`, in the order in which their messages closed.
     order: VecDeque<MessageNumber>,
-    /// The highest message whose void leases were forgotten.
+    /// The highest number of a message that had outdated leases, and whose entry was evicted.
     horizon: Option<MessageNumber>,
 }
 
@@ -39,7 +40,8 @@ impl SupersededLeases {
         }
     }
 
-    /// Records closed messages. If `is_acked` is set, their `latest` lease counts as acknowledged. No other lease does.
+    /// Records that `count` messages from `first` on have closed. If `is_acked` is set, a repeated ack with the serial
+    /// `latest` succeeds. Acks with any other lease are refused.
     pub(super) fn close(
         &mut self,
         first: MessageNumber,

@@ -1,4 +1,4 @@
-//! Leases ready messages to waiting takes.
+//! Leases ready messages to waiting takes, which are the workers' requests for messages.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -53,7 +53,8 @@ impl Queue {
         if self.definition.settings.paused || self.takes.is_empty() {
             return;
         }
-        // Takes that found nothing to lease need not be checked again until a message becomes ready.
+        // Takes that found nothing to lease need not be checked again until a message becomes ready, or a partition
+        // drops below its lease limit.
         let has_new_ready = self.open.take_has_new_ready();
         let mut next = match (self.first_unserved.take(), has_new_ready) {
             (_, true) => CallId(0),
@@ -81,8 +82,8 @@ impl Queue {
         !self.definition.settings.paused && self.open.oldest_lane(selection).is_some()
     }
 
-    /// Releases misrouted leases, and records each message's partition, so that the message goes only to takes that
-    /// select that partition.
+    /// Releases the leases of redriven copies that went to a take for other partitions. Records the partition of each
+    /// original, so that the copy now goes only to takes that select it.
     pub(super) fn reroute(&mut self, misrouted: Vec<(Lease, PartitionId)>) {
         for (lease, origin) in misrouted {
             self.open
@@ -168,8 +169,8 @@ impl Queue {
         attempts > 0 && attempts.saturating_add(1) >= self.definition.settings.max_attempts
     }
 
-    /// Replaces a lease with a new one for the same attempt, so that the abandoned request cannot release the message
-    /// with the old lease.
+    /// Replaces a lease with a new one for the same attempt, for a retried take. The earlier request, which the worker
+    /// has abandoned, then cannot release the message with the old lease.
     fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) {
         self.open.update(number, |run| {
             debug_assert_eq!(run.status.state, MessageState::Leased);

@@ -1,4 +1,5 @@
-//! Collects the changes of a write. Changes of consecutive messages are merged into one change, called a *run*.
+//! Collects the changes of a write. In the queue of a share group, changes of consecutive messages are merged into one
+//! change, called a *run*.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -17,7 +18,8 @@ const OPENED_RUN_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Changes {
     pub(crate) list: Vec<Change>,
-    /// False if the cluster may have nodes before version 19, which cannot read runs.
+    /// True to merge changes into runs. Only the queues of share groups do so, because nodes below command version 19
+    /// can read neither runs nor share groups.
     pub(crate) has_runs: bool,
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::group::JournalPosition;
 use super::partition::Partition;
 
-/// A smaller backlog is flushed less often.
+/// A backlog below this size counts as small, and the flush thread waits longer before it flushes it.
 pub(super) const SMALL_BACKLOG_BYTES: usize = 256 * 1024;
 
 pub(super) struct CommittedGroup {
@@ -64,7 +64,8 @@ impl Backlog {
         while let Some(group) = self.groups.pop_front_if(|group| group.sequence <= sequence) {
             bytes += group.bytes;
         }
-        // Batches of dropped or truncated partitions were never flushed, so subtract the groups' full size.
+        // Undo the subtractions of `flushed_some`, and subtract the groups' full size instead. That size includes the
+        // batches of dropped or truncated partitions, which were never flushed.
         self.bytes = (self.bytes + std::mem::take(&mut self.flushed_early)).saturating_sub(bytes);
         std::mem::take(&mut self.commit_waits)
     }

@@ -9,7 +9,7 @@ const IDLE_BYTES_MAX: usize = 12 << 20;
 /// The buffers that are available for reuse, oldest first.
 static IDLE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-/// A buffer with arbitrary contents.
+/// A buffer for one read. If it was reused, it still holds the bytes of an earlier read.
 pub(super) struct ReadBuffer {
     memory: Vec<u8>,
     length: usize,
@@ -31,7 +31,7 @@ impl ReadBuffer {
         self.memory.get_mut(..self.length).unwrap_or_default()
     }
 
-    /// The buffer is reused once the last slice of the result is dropped.
+    /// Converts the buffer to `Bytes`. It becomes available for reuse once the last slice of the result is dropped.
     pub(super) fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }

@@ -53,7 +53,8 @@ struct Snapshot {
     files: Vec<Arc<dyn DiskFile>>,
     names: SortedSet<String>,
     removable: RemovableFiles,
-    /// The segments that may be written in place once the checkpoint is durable.
+    /// The active segments to which large appends may be written directly (see `in_place.rs`) once the checkpoint is
+    /// durable.
     extensible: Vec<Arc<Segment>>,
 }
 
@@ -79,8 +80,9 @@ impl Log {
         let Some(snapshot) = self.snapshot(last, save) else {
             return StepOutcome::Idle;
         };
-        // Check again whether the log is poisoned. A group whose write failed in the meantime may still be on disk, and
-        // may extend a segment that retention has removed since.
+        // Check again whether the log is poisoned. A journal group whose write failed in the meantime may still have
+        // reached the disk, with a new extent for a segment that retention has removed since. If this checkpoint
+        // omitted that segment, recovery would report the group as damage.
         if self.poison.is_set() {
             return StepOutcome::Idle;
         }
@@ -91,7 +93,7 @@ impl Log {
 
         let table = snapshot.table.encode();
         let written = write_copies(self, &table);
-        // The segments are synced even if writing the checkpoint failed.
+        // The segments are synced by now, so close their files even if writing the checkpoint failed.
         drop(snapshot.files);
         self.flushing.lock().held = 0;
         match written {

@@ -17,7 +17,8 @@ impl Log {
         self.refuse_new();
         self.commit_rest();
         self.mark_durable_end();
-        // Checkpoint only if the flush is blocked, because the final checkpoint follows anyway.
+        // Flush the backlog. Run a checkpoint in between only if the flush is blocked, because the final checkpoint
+        // follows anyway.
         let advance = || {
             self.restore_partial_reserve();
             [Self::flush_step, Self::checkpoint_step]

@@ -51,14 +51,17 @@ impl Log {
         };
         let items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
-            // The queued appends have meanwhile grown into large runs, which are left to the in-place step.
+            // Meanwhile, each partition's queued appends have grown large enough to bypass the journal. The in-place
+            // step writes them.
             return StepOutcome::Idle;
         }
         self.commit(&mut journal, items)
     }
 
-    /// Writes an empty group after the last non-empty one, so that recovery can distinguish later corruption of that
-    /// group from a torn write. Called when the log is idle.
+    /// Writes an empty group after the last non-empty one. Called when the log is idle.
+    ///
+    /// Recovery treats a corrupt last group as a torn write, and drops it. The empty group proves that its predecessor
+    /// was durable, so that corruption of the predecessor is reported instead.
     pub fn mark_durable_end(&self) -> StepOutcome {
         let mut journal = self.journal.lock();
         if self.poison.is_set() || !journal.is_unmarked() {
@@ -84,8 +87,8 @@ impl Log {
         use_reserved: bool,
     ) -> Result<GroupLimits, WaitReason> {
         let needed = group_bytes(1, first);
-        // An empty backlog admits one batch of any size. Changes without a frame are always admitted, because on a full
-        // disk the backlog is not flushed, and some of these changes free space.
+        // An empty backlog admits one batch of any size. Metadata changes have no frame (`first` is 0), and are always
+        // admitted: on a full disk the backlog cannot be flushed, and some of these changes free space.
         let most = self.options.unflushed_bytes_max;
         let Some(free) = self.backlog.lock().room(most, first) else {
             return Err(WaitReason::Flushing);

@@ -131,8 +131,8 @@ impl Log {
         };
         self.begin(|| {
             let changes = partitions.iter().map(change).collect();
-            // Check the garbage list after the lookup, because a drop adds to the list before it removes the partition
-            // from the map.
+            // Check for pending deletions after looking up the partitions. A drop adds to `garbage` before it removes
+            // the partition from the map, so in this order a concurrent drop cannot be missed.
             if self.garbage.lock().holds_any(partitions) {
                 return Err(being_dropped());
             }
@@ -163,8 +163,8 @@ impl Log {
         if before == Offset::ZERO {
             return Ok(Ticket::completed());
         }
-        // Journal the change even at or below the current start offset. Retention may have advanced that offset, which
-        // is not durable until the next checkpoint.
+        // Journal the change even at or below the current start offset. Retention may have advanced the start offset in
+        // memory, and such an advance is not durable until the next checkpoint.
         self.begin(|| Ok(vec![(known, Change::Start(before))]))
     }
 

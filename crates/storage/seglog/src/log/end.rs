@@ -65,8 +65,10 @@ impl Log {
         Ok(state.bounds())
     }
 
-    /// Flushes all groups now in the journal. Any of them may hold a batch of the partition, even one that was flushed
-    /// before a restart.
+    /// Flushes all groups that are now in the journal, so that the next checkpoint covers them.
+    ///
+    /// Otherwise recovery could replay a truncated batch. Any group may hold such a batch, even if the batch was
+    /// already flushed before a restart.
     fn flush_all(&self) -> Result<(), StoreError> {
         // Wait for a commit in progress to reach the backlog.
         drop(self.journal.lock());

@@ -38,8 +38,10 @@ pub(super) struct FlushState {
     pub(super) held: usize,
     /// Directories with unsynced entries.
     pub(super) names: SortedSet<String>,
-    /// The remainder of a flush round that reached the open-file limit. It is finished before a new round starts,
-    /// because a new round would begin with the same partitions again and starve the others.
+    /// The remainder of a flush round (one pass over the backlog's partitions) that reached the open-file limit.
+    ///
+    /// It is finished before a new round starts, because a new round would begin with the same partitions again and
+    /// starve the others.
     pub(super) interrupted: Option<FlushRound>,
 }
 
@@ -181,7 +183,8 @@ impl Log {
         let first = state.tail.front().filter(|entry| entry.sequence <= up_to)?;
         let segment_bytes = self.roll_bytes(state);
 
-        // Offsets within a segment are contiguous, so a jump to a new epoch rolls the segment.
+        // Offsets within a segment are contiguous, so a batch that skips ahead to an epoch boundary
+        // (`Offset::begins_epoch`) starts a new segment.
         let newest = state.segments.values().next_back().filter(|segment| {
             let Extent { bytes, end, .. } = segment.extent();
             let has_room =
@@ -233,7 +236,7 @@ impl Log {
             None => self.begin_segment(flushing, partition, run)?,
         };
         // After a crash, the segment's directory entry may be unsynced, or may still point to an earlier, empty file on
-        // disk.
+        // disk. So the next checkpoint must sync the directory.
         if segment.take_directory_sync() {
             flushing.names.insert(directory(partition.id));
         }
@@ -266,8 +269,8 @@ impl Log {
         needed.saturating_add(ahead).min(segment_bytes)
     }
 
-    /// Returns the segment to which a run is appended. Returns `None` if there is no such segment, or if its file is
-    /// missing.
+    /// Returns the existing segment to which the batches of `run` are appended, with its file. Returns `None` if there
+    /// is no such segment, or if its file is missing.
     fn segment_of(
         &self,
         flushing: &FlushState,

@@ -47,8 +47,8 @@ impl Log {
         self.queue.lock().is_full()
     }
 
-    /// Leaves the disk-full state if a checkpoint succeeds and the reserve can be recreated. Requiring that much free
-    /// space prevents flapping.
+    /// Leaves the disk-full state if a checkpoint succeeds and the reserve can be recreated. Requiring room for a whole
+    /// reserve keeps the log from alternating between full and not full.
     pub(super) fn try_leave_full(&self) -> StepOutcome {
         let stops = self.queue.lock().stops();
         if self.checkpoint_step() == StepOutcome::Blocked || self.poison.is_set() {
@@ -62,8 +62,8 @@ impl Log {
         StepOutcome::Worked
     }
 
-    /// Handles a group whose journal overwrite hit a full disk. Appends are rejected; metadata changes are retried with
-    /// the reserve's space.
+    /// Handles a group whose journal write hit a full disk, which can happen on a copy-on-write file system. Appends
+    /// are rejected; metadata changes are retried with the reserve's space.
     pub(super) fn commit_with_reserve(
         &self,
         journal: &mut Journal,
@@ -137,8 +137,8 @@ impl Log {
         freed.map_err(|error| Failure::of_write("cannot free the reserve", &error))
     }
 
-    /// Recreates as much of a deleted reserve as fits. Call this before flushing, which would use the space that the
-    /// next partition drop needs.
+    /// Recreates as much of a deleted reserve as fits. Call this before flushing. Otherwise the flush would use up the
+    /// space that the next partition drop needs.
     pub(super) fn restore_partial_reserve(&self) {
         if !self.reserve_released.load(Ordering::Relaxed) || self.poison.is_set() {
             return;
@@ -191,8 +191,8 @@ impl Log {
         }
     }
 
-    /// Recreates the reserve on a file system with snapshots. Deleting a file that a snapshot shares would free
-    /// nothing.
+    /// Recreates the reserve on a copy-on-write file system. A snapshot may share the old file's blocks, and deleting
+    /// that file would then free no space.
     pub(super) fn renew_shared_reserve(&self, alone: &CheckpointState) {
         if self.disk.moves_blocks() && !self.is_full() {
             // If the new reserve does not fit, the old one stays.
@@ -209,7 +209,8 @@ impl Log {
         }
     }
 
-    /// Allocates a reserve of `bytes` bytes. The checkpoint lock excludes concurrent calls.
+    /// Allocates a reserve of `bytes` bytes. `_alone` proves that the caller holds the checkpoint lock, which excludes
+    /// concurrent calls.
     fn make_reserve_of(&self, bytes: u64, _alone: &CheckpointState) -> io::Result<()> {
         self.disk.remove(UNFINISHED)?;
         let file = self.disk.create(UNFINISHED)?;
@@ -223,8 +224,10 @@ impl Log {
         self.disk.rename(UNFINISHED, RESERVE_FILE)
     }
 
-    /// Fails the queued changes, and rejects further appends. Returns once their `done` callbacks have run. The caller
-    /// holds the journal lock, so no running commit can invoke a callback later.
+    /// Fails the queued changes that `refused` selects, and rejects further appends.
+    ///
+    /// Returns once the `done` callbacks of the failed changes have run. The caller holds the journal lock, so no
+    /// running commit can invoke a callback later.
     pub(super) fn refuse(
         &self,
         _between_groups: &Journal,

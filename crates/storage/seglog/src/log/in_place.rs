@@ -1,9 +1,9 @@
 //! The in-place step: writes large appends once, straight to their segments, instead of through the journal.
 //!
 //! A large run (the queued appends of one partition) is written beyond its segment's end and synced, while the commits
-//! of other partitions continue. Only then does the journal record the segment's new extent, so recovery does not need
-//! to verify the run. A run without such a journal entry was never acknowledged, and is truncated like any other data
-//! beyond the durable end.
+//! of other partitions continue. Only then does the journal record the segment's new extent (its valid length and end
+//! offset), so recovery does not need to verify the run. A run without such a journal entry was never acknowledged, and
+//! is truncated like any other data beyond the durable end.
 //!
 //! A run that cannot be written in place immediately goes through the journal instead.
 
@@ -23,12 +23,14 @@ const SYNCS_AT_ONCE: usize = 4;
 type ClaimedRun = (Extension, Arc<dyn DiskFile>);
 
 impl Log {
-    /// Writes and syncs the oldest large runs, and queues their extents for the next group.
+    /// Writes the oldest large runs of queued appends directly to their segments, and syncs them. Then queues the
+    /// segments' new extents for the next journal group.
     pub fn in_place_step(&self) -> StepOutcome {
         let _alone = self.writing_in_place.lock();
         // The checkpoint lock excludes other syncs of segments. That is needed because if a file is synced twice
-        // concurrently, only one sync reports a writeback error. If these runs are rejected in the meantime, the lock
-        // also keeps the queue closed, so that no flush writes to the same file positions.
+        // concurrently, only one sync reports a writeback error. The lock has a second purpose if a full disk fails
+        // these runs during the write. Leaving the disk-full state needs this lock, so no new append can be accepted
+        // and flushed to the file positions that this step is still writing.
         let checkpointing = self.checkpointing.try_lock();
 
         let queue = self.queue.lock();
@@ -44,7 +46,8 @@ impl Log {
         self.wants_extents.store(true, Ordering::Relaxed);
         let mut extensions = match checkpointing.as_ref().map(|_| self.write_runs(&runs)) {
             Some(Ok(extensions)) => extensions,
-            // Let the runs go through the journal, whose space is already allocated.
+            // A checkpoint is running, or the disk is full. Let the runs go through the journal, whose space is already
+            // allocated.
             None | Some(Err(Failure::Full)) => Vec::new(),
             Some(Err(Failure::Fatal(reason))) => return self.fail(reason),
         };
@@ -81,8 +84,8 @@ impl Log {
         claimed.filter_map(Result::transpose).collect()
     }
 
-    /// Flushes the partition's earlier batches, and claims the end of its active segment. The flush step then has
-    /// nothing to write to that segment until the run is committed.
+    /// Flushes the partition's earlier batches, and reserves the end of its active segment for the run. The flush step
+    /// then has nothing to write to that segment until the run is committed.
     fn claim(
         &self,
         flushing: &mut FlushState,

@@ -14,7 +14,8 @@ use super::stored::StoredHeader;
 const STEP: u64 = 64 * 1024;
 pub(super) const FIRST_BATCH: u64 = SEGMENT_HEADER_BYTES as u64;
 
-/// The in-memory index of a segment, which may cover only its newer part.
+/// The in-memory index of a segment. Until the older entries are loaded, it covers only the most recently appended
+/// batches.
 #[derive(Debug, Clone)]
 pub(super) struct Index {
     entries: Vec<IndexEntry>,

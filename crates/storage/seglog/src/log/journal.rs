@@ -77,7 +77,7 @@ struct RingFile {
 
 pub(super) enum JournalSpace {
     Bytes(u64),
-    /// No space until a checkpoint frees a file.
+    /// There is no space until a checkpoint frees a file, or a new file has been preallocated.
     None,
 }
 
@@ -127,8 +127,9 @@ impl Journal {
     }
 
     /// Resumes writing after the recovered groups, which no checkpoint covers yet. The journal is marked as torn,
-    /// because a partial group with the next sequence number may follow them. Returns false if the file with the last
-    /// recovered group is full.
+    /// because a partial group with the next sequence number may follow them.
+    ///
+    /// Returns false if there are no such groups, or if the file with the last one is full or no longer in the ring.
     pub(super) fn resume_after(&mut self, found: &[GroupHead]) -> bool {
         let Some(last) = found.last() else {
             return false;
@@ -288,7 +289,8 @@ impl Journal {
         self.files_in_use(covered) > most
     }
 
-    /// Returns true if commits will soon be blocked on a checkpoint.
+    /// Returns true if more than half of the allowed files hold groups that no checkpoint covers. Commits will then
+    /// soon have to wait for a checkpoint.
     pub(super) fn is_half_full(&self, covered: u64) -> bool {
         2 * self.files_in_use(covered) > self.files_allowed
     }

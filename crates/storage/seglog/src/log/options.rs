@@ -13,7 +13,7 @@ pub struct LogOptions {
     /// The size of a journal file, a multiple of 4,096. The largest batch must fit into one file.
     pub journal_file_bytes: u64,
     pub journal_files_max: usize,
-    /// The maximum size of a group with more than one batch.
+    /// The maximum size of a journal group (the changes that share one sync). A single batch may exceed it.
     pub group_commit_bytes: usize,
     /// The minimum total size at which a partition's queued appends are written directly to its segment, bypassing the
     /// journal.
@@ -23,13 +23,16 @@ pub struct LogOptions {
     /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
     /// checkpoint would saturate the disk and delay commits.
     pub send_from_bytes: u64,
-    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable. A
-    /// longer time is used during a slow, steady stream of appends; see `trickle.rs`.
+    /// The idle time after which an empty journal group is written, which proves to recovery that the group before it
+    /// was durable.
+    ///
+    /// A longer time is used during a slow, steady stream of appends; see `trickle.rs`.
     pub idle_mark_after: Duration,
     /// The maximum number of open segment files, at least 2. Each running read may hold one more.
     pub open_files_max: usize,
     pub partitions_max: usize,
-    /// Disk space reserved for checkpoints on a full disk; 0 disables the reserve.
+    /// The disk space that is set aside so that checkpoints, partition drops and compaction still work on a full disk.
+    /// 0 disables this reserve.
     pub reserve_bytes: u64,
     /// The id for a newly created journal. It should be random, so that groups from another store are never accepted.
     pub new_journal_id: u64,

@@ -23,8 +23,8 @@ pub(super) struct Partition {
     position: QueuePosition,
 }
 
-/// The partition's position in the commit queue. It is accessed only under the queue lock, so relaxed ordering
-/// suffices.
+/// The partition's state as it will be once its queued changes are committed. It is accessed only under the queue lock,
+/// so relaxed ordering suffices.
 #[derive(Default)]
 struct QueuePosition {
     /// The offset after the last queued record.

@@ -1,7 +1,7 @@
 //! The commit queue: changes that wait for the next group.
 //!
-//! Changes are committed in order, with one exception: while a large run waits for the in-place step, the changes of other
-//! partitions overtake it.
+//! Changes are committed in order, with one exception: while a large run (the queued appends of one partition) waits to
+//! be written directly to its segment, the changes of other partitions overtake it.
 
 mod runs;
 
@@ -105,12 +105,12 @@ impl Item {
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
-    /// The minimum total size at which a partition's queued appends count as a large run.
+    /// The minimum total size at which a partition's queued appends count as a large run, which bypasses the journal.
     run_bytes_min: usize,
-    /// The error with which new changes are currently rejected.
+    /// The error with which new changes are currently rejected. `Full` normally rejects only appends.
     refusal: Option<AppendError>,
-    /// The number of threads that are running the `done` callbacks of failed changes. New changes are rejected
-    /// while it is above zero.
+    /// The number of threads that are running the `done` callbacks of failed changes. New appends are rejected while it
+    /// is above zero.
     refusing: usize,
     stops: u64,
 }
@@ -234,7 +234,7 @@ impl Queue {
         self.refusal == Some(AppendError::Full)
     }
 
-    /// Removes the items to fail. New changes are rejected until [`Queue::refused`] is called.
+    /// Removes the items to fail. New appends are rejected until [`Queue::refused`] is called.
     pub(super) fn begin_refusal(&mut self, refused: RejectScope) -> Vec<Item> {
         self.refusing += 1;
         let out = |item: &Item| refused == RejectScope::All || item.is_append();

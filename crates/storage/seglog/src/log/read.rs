@@ -29,7 +29,8 @@ enum Source {
         segment: Arc<Segment>,
         is_recent: bool,
     },
-    /// The offset lies in the unused range between two epochs of an origin log. Holds the offset of the next batch.
+    /// The offset was never used, because the next batch skipped ahead to an epoch boundary (`Offset::begins_epoch`).
+    /// Holds the offset of the next batch.
     Later(Offset),
     /// The batch should exist but is lost. Holds the offset of the next batch.
     Missing(Offset),

@@ -352,7 +352,9 @@ impl Log {
             return Err(self.stopped());
         }
         if self.is_full() {
-            // Skip the rewrite once a checkpoint covers the groups, because their files may be removed.
+            // Without a checkpoint, nothing has synced the last recovered group again, so rewrite it now. A
+            // copy-on-write file system has already had that rewrite in `open`. Skip it too if a checkpoint covers the
+            // groups, because their files may have been removed.
             if !self.disk.moves_blocks() && !self.has_begun() {
                 self.rewrite_last_group(tail)?;
             }
@@ -369,8 +371,8 @@ impl Log {
     /// Resumes the journal after the recovered groups without a checkpoint. Dropping a topic needs the journal, and may
     /// be the only way to free a full disk. Appends still wait for the checkpoint.
     fn resume_after(&self, tail: &JournalTail) {
-        // Discard any interrupted flush round. It may end with the empty group that is removed here, whose sequence
-        // number is then reused.
+        // Discard any interrupted flush round. It may end with the empty group that `replay` added to the backlog. That
+        // group is removed below, and its sequence number is then reused.
         self.flushing.lock().interrupted = None;
         let mut journal = self.journal.lock();
         let mut backlog = self.backlog.lock();
@@ -381,7 +383,8 @@ impl Log {
         }
     }
 
-    /// Rewrites the last group. If that hits a full disk, deletes the reserve and then spare journal files.
+    /// Rewrites the last recovered group, to make sure that it is durable. If that hits a full disk, deletes the
+    /// reserve and then spare journal files.
     fn rewrite_last_group(&self, tail: &JournalTail) -> Result<(), StoreError> {
         match tail.rewrite_last_group(&*self.disk) {
             Err(StoreError::Full) => {

@@ -122,8 +122,8 @@ impl Log {
         })
     }
 
-    /// Swaps in the new segment. The flush lock ensures that a checkpoint that lists the new segment also syncs its
-    /// directory.
+    /// Swaps in the new segment. The caller holds the flush lock, so a checkpoint that lists the new segment also sees
+    /// that its directory must be synced.
     fn put_in_place(
         &self,
         flushing: &mut FlushState,
@@ -151,7 +151,7 @@ impl Log {
         Ok(())
     }
 
-    /// Removes an unused new segment. A failed removal only wastes space until the next startup.
+    /// Removes an unused new segment. A failed removal only wastes space until the next crash recovery.
     fn remove_rewritten(&self, new: &Segment) {
         new.set_open_file(None);
         let _space = self.disk.remove(&new.path());

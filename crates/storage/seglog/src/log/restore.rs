@@ -91,7 +91,8 @@ impl Log {
         segment.restored();
         if let Some(last) = stored.last() {
             let bytes = StoredBatch::total_bytes(&stored);
-            // Point the read hint past the restored batches, where the next `restore` call usually continues.
+            // Point the segment's read hint (where its next scan starts) past the restored batches, where the next
+            // `restore` call usually continues.
             segment.set_hint(last.header.next(), hole.bytes.start + bytes);
         }
         Ok(())
@@ -110,7 +111,8 @@ impl Log {
         Ok(file)
     }
 
-    /// Finds the damaged range around `at`, scanning from the read hint or the start of the segment.
+    /// Finds the damaged range around `at`, scanning from where the last read ended, or else from the start of the
+    /// segment.
     fn hole_at(&self, segment: &Arc<Segment>, at: Offset) -> io::Result<DamagedRange> {
         let extent = segment.extent();
         let mut scan = match segment.scan(&self.files, Scan::HEADERS) {
@@ -156,7 +158,7 @@ impl Log {
 }
 
 impl DamagedRange {
-    /// Returns true if the batches fill the hole exactly, or a prefix of it.
+    /// Returns true if the batches fill the damaged range exactly, or fill its beginning.
     fn fits(&self, batches: &[StoredBatch]) -> bool {
         let mut next = self.offsets.start;
         let mut bytes = 0;

@@ -13,7 +13,7 @@ use super::partition::{Partition, State, directory};
 use super::segment::Segment;
 use crate::RetentionCutoff;
 
-/// A deletion rolls the active segment if the segment is larger than the free disk space divided by this constant, or
+/// `move_start` rolls the active segment if the segment is larger than the free disk space divided by this constant, or
 /// than the segment size limit divided by `ENDED_SEGMENT_SHARE`.
 const ENDED_FREE_SHARE: u64 = 1024;
 const ENDED_SEGMENT_SHARE: u64 = 16;
@@ -43,9 +43,10 @@ impl PendingDeletions {
         partitions.iter().any(|id| self.partitions.contains_key(id))
     }
 
-    /// Returns the files to remove after a checkpoint that covers the groups up to `flushed`. A dropped partition stays
-    /// in the list until [`PendingDeletions::removed`] is called. It must not be recreated while recovery could still
-    /// replay its drop, or while its files exist.
+    /// Returns the files to remove after a checkpoint that covers the groups up to `flushed`.
+    ///
+    /// A dropped partition stays in the list until [`PendingDeletions::removed`] is called. The partition must not be
+    /// recreated while recovery could still replay its drop, or while its files exist.
     pub(super) fn take(&mut self, flushed: u64) -> RemovableFiles {
         let dropped = self.partitions.iter();
         let covered = dropped.filter(|(_, sequence)| **sequence <= flushed);
@@ -106,8 +107,9 @@ impl Log {
 
     /// Advances the start offset.
     ///
-    /// If the new start offset lies in a large active segment, that segment is rolled, so that later records do not keep
-    /// the deleted ones on disk. A small segment is left to [`Self::retain`], because each new segment costs a checkpoint.
+    /// If the new start offset lies in a large active segment, that segment is rolled, so that it can be removed
+    /// without waiting for later records to be deleted too. A small segment is left to [`Self::retain`], because each
+    /// new segment costs a checkpoint.
     pub(super) fn move_start(&self, partition: &Partition, start: Offset) {
         let mut state = partition.state.lock();
         state.start = state.start.max(start);

@@ -20,7 +20,8 @@ const SEARCH_BYTES: usize = 256 * 1024;
 const STEP_BYTES: usize = 256 * 1024;
 /// A batch of at least this size is read alone, into a buffer of its own.
 const ALONE_FROM_BYTES: usize = 64 * 1024;
-/// Reads of at least this size may bypass the page cache.
+/// Only a read of at least this size can *stream*: it is made in one call, and then evicts its pages from the page
+/// cache.
 const STREAM_FROM_BYTES: usize = 1 << 20;
 /// The maximum number of read-ahead bytes to keep for the next read. A larger remainder is read from disk again.
 const LEFTOVER_BYTES_MAX: usize = 256 * 1024;
@@ -63,8 +64,9 @@ impl Scan {
     }
 
     /// Prepares to read whole batches. If `streams` is set, a large read is made in one call, and evicts its pages from
-    /// the page cache. All other reads are made in steps. The first step is small, because it only has to find a
-    /// header.
+    /// the page cache.
+    ///
+    /// All other reads are made in steps. The first step is small, because it only has to find a header.
     pub(super) fn for_batches(mut self, streams: bool) -> Self {
         self.streams = streams && self.want >= STREAM_FROM_BYTES;
         if !self.streams {

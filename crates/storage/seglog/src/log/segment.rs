@@ -41,9 +41,10 @@ pub(super) struct Segment {
     ended: AtomicBool,
     /// True after crash recovery, when the file's directory entry may not be durable.
     needs_directory_sync: AtomicBool,
-    /// True once a checkpoint that allows extent entries has listed the segment as the active one.
+    /// True once large appends may be written directly to the segment. That requires a durable checkpoint that lists it
+    /// as the active segment, and allows extent entries in the journal.
     checkpointed: AtomicBool,
-    /// True while an [`Extension`] exists.
+    /// True while batches that were written in place ([`Extension`]) wait to become part of the segment.
     claimed: AtomicBool,
 }
 

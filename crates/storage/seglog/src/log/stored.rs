@@ -21,7 +21,7 @@ use wire::Batch;
 use crate::{Frame, Sealer};
 
 pub(super) const STORED_HEADER_BYTES: usize = 32;
-/// The size limit of a frame: the largest batch plus room for an envelope.
+/// The size limit of a frame: the largest batch plus room for the overhead of encryption.
 pub(super) const FRAME_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024;
 
 const EPOCH_AT: usize = 12;

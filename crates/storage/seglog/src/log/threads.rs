@@ -347,7 +347,7 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
 fn run_checkpoint(log: &Log, stopping: &StopFlags) {
     let mut seen = log.wakes.checkpoint.seen();
     let mut timer = CheckpointTimer::default();
-    // Check the flag before the first wait: an immediate `close` may have notified before `seen` was read.
+    // Check the stop flag before the first wait: an immediate `close` may have notified before `seen` was read.
     while !stopping.checkpoint.load(Ordering::Acquire) {
         let is_requested = log.wakes.checkpoint.wait(seen, CHECKPOINT_INTERVAL);
         seen = log.wakes.checkpoint.seen();

@@ -5,16 +5,17 @@ use std::time::{Duration, Instant};
 
 use super::group::JournalPosition;
 
-/// Commits count as a trickle while the pauses between them are shorter than this multiple of the usual delay before an
-/// empty group is written.
+/// Commits count as a trickle (a slow, steady stream) while the pauses between them are shorter than this multiple of
+/// the usual delay before an empty group is written.
 const TRICKLE_FACTOR: u32 = 100;
 /// The journal growth that justifies a checkpoint, which creates two files and syncs four or more times.
 const CHECKPOINT_FROM_BYTES: u32 = 8 << 20;
 /// The interval between checkpoints while the journal grows by less than `CHECKPOINT_FROM_BYTES`.
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
-/// Tracks the idle time after which an empty group is written. The time is longer during a trickle, because the next commit
-/// will soon prove to recovery that the last group was durable.
+/// The idle time after which an empty group is written, to prove to recovery that the last group was durable.
+///
+/// The time is longer during a slow, steady stream of appends, because the next commit will soon give the same proof.
 #[derive(Debug)]
 pub(super) struct MarkTimer {
     usual: Duration,

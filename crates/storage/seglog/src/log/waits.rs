@@ -10,7 +10,7 @@ use crate::AppendWaits;
 pub(super) enum WaitReason {
     /// The flush backlog is too large.
     Flushing,
-    /// Commits wait because no journal file is free until the next checkpoint.
+    /// No journal file is free. A checkpoint must free one, or a new one must be preallocated.
     Journal,
     Space,
 }

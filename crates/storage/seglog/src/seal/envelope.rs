@@ -57,7 +57,7 @@ pub(crate) struct EnvelopeHeader {
 }
 
 impl EnvelopeHeader {
-    /// Reads the head at the start of `bytes` without verifying the checksum.
+    /// Reads the header at the start of `bytes` without verifying the checksum.
     pub(crate) fn peek(bytes: &[u8]) -> Result<Self, FrameError> {
         let base_offset = offset(be_i64(bytes, 0)?)?;
         let size = usize::try_from(be_u32(bytes, 8)?)
@@ -189,7 +189,7 @@ fn head_of(batch: &Batch, key_id: KeyId) -> EnvelopeHeader {
     }
 }
 
-/// Builds the associated data, which binds the ciphertext to its partition and head.
+/// Builds the associated data, which binds the ciphertext to its partition and to the envelope's header.
 fn associated(partition: PartitionId, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut associated = Vec::with_capacity(ASSOCIATED_BYTES);
     associated.extend_from_slice(partition.topic.as_bytes());

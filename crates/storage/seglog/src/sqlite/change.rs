@@ -46,7 +46,8 @@ pub(super) struct NewStart {
     pub(super) start: Offset,
 }
 
-/// Commits a change, then makes it visible. Returns the keys of the partitions that may now have rows to purge.
+/// Commits a change, then makes it visible. Returns the row keys of the partitions that may now have obsolete batches
+/// to delete.
 pub(super) fn apply(
     connection: &Connection,
     growth: &Preallocator,
@@ -96,7 +97,8 @@ fn create(
     Ok(())
 }
 
-/// Deletes the partitions' rows. Their batches are purged incrementally afterwards.
+/// Drops partitions by deleting their rows from the `partitions` table. Their batches are purged incrementally
+/// afterwards.
 fn forget(
     connection: &Connection,
     shared: &SharedState,
@@ -157,8 +159,8 @@ fn move_starts(
     Ok(moved.iter().map(|change| change.key).collect())
 }
 
-/// Deletes the batches from `end` on. If `end` is outside the bounds, the partition gets a new key instead, and all its
-/// old batches are purged incrementally.
+/// Deletes the batches from `end` on. If `end` is outside the bounds, the partition gets a new row key instead, and all
+/// its old batches are purged incrementally.
 fn set_end(
     connection: &Connection,
     shared: &SharedState,
@@ -222,8 +224,8 @@ fn restore(
     Ok(())
 }
 
-/// Replaces compacted batches. Returns the partition's key for purging, because the new rows may lie below its start
-/// offset.
+/// Replaces compacted batches. Returns the partition's row key for purging, because the new rows may lie below its
+/// start offset.
 fn replace(
     connection: &Connection,
     growth: &Preallocator,

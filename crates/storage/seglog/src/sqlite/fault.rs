@@ -10,8 +10,8 @@ use crate::{ReadError, StoreError};
 pub(super) enum Fault {
     /// The disk is full. Reject appends, keep serving reads, and retry later.
     Full,
-    /// A write failed and was rolled back. SQLite does not say whether a quota caused it; see
-    /// [`DiskReserve::judge`](super::DiskReserve::judge).
+    /// A write failed and was rolled back. SQLite does not say whether the cause was a lack of space, such as an
+    /// exhausted disk quota; see [`DiskReserve::judge`](super::DiskReserve::judge).
     Refused(String),
     /// The database is corrupt. Report it to readers, and stop writing.
     Damaged(String),

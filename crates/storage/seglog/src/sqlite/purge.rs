@@ -8,7 +8,8 @@ use super::Fault;
 const PIECE_ROWS_MAX: i64 = 4096;
 const PIECE_BYTES_MAX: i64 = 4 << 20;
 
-/// The keys of partitions that may have obsolete rows. Startup rebuilds this set.
+/// The row keys of the partitions that may have obsolete batches: those below the start offset, or all of a dropped
+/// partition. Startup rebuilds this set.
 #[derive(Debug, Default)]
 pub(super) struct PurgeQueue {
     keys: SortedSet<i64>,

@@ -78,7 +78,8 @@ impl Readers {
         })
     }
 
-    /// Finds the first batch that reaches `timestamp`, by scanning the covering index from the start offset.
+    /// Finds the first batch with a record at or after `timestamp`, by scanning the covering index from the start
+    /// offset.
     pub(super) fn find_time(
         &self,
         place: &PartitionView,
@@ -111,7 +112,8 @@ impl Readers {
         self.query(|connection| stored_bytes(connection, place))
     }
 
-    /// Divides the batches into parts of about `part_bytes`, omitting the newest part, which may still grow.
+    /// Divides the batches into ranges of about `part_bytes` for compaction. The newest range may still grow, so it is
+    /// omitted unless it ends at or before `rolled_before`.
     pub(super) fn finished(
         &self,
         place: &PartitionView,
@@ -282,7 +284,7 @@ impl Scan<'_> {
             Some((base, last)) if last >= from.to_wire() => {
                 Offset::from_wire(base).ok_or(ScanError::At(from))
             }
-            // The offset may have been skipped between two epochs.
+            // The offset may never have been used, because the next batch skipped ahead to an epoch boundary.
             _ => match next_base(connection, self.place, from).map_err(ScanError::Fault)? {
                 Some(next) if next.begins_epoch() => Ok(next),
                 _ => Err(ScanError::At(from)),

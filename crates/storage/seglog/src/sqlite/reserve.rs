@@ -57,7 +57,7 @@ impl DiskReserve {
         Ok(0)
     }
 
-    /// Reclassifies a rejected write as `Full` or `Failed` by probing for free space.
+    /// Reclassifies a `Fault::Refused` as `Full` or `Failed` by probing for free space.
     pub(super) fn judge(disk: &dyn Disk, fault: Fault) -> Fault {
         match fault {
             Fault::Refused(_) if is_full(disk) => Fault::Full,

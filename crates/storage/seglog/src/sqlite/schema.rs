@@ -1,11 +1,12 @@
 //! The database schema and connection settings.
 //!
 //! `partitions` has one row per partition. `start` is the log start offset, and `crc` is the CRC32C of the other
-//! columns. `batches` has one row per batch. `frame` is the batch or its encrypted envelope, and `crc` is its CRC32C. A
-//! covering index serves lookups of offsets, timestamps and sizes without reading frames. The module [`ends`] adds a table.
+//! columns except `key`. `batches` has one row per batch. `frame` is the batch or its encrypted envelope, and `crc` is
+//! its CRC32C. A covering index serves lookups of offsets, timestamps and sizes without reading frames. The module
+//! [`ends`] adds a table.
 //!
 //! Rows below their partition's `start`, and rows of dropped partitions, are obsolete; `purge` deletes them
-//! incrementally. Partition keys are never reused.
+//! incrementally. A partition's row key (`key`) is never reused.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +28,8 @@ pub const DATABASE_FILE: &str = "hark-log.sqlite";
 /// `HARK` in ASCII, which identifies the file as a Hark log.
 const APPLICATION_ID: i32 = 0x4841_524b;
 const VERSION: i32 = 1;
-/// The version of a database with compaction gaps, which earlier releases cannot read.
+/// The version of a database that has been compacted. Earlier releases cannot read its gaps, the placeholder batches
+/// for removed offsets.
 pub(super) const VERSION_OF_GAPS: i32 = 2;
 /// The timeout for locks held by another process, such as a backup.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);

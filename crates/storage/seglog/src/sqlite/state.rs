@@ -210,7 +210,8 @@ impl SharedState {
         }
     }
 
-    /// Waits for the next task. With `purging`, returns [`WriterTask::Purge`] instead of waiting.
+    /// Waits for the next task. If `purging` is set and the store is healthy, returns [`WriterTask::Purge`] instead of
+    /// waiting.
     pub(super) fn next_work(&self, purging: bool) -> WriterTask {
         let mut state = self.lock();
         loop {

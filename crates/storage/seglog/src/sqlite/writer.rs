@@ -182,8 +182,9 @@ impl Writer {
         }
     }
 
-    /// Runs `work` with the reserve released. The WAL is restarted first, so that `work` needs little new space and
-    /// most of the reserve can be restored.
+    /// Deletes the reserve file to free its space, runs `work`, and recreates as much of the reserve as fits.
+    ///
+    /// The WAL is restarted first, so that `work` needs little new space and most of the reserve can be restored.
     fn lend_reserve<T>(&self, mut work: impl FnMut() -> Result<T, Fault>) -> Result<T, Fault> {
         self.reserve.release(&*self.disk)?;
         let done = match self.restart_wal() {

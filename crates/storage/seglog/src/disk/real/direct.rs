@@ -1,8 +1,8 @@
 //! Direct I/O, which bypasses the page cache.
 //!
 //! A buffered write allocates and fills pages, and its sync competes with the writeback of segments. A direct write
-//! starts at once, and its sync only flushes the drive's cache. This makes the slowest seconds of a long run a third
-//! faster.
+//! starts at once, and its sync only flushes the drive's cache. Under sustained load, this makes the seconds with the
+//! lowest throughput a third faster.
 
 use std::fs::File;
 use std::io;
@@ -36,12 +36,13 @@ pub(super) fn fits(parts: &[&[u8]], position: u64) -> bool {
     bytes.is_multiple_of(ALIGN) && position.is_multiple_of(ALIGN as u64)
 }
 
-/// The idle staging buffers of a disk. Concurrent writes get one each, so that a commit never waits for another write.
+/// The idle aligned buffers into which direct writes copy their data. Concurrent writes get one buffer each, so that a
+/// commit never waits for another write.
 #[derive(Debug, Default)]
 pub(super) struct StagingBuffers(Mutex<Vec<Vec<u8>>>);
 
 impl StagingBuffers {
-    /// Writes all parts back to back from `position`. An error may leave a partial write.
+    /// Writes the slices in `parts` back to back, starting at `position`. An error may leave a partial write.
     pub(super) fn write(&self, file: &File, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let mut memory = self.0.lock().pop().unwrap_or_default();

@@ -87,7 +87,7 @@ impl RealFile {
     }
 }
 
-/// Converts an "unsupported" error to `Ok(false)`, and sets the flag so that the call is not tried again.
+/// Converts an "unsupported" error to `Ok(false)`, and sets the flag `unknown` so that the call is not tried again.
 pub(super) fn unless_unsupported(
     written: io::Result<()>,
     unknown: &AtomicBool,
@@ -176,7 +176,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Writes all parts, continuing after short writes. Returns the number of bytes written.
+/// Writes all slices in `parts`, continuing after short writes. Returns the number of bytes written.
 fn write_all(
     parts: &[&[u8]],
     position: u64,

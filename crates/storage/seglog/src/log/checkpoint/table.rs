@@ -37,8 +37,10 @@ const MAGIC: &[u8; 8] = b"HARKCKPT";
 const VERSION: u16 = 1;
 /// The version for a store with compacted segments.
 const VERSION_OF_GENERATIONS: u16 = 2;
-/// The version for a store whose journal may have extent entries. Earlier releases must refuse such a store, because they
-/// would mistake a group with an extent entry for a torn write, and drop its records.
+/// The version for a store whose journal may have extent entries, which record writes in place (see `in_place.rs`).
+///
+/// Earlier releases must refuse such a store, because they would mistake a group with an extent entry for a torn write,
+/// and drop its records.
 const VERSION_OF_EXTENTS: u16 = 3;
 /// A segment's size takes the lower 48 bits of a field, and its generation the upper 16.
 const SIZE_BITS: u32 = 48;
@@ -70,7 +72,7 @@ pub(in super::super) struct PartitionRow {
     pub(in super::super) segments: Vec<SegmentRow>,
 }
 
-/// A segment and its durable extent.
+/// A segment's entry in a checkpoint: its name, and how much of its file is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) struct SegmentRow {
     pub(in super::super) base: Offset,

@@ -16,7 +16,7 @@ use super::super::segment::Extension;
 use super::super::stored::StoredBatch;
 use super::{Change, Item, Queue};
 
-/// The state of a partition's run.
+/// The total size of one partition's queued appends, and whether they can be written in place.
 #[derive(Default)]
 pub(in super::super) struct QueuedAppends {
     bytes: AtomicUsize,
@@ -26,7 +26,7 @@ pub(in super::super) struct QueuedAppends {
     is_declined: AtomicBool,
 }
 
-/// A copy of the first batches of a large run.
+/// The first queued batches of a partition, cloned for the in-place step. The originals stay in the queue.
 pub(in super::super) struct LargeRun {
     pub(in super::super) partition: Arc<Partition>,
     pub(in super::super) batches: Vec<StoredBatch>,
@@ -86,8 +86,10 @@ impl Queue {
         runs.into_values().flatten().take(runs_max).collect()
     }
 
-    /// Replaces a run that is durable in its segment with a single item, which calls the run's callbacks in order. If
-    /// `extension` is `None`, the run stays queued and goes through the journal.
+    /// Replaces the queued appends of `run`, which are now durable in their segment, with one `Change::Extend` item
+    /// that calls their callbacks in order.
+    ///
+    /// If `extension` is `None`, the run was not written in place. It then stays queued, and goes through the journal.
     pub(in super::super) fn finish_run(&mut self, run: LargeRun, extension: Option<Extension>) {
         let LargeRun { partition, batches } = run;
         let Some(extension) = extension else {

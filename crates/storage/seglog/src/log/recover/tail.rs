@@ -29,7 +29,7 @@ pub(super) struct JournalTail {
     pub(super) groups: Vec<GroupHead>,
     pub(super) next_sequence: u64,
     pub(super) dropped: SortedSet<PartitionId>,
-    /// The extent entries, oldest first, each with its group.
+    /// The extent entries, which record writes in place, oldest first and each with its group.
     extents: Vec<(GroupHead, PartitionId, SegmentRow)>,
     journal: u64,
     /// Number and length of every journal file.
@@ -121,13 +121,13 @@ impl JournalTail {
         !self.extents.is_empty()
     }
 
-    /// Advances the checkpoint's durable ends over the runs that were written in place.
+    /// Advances the segments' durable ends in `table` over the batches that were written in place after the checkpoint.
     pub(super) fn apply_extents(&self, table: &mut Table) -> Result<(), StoreError> {
         let rows = table.partitions.iter_mut();
         let mut rows: SortedMap<_, _> = rows.map(|row| (row.id, row)).collect();
         for (group, partition, segment) in &self.extents {
-            // A checkpoint may reflect changes from groups that it does not cover. So it may already include this run,
-            // or may no longer list the partition.
+            // A checkpoint may reflect changes from groups that it does not cover. So it may already include these
+            // batches, or may no longer list the partition.
             let row = rows.get_mut(partition);
             let Some(row) = row.filter(|row| row.flushed < segment.extent.end) else {
                 continue;

@@ -1,5 +1,5 @@
-//! Batches that are written in place beyond a segment's extent. They become part of the segment once the journal has
-//! recorded the new extent.
+//! Batches that are written in place beyond a segment's extent (its valid length and end offset). They become part of
+//! the segment once the journal has recorded the new extent.
 
 use std::io;
 use std::sync::Arc;
@@ -10,11 +10,12 @@ use crate::DiskFile;
 use super::super::stored::StoredBatch;
 use super::{Extent, Segment};
 
-/// A claim on the end of a segment. Until the claim is dropped, retention and compaction do not touch the segment.
+/// Batches that are written directly to the end of a segment, but are not part of it yet. Until this value is dropped,
+/// retention and compaction do not touch the segment.
 #[derive(Debug)]
 pub(in super::super) struct Extension {
     pub(in super::super) segment: Arc<Segment>,
-    /// The segment's extent with the batches.
+    /// The extent that the segment will have once it includes the batches.
     pub(in super::super) extent: Extent,
     before: Extent,
     batches: Vec<StoredBatch>,
@@ -22,8 +23,10 @@ pub(in super::super) struct Extension {
 }
 
 impl Extension {
-    /// Returns `None` unless the batches continue the segment and fit into it. The caller holds the partition's state
-    /// lock.
+    /// Reserves the end of the segment for `batches`. Returns `None` unless they continue the segment and fit into
+    /// `segment_bytes`, and the segment is neither rolled nor damaged.
+    ///
+    /// The caller holds the partition's state lock.
     pub(in super::super) fn claim(
         segment: &Arc<Segment>,
         batches: Vec<StoredBatch>,

@@ -1,4 +1,5 @@
-//! Finds batches in a segment by offset and time, using the index and the read hint.
+//! Finds batches in a segment by offset and time, using the index and the *read hint*: the position at which the last
+//! read ended.
 
 use std::io;
 use std::sync::Arc;
@@ -115,7 +116,8 @@ impl Segment {
         state.index.is_complete().then(|| state.index.encode())
     }
 
-    /// Returns true if batches were appended since the segment was opened or its index was unloaded.
+    /// Returns true if the in-memory index covers any batch: either batches were appended since the segment was opened
+    /// or its index was unloaded, or the index has been loaded.
     pub(in super::super) fn has_grown(&self) -> bool {
         let state = self.state.lock();
         state.index.known_from() < state.extent.bytes
