@@ -1,12 +1,14 @@
-//! Resolves provisional topics once a majority answers.
+//! Resolves provisional topics once a majority answers. A provisional topic is a gossip topic that was created without
+//! a majority, so the catalog does not have it yet.
 //!
 //! ```text
 //! provisional ─► name is free ─► adopted: same id, same offsets
 //!             └► name is taken ─► discarded ─► each node republishes its own log under the name ─► logs dropped
 //! ```
 //!
-//! A provisional topic is also merged if the other side of the network partition created and deleted a topic with the same id,
-//! because no user has asked to delete the messages of the provisional topic.
+//! Republishing the logs of a discarded topic is called a *merge*. A provisional topic is also merged if the other side
+//! of the network partition created and deleted a topic with the same id, because no user has asked to delete the
+//! messages of the provisional topic.
 
 mod announce;
 pub mod rpc;
@@ -44,7 +46,7 @@ pub struct TopicAdopter {
 /// State kept between rounds, to avoid repeating work and warnings.
 #[derive(Default)]
 struct RoundState {
-    /// Replicas of other nodes' logs that may now be dropped.
+    /// This node's replicas of other nodes' origin logs whose records are safe elsewhere, so that they may be dropped.
     settled: SortedSet<PartitionId>,
     warned: SortedSet<TopicId>,
 }
@@ -202,7 +204,8 @@ impl TopicAdopter {
             .topics
             .find_or_create_gossip(&topic.name, Permit::Node)
             .await?;
-        // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
+        // Seed the producer id with the offset range. Replicas of different lengths are split into different batches,
+        // and the target must not mistake those for retries of each other.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
         let range = self.publish.stored_range(log, bounds.start..bounds.end);
         let skipped = SortedSet::new();

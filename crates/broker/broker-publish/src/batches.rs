@@ -20,7 +20,7 @@ pub(super) struct RecordPosition {
 }
 
 impl RecordPosition {
-    /// Returns the entry of a publish's only record, which has this index in its batch.
+    /// Returns the position of a publish's only record, given the record's index in its batch.
     pub(super) const fn only(index: u32, timestamp: Timestamp) -> Self {
         Self {
             batch: 0,
@@ -107,7 +107,8 @@ pub(super) fn pack<'a>(
         builder.push(record).map_err(|error| unfit(error, max))?;
     }
 
-    // Return the batches in the order in which they were started, because entries refer to them by that number.
+    // Return the batches in the order in which they were started, because each `RecordPosition` refers to its batch by
+    // its index in that order.
     let shared = full.into_iter().chain(open);
     let mut built = alone;
     built.extend(shared.filter_map(|(index, (number, it))| Some((number, index, it.build()?))));
@@ -132,7 +133,8 @@ pub fn unfit(error: BatchError, max: usize) -> PublishError {
     }
 }
 
-/// Returns an upper bound on a record's encoded size: a length takes at most five bytes, and a delta ten.
+/// Returns an upper bound on a record's encoded size: as a varint, a length takes at most five bytes, and a timestamp
+/// delta ten.
 pub(super) fn size_at_most(record: &Record) -> usize {
     let headers = record.headers.len() * 10;
     record.size() + headers + 40

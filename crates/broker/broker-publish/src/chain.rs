@@ -22,7 +22,8 @@ use super::PublishService;
 use super::check::check_flags;
 use super::successor::{derived_id, with_derived_producer};
 
-/// A shorter timeout would fail appends to healthy partitions, because every replica syncs.
+/// The lower bound on a client's replication timeout. A shorter timeout would fail appends to healthy partitions,
+/// because every replica syncs to disk before it acknowledges.
 const REPLICATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
@@ -107,8 +108,8 @@ impl PublishService {
     }
 }
 
-/// Maps a batch for a partition of the chain to `link`. Returns the target partition there, and the batch in the form
-/// in which it is stored.
+/// Maps a batch for a partition of the chain to `link`, which is one topic of the chain. Returns the target partition
+/// there, and the batch in the form in which it is stored.
 ///
 /// Sequence numbers count per partition of the chain. If several of those partitions share one log, each gets its own derived
 /// producer id.
@@ -125,7 +126,8 @@ fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIn
     (index, batch)
 }
 
-/// Returns the log in which [`place`] puts a transaction's batches. A gossip topic has none.
+/// Returns the log and the producer id under which [`place`] stores a transaction's batches. Returns `None` for a
+/// gossip topic, which does not support transactions.
 pub fn participant(
     link: &Topic,
     partition: PartitionIndex,

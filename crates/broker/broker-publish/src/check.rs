@@ -19,7 +19,7 @@ use super::PublishService;
 /// The timeout for other nodes to report the outcome of a publish or to confirm replication. It is shorter than most
 /// client timeouts, because an "outcome unknown" error tells the client more than its own timeout would.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Attribute bits that only a broker may write.
+/// The batch attribute bits that [`check_flags`] restricts.
 const TRANSACTIONAL_BIT: u16 = 1 << 4;
 const CONTROL_BIT: u16 = 1 << 5;
 const SIGNED_BIT: u16 = 1 << 15;
@@ -38,7 +38,7 @@ pub(super) struct CheckedPublish<'a> {
 
 #[derive(Debug)]
 pub(super) enum PublishRoute {
-    /// The leader of each partition.
+    /// Appends to the leader of each partition.
     Leaders,
     /// Appends to this node's origin log. Gossip must then replicate the records to the required `disks`.
     OwnLog {
@@ -46,7 +46,7 @@ pub(super) enum PublishRoute {
         own: PartitionIndex,
         disks: RequiredDisks,
     },
-    /// Another node's origin log, because this node is drained or its disk hangs.
+    /// Appends to another node's origin log, because this node is drained or its disk hangs.
     OtherNode(GossipTopic),
 }
 
@@ -118,7 +118,7 @@ impl PublishService {
     }
 }
 
-/// Resolves the requested acknowledgement level for a leader-mode topic.
+/// Validates the requested acknowledgement level, and resolves the default, for a leader-mode topic.
 const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
     match acks {
         Acks::Usual => Ok(Acks::All),
@@ -228,8 +228,9 @@ pub fn extreme_timestamps(batch: &Batch) -> Option<[Timestamp; 2]> {
     times.reduce(|[oldest, newest], [time, _]| [oldest.min(time), newest.max(time)])
 }
 
-/// Rejects attribute bits that clients may not set. Kafka's transaction markers are allowed: they hold no messages, and occur
-/// in batches mirrored from Kafka.
+/// Rejects attribute bits that clients may not set. The transactional bit is allowed if `in_transaction` is set.
+///
+/// Kafka's transaction markers are allowed: they hold no messages, and occur in batches mirrored from Kafka.
 pub(super) fn check_flags(batch: &Batch, in_transaction: bool) -> Result<(), PublishError> {
     let header = batch.header();
     let is_mark = batch.is_kafka_control();

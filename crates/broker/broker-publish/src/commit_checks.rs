@@ -65,8 +65,11 @@ impl PublishService {
         }
     }
 
-    /// Confirms that this node is still the leader before it returns a rejection based on producer state, because that
-    /// state is stale on a deposed leader. An origin log needs no confirmation, because its leader never changes.
+    /// Returns `refusal`, or a retriable error if the refusal depends on producer state and this node cannot confirm
+    /// that it is still the leader.
+    ///
+    /// Producer state is stale on a deposed leader. An origin log needs no confirmation, because its leader never
+    /// changes.
     pub(crate) async fn confirm_refusal(
         &self,
         replica: &Replica,

@@ -17,7 +17,8 @@ use crate::forwarder::is_idempotent;
 pub(super) struct ForwardedBatch<'a> {
     outcome: oneshot::Receiver<AppendOutcome>,
     original: Box<Batch>,
-    /// The batch as forwarded, possibly with one of this node's producer ids.
+    /// The batch as forwarded. If the original cannot be deduplicated, this node may have added a producer id of its
+    /// own, so that it can retry safely.
     batch: Batch,
     sent: Option<ProducerIdLease<'a>>,
 }
@@ -101,8 +102,9 @@ impl PublishService {
                     .take_over(topic, partition, as_sent.clone(), options)
                     .await;
 
-                // The local log lacks an earlier batch with this node's producer id. Accept the gap in the sequence numbers
-                // instead of changing the id, because a replica that has stored the first attempt may still be elected.
+                // The local log lacks an earlier batch with this node's producer id. Accept the gap in the sequence
+                // numbers instead of changing the id. A replica that has stored the first attempt may still be elected,
+                // and would not recognise the batch as a duplicate under another id.
                 if has_forwarding_id
                     && let Err(PublishError::OutOfOrder { .. }) = retried
                     && let Some((replica, producer)) =

@@ -33,7 +33,7 @@ use crate::rpc::{Request, Response};
 /// arrive too late.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// The time that a deposed leader still has to respond, in addition to one round trip.
+/// The time that a call keeps waiting for a deposed leader's response, in addition to one round trip.
 const DEPOSED_GRACE: Duration = Duration::from_millis(200);
 /// The shorter grace period for batches that can be retried safely with the next leader.
 const DEPOSED_GRACE_MIN: Duration = Duration::from_millis(10);
@@ -73,7 +73,7 @@ struct QueuedBatch {
     acks: Acks,
     until: Instant,
     answer: oneshot::Sender<AppendOutcome>,
-    /// Released once the outcome is known.
+    /// The memory reserved for the batch, which is released once the outcome is known.
     _budget: PeerPermit,
 }
 

@@ -59,7 +59,8 @@ impl PublishService {
         };
 
         if header.producer.is_some() && !receipt.duplicate {
-            // Another node may have accepted the same batch concurrently.
+            // Another node may have accepted the same batch concurrently. Record any such duplicate, so that readers
+            // get only one copy.
             header.base_offset = receipt.offset;
             self.gossip
                 .note_duplicates(topic.partition_id(own), &[header])
@@ -79,7 +80,7 @@ impl PublishService {
         known.map(|receipt| self.with_origin(receipt))
     }
 
-    /// Like [`Self::receipt_in_logs`], but also recognises a message by its id.
+    /// Like [`Self::receipt_in_logs`] for a closed topic, but also recognises a message by its id.
     pub(super) async fn find_in_logs(&self, topic: &GossipTopic, batch: &Batch) -> ReceiptLookup {
         match Fingerprint::of(batch) {
             Some(message) => self.find_id_in_logs(topic, message).await,
@@ -237,8 +238,9 @@ impl PublishService {
             if let Some(known) = self.find_in_logs(&closed, &batch).await? {
                 return Ok(known);
             }
-            // Do not fall through to the append, whose deduplication would also match the id of a late message. If two
-            // nodes republish the same id, each could then skip its own copy because the other node has one.
+            // Do not fall through to the append, whose deduplication would also match the id of a late message (one
+            // after its log's final offset). If two nodes republish late messages with the same id, each could then
+            // skip its own copy because the other node has one, and the message would be lost.
             if is_marked(&batch) {
                 return Err(PublishError::Superseded);
             }

@@ -34,7 +34,8 @@ impl PublishService {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
-            // Raising the cluster version needs a majority, and a gossip topic must accept records without one.
+            // Require the version only in leader mode. Raising the cluster version needs a majority, and a gossip topic
+            // must accept records without one.
             if topic.needs_leaders() {
                 self.remote.require_version(VERSION_OF_QUEUES).await?;
             }
@@ -118,7 +119,8 @@ impl PublishService {
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    /// Asks a partition's leader which of these messages it has. Returns `None` if it cannot tell.
+    /// Returns, for each message fingerprint, whether the partition has it, or `None` if its leader does not respond.
+    /// In a gossip topic, searches the local replicas of all origin logs.
     async fn find_messages(
         &self,
         topic: &Topic,
@@ -142,8 +144,8 @@ impl PublishService {
     }
 }
 
-/// Returns the partition of `link` that would hold a record, or `None` if it has no id. Publishers see a gossip topic as one
-/// partition.
+/// Returns the partition of `link` (a topic or one of its predecessors) that would hold a record, or `None` if the
+/// record has no message id. Publishers see a gossip topic as one partition.
 fn partition_with_id(
     link: &Topic,
     requested: Option<PartitionIndex>,

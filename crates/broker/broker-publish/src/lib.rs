@@ -5,8 +5,8 @@
 //!                  └► merge ───┘        └► forward to its leader ─┘
 //! ```
 //!
-//! `switching` closes a topic that has a successor, and `adoption` resolves provisional topics. A drained node passes
-//! the publishes to gossip topics on to another node (`gossiped.rs`).
+//! `switching` closes a topic that has a successor, and `adoption` resolves provisional topics. A drained node forwards
+//! publishes for gossip topics to another node (`gossiped.rs`).
 //!
 //! # Message ids
 //! `batches.rs` gives a record with an id a marked batch of its own. Every replica notes such batches in
@@ -72,9 +72,9 @@ pub struct PublishService {
     remote: RpcClient,
     forwarder: Forwarder,
     lanes: MergeLanes,
-    /// Held while an upload is compared with earlier uploads and then appended.
+    /// Held while an edge node's upload of lost records is compared with earlier uploads and then appended.
     upload_lock: tokio::sync::Mutex<()>,
-    /// Set once this node has uploaded the records that its hubs have lost.
+    /// Set once this edge node has uploaded the records that its hubs have lost.
     pub has_uploaded: std::sync::OnceLock<()>,
     this: Weak<Self>,
     topics: Arc<Topics>,
@@ -267,7 +267,8 @@ impl PublishService {
             self.check_replicas(replica, acks)?;
         }
         replica.until_epoch_is_usable().await;
-        // This may write to `hark.db`. Do it before reserving memory that other partitions need too.
+        // Noting a message id or a producer may wait for a write to `hark.db`. Do it first, so that the wait does not
+        // hold memory that other partitions need.
         let has_id = is_marked(&batch);
         if has_id {
             self.topics.note_ids(replica).await?;
@@ -393,7 +394,7 @@ impl PublishService {
 impl AcceptedBatch<'_> {
     async fn outcome(self) -> AppendOutcome {
         match self {
-            // Only a crashed store drops its callback.
+            // The channel closes without an outcome only if the store has crashed.
             Self::Local(appended) => appended
                 .await
                 .unwrap_or(Err(PublishError::Stopped(StoreFailure::Gone))),

@@ -36,7 +36,7 @@ struct MergeKey {
     needs_all_acks: bool,
 }
 
-/// The partitions that have a batch in flight.
+/// The merge state ("lane") of each partition and acknowledgement level that has a batch in flight.
 #[derive(Debug, Default)]
 pub(crate) struct MergeLanes(Mutex<SortedMap<MergeKey, MergeLane>>);
 

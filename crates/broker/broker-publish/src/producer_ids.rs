@@ -78,8 +78,10 @@ impl ProducerIds {
         Ok(())
     }
 
-    /// Reserves a block from the catalog, and records it in `hark.db`. A standalone node may later import its topics,
-    /// with their producer state, into a cluster that has not allocated these ids.
+    /// Reserves a block from the catalog, and records it in `hark.db`.
+    ///
+    /// A standalone node may later import its topics and their producer state into a cluster. That cluster must then
+    /// learn which ids are in use, so that it does not allocate them again.
     async fn take_block(&self) -> Result<Range<u64>, PublishError> {
         let count = PRODUCER_IDS_PER_BLOCK;
         let taken = self.cluster.propose(Command::TakeProducerIds { count });
@@ -121,7 +123,7 @@ impl PublishService {
         Ok(self.random_producer())
     }
 
-    /// Like [`Self::new_gossip_producer`], but also draws an id if the cluster is slow or fails to reserve one.
+    /// Like [`Self::new_gossip_producer`], but also draws a random id if the cluster is slow or fails to reserve one.
     pub async fn new_producer_promptly(&self) -> Result<ProducerGrant, PublishError> {
         self.node.registration.check_not_replaced()?;
         match timeout(RESERVE_TIMEOUT, self.new_gossip_producer()).await {

@@ -89,7 +89,8 @@ impl PublishService {
             Box::pin(self.date_records(topic, &mut publish.records, now)).await;
         }
 
-        // Keep the records for a retry: a remote leader may report that the topic changed its mode.
+        // Keep the records for a retry if other nodes are involved: the append may find that the topic was superseded,
+        // or that this node is drained.
         let keeps_records = topic.has_copies();
         let (outcomes, entries, publish) = if let Some(record) = mergeable(checked, &publish) {
             let appended = self.append_merged(topic, checked, &publish, record, now);

@@ -31,7 +31,7 @@ use super::PublishService;
 const BATCH_BYTES: usize = 256 << 10;
 const RECORDS_PER_READ: usize = 1_000;
 
-/// A part of a log on this node's disk.
+/// A range of offsets of one log on this node's disk.
 #[derive(Debug, Clone)]
 pub struct StoredRange {
     pub store: Arc<dyn Store>,
@@ -52,7 +52,7 @@ impl PublishService {
         let catalog = self.node.catalog();
         let source = range.log.topic;
         // If a node of an earlier release has superseded the source topic, the successor cannot be read until the
-        // source's records are republished.
+        // source's records are republished. In that case, skip the steps that compare records with the target.
         let can_read = catalog.succession(source).is_none() || catalog.is_continued(source);
         let compares_values = catalog.is_compacted(target.id) && can_read;
         let mut count = if compares_values {
@@ -160,7 +160,7 @@ impl PublishService {
                 }));
             }
             if records.len() >= RECORDS_PER_READ {
-                // Compressed batches may be far larger in memory.
+                // Stop early, because the records of compressed batches may take far more memory than the bytes read.
                 range.offsets.start = batch.next_offset();
                 break;
             }

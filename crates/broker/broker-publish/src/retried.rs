@@ -1,7 +1,9 @@
-//! Finds the late batches of a closed origin log that their producers have sent again to another node.
+//! Finds the late batches of a closed origin log (those after its final offset) that their producers have sent again to
+//! another node.
 //!
 //! A producer whose node stops responding retries its last batches on another node. The first node may have stored them
-//! anyway. If it has also missed a change of mode, it republishes them, which would store them twice.
+//! anyway. If that node has also missed a change of mode, it republishes its late batches, and must leave out the
+//! retried ones to avoid storing them twice.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -27,11 +29,12 @@ type LastBatches = SortedMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Of
 #[derive(Debug, Clone)]
 pub struct LateProducers {
     pub(crate) log: PartitionId,
-    /// Sorted.
+    /// The producer ids, sorted.
     pub(crate) ids: Vec<ProducerId>,
 }
 
-/// Sequence numbers that a successor has stored, under the producer's id in the origin log.
+/// A range of sequence numbers, `first..next`, that a successor has stored. `producer` has the id that the producer
+/// uses in the origin log, which may differ from its id in the successor.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredRun {
     pub(crate) producer: (ProducerId, ProducerEpoch),
@@ -112,7 +115,8 @@ impl PublishService {
     }
 }
 
-/// Returns the sequence number runs of these producers, in those partitions of the successor that this node leads.
+/// Returns the ranges of sequence numbers that the `late` producers have stored, in those `partitions` of the successor
+/// that this node leads.
 pub(crate) fn local_runs(
     next: &Topic,
     partitions: &[PartitionIndex],

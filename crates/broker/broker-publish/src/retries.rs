@@ -120,7 +120,8 @@ impl PublishService {
         Ok(None)
     }
 
-    /// Returns the original receipt, if a closed topic has a batch. A topic in leader mode would have it in partition `index`.
+    /// Returns the original receipt if the closed predecessor `link` has stored the batch. If `link` is in leader mode,
+    /// only its partition `index` is checked.
     pub(super) async fn ask_link(
         &self,
         link: &Arc<Topic>,
@@ -144,7 +145,8 @@ impl PublishService {
         }
     }
 
-    /// Asks a partition of a leader-mode predecessor.
+    /// Looks up a batch in one partition of a leader-mode predecessor. Asks the leader unless the local replica can
+    /// tell.
     async fn ask_leader(
         &self,
         link: &Topic,

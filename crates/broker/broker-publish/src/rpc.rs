@@ -32,7 +32,8 @@ pub enum Request {
         batches: Vec<Batch>,
         acks: Acks,
     },
-    /// Appends a batch to the receiver's origin log on behalf of a drained caller.
+    /// Appends a batch to the receiver's origin log, for a caller that is drained or whose disk hangs. Also used to get
+    /// the original receipt of a batch that the receiver already has.
     AppendForDrained {
         topic: TopicId,
         batch: Batch,
@@ -57,8 +58,8 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
         late: LateProducers,
     },
-    /// Appends records of a lost log to the receiver's origin log. Appends nothing if the receiver already has any of
-    /// them.
+    /// Appends records that the cluster has lost, from an edge node's replica, to the receiver's origin log. Appends
+    /// nothing if the receiver already has any of them.
     Upload { topic: TopicId, part: UploadedPart },
 }
 
@@ -129,7 +130,8 @@ impl RpcRequest for Request {
         self.size_hint() >= broker_remote::message::BULK_BYTES
     }
 
-    /// Outcomes are smaller than their batches.
+    /// Returns true if the response is no larger than the request. For example, outcomes are smaller than their
+    /// batches.
     fn covers_response(&self) -> bool {
         !matches!(self, Self::Publishers { .. } | Self::StoredRuns { .. })
     }

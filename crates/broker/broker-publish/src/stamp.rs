@@ -17,7 +17,7 @@ use super::batches::unfit;
 struct PublisherStamp(Option<Bytes>);
 
 impl PublishService {
-    /// Stamps a user's records, unless the topic stores headers as they are.
+    /// Sets the publisher header of each record to `user`, if the topic stamps its records.
     pub fn stamp<'a>(
         &self,
         topic: &Topic,

@@ -125,7 +125,8 @@ impl PublishService {
         }
     }
 
-    /// Appends a batch that was meant for a provisional topic to the topic that it was merged into.
+    /// Redirects a batch that was addressed to a provisional topic, and appends it to the topic into which the
+    /// provisional topic was merged.
     pub(super) async fn append_to_merged(
         &self,
         name: &TopicName,
@@ -142,8 +143,8 @@ impl PublishService {
             .await
     }
 
-    /// Appends a republished batch to a successor topic. Does not wait for the successor to open, which may depend on
-    /// this batch.
+    /// Appends a republished batch to its target topic. Does not wait for the target to open, because the target may
+    /// itself be waiting for the republishing to finish.
     pub(super) async fn append_again(
         &self,
         topic: &Arc<Topic>,
@@ -156,7 +157,7 @@ impl PublishService {
         let options = AppendOptions::new(Acks::All);
         let appended = self.append_and_wait(topic, partition, batch.clone(), options);
         match (appended.await.map(drop), topic.as_gossip()) {
-            // An attempt before a crash already appended this batch and later ones.
+            // The sequence number is old, so an attempt before a crash has already appended this batch and later ones.
             (Err(PublishError::OutOfOrder { .. }), _) => Ok(()),
             (Err(error), Some(topic)) if is_drained(&error) => {
                 let taken = self.append_elsewhere(&topic, batch, Acks::Usual);

@@ -124,8 +124,8 @@ impl TopicSwitcher {
 
         let log = self.gossip.open_log(topic, index).await;
         let log = log.map_err(|_| SwitchBlocker::ThisNode)?;
-        // If this node has not opened its origin log for writing since startup, other nodes may have a longer replica
-        // of it.
+        // If this node has not opened its origin log for writing since startup, it may have lost records that other
+        // nodes still have. So compare the log with their replicas first.
         let recovery = match topic.gossip.own() {
             None => Some(self.gossip.recover_own_log(topic, &log).await),
             Some(_) => None,
@@ -197,7 +197,8 @@ impl TopicSwitcher {
 
 fn end_of_led(topic: &Topic, partition: PartitionIndex) -> Result<FinalOffset, SwitchBlocker> {
     let led = topic.led(partition).ok_or(SwitchBlocker::Others)?;
-    // In a spent epoch, a follower may have records after this end, and commit them later.
+    // Report no end in a spent epoch, in which this leader may have lost records that a follower has. That follower
+    // could commit them later, after the reported end.
     let end = led
         .final_end()
         .filter(|_| !led.is_spent(led.leader_epoch()));

@@ -16,7 +16,8 @@ use super::batches::pack;
 pub type NumberedBatch = (Batch, Vec<(usize, Timestamp)>);
 
 impl PublishService {
-    /// Returns the batches of each partition, in order. Nothing is written.
+    /// Packs messages into batches without writing them, and returns the batches of each partition in order. Each
+    /// message comes with the caller's number for it and its requested partition.
     pub async fn build_for_transaction(
         &self,
         topic: &Arc<Topic>,

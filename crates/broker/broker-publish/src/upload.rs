@@ -1,9 +1,9 @@
 //! Uploads the part of an origin log that a cluster has lost. The cluster stores that part only once, even if many edge
 //! nodes upload their replicas of it.
 //!
-//! All edge nodes send their records to the same hub. The hub stores each run of offsets under an idempotent producer whose id
-//! encodes the run's first offset, and whose sequence numbers count from there. The hub's producer table therefore shows which
-//! offsets it has.
+//! All edge nodes send their records to the same hub. The hub stores each contiguous range of offsets under an
+//! idempotent producer whose id encodes the range's first offset, and whose sequence numbers count from there. The
+//! hub's producer table therefore shows which offsets it has.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl PublishService {
             .ok_or(PublishError::LeaderUnavailable(Outage::Isolated))?;
 
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
-        // The offsets that the hub has last reported.
+        // The range of offsets that the hub has most recently reported as stored.
         let mut stored = Range::<Offset>::default();
         while let Some(records) = self.read_next(&mut range).await? {
             let mut rest = records.as_slice();

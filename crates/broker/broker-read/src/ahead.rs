@@ -32,7 +32,8 @@ pub(super) struct NextRead {
     id: PartitionId,
     from: Offset,
     bytes_max: usize,
-    /// The version of the replica's caches, and its committed end, before the read.
+    /// The version of the replica's cache of partly read batches, and the replica's committed end, before the read. The
+    /// batches are discarded if the version has changed since.
     version: u64,
     committed: Offset,
     batches: OnceLock<Vec<Batch>>,
@@ -44,7 +45,7 @@ pub(super) struct PrefetchReader<'a> {
     pub(super) ahead: &'a ReadAhead,
     /// `None` if the pass must not block.
     pub(super) store: Option<&'a dyn Reader>,
-    /// The reads that should follow the pass.
+    /// The read-aheads to start after the pass.
     pub(super) next: Vec<NextRead>,
 }
 

@@ -1,12 +1,15 @@
 //! Browsing: pages of a topic in either direction, with a bounded search.
 //!
 //! ```text
-//! Browse ─► for each generation: survey (log bounds) ─► lanes (one per partition) ─► merge ⟲ window ─► Browsed
+//! BrowseRequest ─► per generation: survey (log bounds) ─► lanes (one per partition) ─► merge ⟲ window ─► BrowsePage
 //! ```
 //!
 //! A topic and its predecessors are its *generations*, which are read one after the other. Logs can only be read
 //! forwards, so a page is built from short windows of offsets. Each window is an ordinary read, so the partition's
 //! leader needs no special support for browsing.
+//!
+//! A *survey* collects the log bounds of a generation. A *lane* (`PartitionBuffer`) holds the unread offsets and the
+//! queued records of one partition. The *head* is a cursor at the topic's end, from which a client follows new records.
 
 mod follow;
 mod lane;
@@ -181,7 +184,8 @@ impl ReadService {
         kind: BrowseKind,
         from: StartAt,
     ) -> Result<SortedMap<PartitionIndex, Offset>, FetchError> {
-        // Going backwards, the position lies after the first record to return.
+        // When browsing backwards, a position is an exclusive upper bound, so it must lie one step after the first
+        // record to return.
         let step = u64::from(kind == BrowseKind::Newest);
         let mut found = match from {
             StartAt::Time(time) => {
@@ -215,7 +219,7 @@ impl ReadService {
         Ok(starts)
     }
 
-    /// Returns true if a predecessor is closed, and has no records at or after these positions.
+    /// Returns true if `topic` is a closed predecessor, and has no records at or after the positions in `generation`.
     fn is_finished(
         &self,
         request: &BrowseRequest,

@@ -40,9 +40,10 @@ type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 /// Returns the partition to read more from, and how much to read. A partition needs a refill if its unread records
 /// prevent the merge from delivering half of `max`.
 ///
-/// Partitions are read in equal shares. If the partitions were written at different times, a merge would deliver one
-/// partition's share and discard all others. So the share of the partition with the earliest records is doubled
-/// repeatedly, until twice `max` has been read. This keeps the cost per record independent of the number of partitions.
+/// Partitions are read in equal shares. If the partitions were written at different times, a merge could deliver only
+/// the earliest partition's share, and would discard the other records that were read. So the share of the partition
+/// with the earliest records is doubled repeatedly, until twice `max` has been read. This keeps the cost per record
+/// independent of the number of partitions.
 pub(super) fn next_refill(
     found: &DecodedRecords,
     unfinished: &[PartitionIndex],

@@ -1,5 +1,8 @@
 //! Reads stored batches by partition number and offset, across the links of a chain.
 //!
+//! A *chain* is a topic together with its predecessors, which a change of mode, of partition count or a restore leaves
+//! behind. Each of those topics is a *link*, and a partition has one log in each link.
+//!
 //! A read takes one or more rounds. A round finds the link of each position, and runs the read loop on all those links.
 //! Another round follows if a position has moved to the next link or past damage, or if the cluster had to confirm that
 //! an offset is out of range.
@@ -152,9 +155,11 @@ impl ReadService {
         size.is_enough()
     }
 
-    /// Moves readers past the deleted records at the start of a link, if an earlier link still has records. Such a reader's
-    /// offset is within the partition's bounds, so a reset to the partition's start would only lead it to the same place again.
-    /// Returns true if any reader moved.
+    /// Moves readers past the deleted records at the start of a link, if an earlier link still has records. Returns
+    /// true if any reader moved.
+    ///
+    /// An out-of-range error would not help such a reader. It would reset to the partition's start in the earlier link,
+    /// and then reach the same deleted records again.
     async fn skip_deleted(&self, readers: &mut [PartitionReader]) -> bool {
         let missed = readers.iter().filter(|it| it.missed_start().is_some());
         let logs = missed.flat_map(PartitionReader::earlier_logs).collect();

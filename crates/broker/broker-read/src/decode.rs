@@ -45,12 +45,13 @@ pub struct Decoder {
     /// The maximum number of records in a batch that is read whole.
     batch_records_max: usize,
     pub(super) whole: Vec<WholeBatch>,
-    /// The remaining share of the current partition.
+    /// The records and bytes that the current partition may still add to the response.
     records_left: usize,
     bytes_left: usize,
     /// True once the response pins as much decompression memory as one read may, or has no room for a whole batch.
     is_full: bool,
-    /// The number of records that had been collected before the latest refill of this pass.
+    /// The number of records that had been collected before the latest refill of this pass (see
+    /// [`by_time::next_refill`]).
     refilled_at: Option<usize>,
     held: Option<Duration>,
 }
@@ -68,7 +69,7 @@ pub struct WholeBatch {
     /// The position of its first record in the response.
     pub first: usize,
     pub partition: PartitionIndex,
-    /// A copy that pins no read buffer.
+    /// A copy of the batch that does not keep the read buffer alive.
     pub batch: Batch,
 }
 
@@ -222,7 +223,7 @@ impl ScanOutput for Decoder {
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
         let max = ReadAmount {
             records: scan.output.max_records,
-            // Only a refill reads beyond the limit.
+            // Apply the byte limit only after a refill, because only a refill reads beyond it.
             bytes: (scan.output.refilled_at.take()).map_or(usize::MAX, |_| scan.max_bytes.bytes()),
         };
         let output = &mut scan.output;
@@ -325,7 +326,7 @@ impl Decoder {
         let is_fully_decoded =
             self.found.records.len() == first + count && self.found.gaps.len() == gaps;
         if is_whole && is_fully_decoded {
-            // This copies the batch, because its buffer is shared.
+            // `placed_at` copies the batch because its buffer is shared, so the response does not pin the read buffer.
             let batch =
                 (decoded.batch().clone()).placed_at(header.base_offset, header.leader_epoch);
             self.whole.push(WholeBatch {
@@ -403,7 +404,7 @@ impl Decoder {
     }
 }
 
-/// Returns a copy that pins no read buffer.
+/// Returns a copy of a record that does not keep the read buffer alive.
 pub fn detached(record: &Record) -> Record {
     truncated_copy(record, usize::MAX)
 }

@@ -37,8 +37,10 @@ impl ReadService {
         logs
     }
 
-    /// Returns the predecessor in which `start` lies, or `None` if it lies in `topic` itself. Even the latest position
-    /// may lie in a predecessor, because it is the position just before the oldest open transaction.
+    /// Returns the predecessor in which `start` lies, or `None` if it lies in `topic` itself.
+    ///
+    /// Even the latest position may lie in a predecessor, because it is the position just before the oldest open
+    /// transaction.
     pub(crate) async fn predecessor_at(
         &self,
         topic: &Topic,

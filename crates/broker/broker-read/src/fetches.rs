@@ -36,7 +36,7 @@ pub(crate) struct LeaderFetches {
     topic: Arc<Topic>,
     size: FetchSize,
     isolation: Isolation,
-    /// Sorted.
+    /// The remote partitions of the read, sorted.
     partitions: Vec<PartitionIndex>,
     /// Partitions without a fetch in flight.
     idle: SortedSet<PartitionIndex>,
@@ -51,7 +51,7 @@ pub(crate) struct LeaderFetches {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FetchSize {
     pub max_bytes: usize,
-    /// The limit per partition; `None` requests whole batches.
+    /// The maximum number of records per partition; `None` requests whole batches.
     pub max_records: Option<usize>,
 }
 
@@ -98,8 +98,10 @@ impl LeaderFetches {
         !self.in_flight.is_empty()
     }
 
-    /// Returns true if a response may still be in transit over a slow link. The read must then wait for it, because the
-    /// next read would request the same bytes and time out as well. The call itself fails if it makes no progress.
+    /// Returns true if a response may still be in transit over a slow network link.
+    ///
+    /// The read must then wait for it, because the next read would request the same bytes and time out as well. The
+    /// call itself fails if it makes no progress.
     pub(crate) fn awaits_slow_link(&self) -> bool {
         let pending = self.partitions.iter().filter(|it| !self.idle.contains(it));
         let pending = pending.filter(|it| !self.failed.contains_key(it));

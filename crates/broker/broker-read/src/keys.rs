@@ -40,7 +40,7 @@ pub struct KeyIndexes(Mutex<Registry>);
 
 #[derive(Debug, Default)]
 struct Registry {
-    /// Each with the time of its last use.
+    /// The index of each topic, with the time of its last use.
     indexes: SortedMap<TopicName, (Arc<KeyIndex<HashedKeys>>, Instant)>,
     swept_at: Option<Instant>,
 }

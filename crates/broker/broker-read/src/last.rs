@@ -34,8 +34,8 @@ enum IndexedRecord {
 }
 
 impl ReadService {
-    /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
-    /// have it.
+    /// Returns the newest record of the topic, or the newest with `key`. In leader mode this needs all leaders, because
+    /// any partition may have the record.
     pub fn last<'a>(
         &'a self,
         name: &'a TopicName,
@@ -54,7 +54,7 @@ impl ReadService {
                 }
             }
 
-            // The record may predate a change of mode.
+            // Search the predecessors too, newest first, because the record may predate a change of mode.
             let predecessors = self.topics.predecessors_of(&current);
             let needs_all = current.needs_leaders();
             for topic in [current].into_iter().chain(predecessors) {
@@ -65,7 +65,8 @@ impl ReadService {
                 };
                 match found {
                     Ok(None) => {}
-                    // In a gossip topic, skip the unavailable partitions and use the records of the reachable ones.
+                    // A gossip topic must stay readable while other nodes are unreachable, so skip a predecessor that
+                    // has an unavailable leader.
                     Err(FetchError::LeaderUnavailable(_)) if !needs_all => {}
                     found => return found,
                 }
@@ -97,8 +98,8 @@ impl ReadService {
             };
             versions.retain(|it| !removed.contains(it));
             let Some(version) = RecordVersion::newest(versions) else {
-                // The index does not keep the key's records in earlier links, so its answer is final only if there are no such
-                // links.
+                // All indexed records of the key have been removed. The index does not keep the key's older records in
+                // predecessors, so the key is known to be absent only if the topic has no predecessor.
                 let is_only_link = self.topics.predecessors_of(topic).is_empty();
                 return if is_only_link {
                     IndexedRecord::Absent

@@ -1,16 +1,16 @@
 //! The single read path, for polls, streams, groups, stored batches and fetches by other nodes.
 //!
 //! ```text
-//! ReadRequest ─► start ─► wait ⟲ scan: memory, store or leader ─► stored ─► Batches
-//!                                                              └► decode ─► Polled
+//! ReadRequest ─► start ─► wait ⟲ scan: memory, store or leader ─► stored ─► BatchesResponse
+//!                                                              └► decode ─► PollResponse
 //! ```
 //!
 //! A waiting read holds its positions, a waiter and a timer. Rare steps and steps that need the disk are boxed, so that
 //! ten thousand waiting reads take little memory.
 //!
 //! - All readers share their calls to leaders (`shared.rs`).
-//! - `position.rs` leads groups, queues and sessions through a topic's past. `browse` builds pages and searches from
-//!   short reads.
+//! - `position.rs` moves groups, queues and sessions from a topic's predecessors to its successors. `browse` builds
+//!   pages and searches from short reads.
 //! - `keys/index.rs` brings a table of a topic's keys up to date on demand. `last.rs` and, for a snapshot,
 //!   `keys/filter.rs` use the table in `keys/hashed.rs`. See `docs/decisions/2027-01-02-key-index.md`.
 //! - To read several topics, `broker-topics/matching.rs` finds those that the caller may read. `multi_topic/ready.rs`
@@ -85,10 +85,10 @@ pub use self::unordered::UnorderedCursor;
 
 /// The time that a poll which already has records waits for the first responses of remote leaders.
 const SLOW_LEADER_WAIT: Duration = Duration::from_millis(50);
-/// The minimum time that a read waits for response memory before it can be interrupted.
+/// The minimum time that a read waits for response memory before an [`Interrupt`] can end the wait.
 const MEMORY_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// Ends a wait early. The read keeps its state and can wait again.
+/// A future that ends a read's wait early. The read keeps its state and can wait again.
 type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 
 #[derive(Debug)]
@@ -97,7 +97,8 @@ pub struct ReadService {
     pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
-    /// The byte limit that the reads of group members share. No door applies such a limit to their requests.
+    /// The byte limit that the reads of group members share. It is applied here because the doors do not limit group
+    /// reads.
     pub members: ReadAllowance,
     pub keys: KeyIndexes,
     pub topics: Arc<Topics>,
@@ -154,9 +155,10 @@ impl ReadService {
         Box::pin(self.decode(request, 0).map_ok(|(polled, _)| polled))
     }
 
-    /// Like `poll`, but never ends the response in the middle of a batch of up to `batch_records_max` records, and also
-    /// returns those whole batches. The response may therefore exceed the request's record limit by up to
-    /// `batch_records_max`.
+    /// Like `poll`, but reads batches of up to `batch_records_max` records whole, and also returns those batches.
+    ///
+    /// The response may therefore exceed the request's record limit by up to `batch_records_max`. Batches with few
+    /// records or a very large payload are not read whole, and neither is any batch if the records are merged by time.
     pub fn poll_with_batches(
         &self,
         request: ReadRequest,
@@ -221,7 +223,7 @@ impl ReadService {
         memory: &'a mut ResponseMemory,
     ) -> BoxFuture<'a, Result<Box<ActiveRead<Decoder>>, FetchError>> {
         Box::pin(async move {
-            // Ends the wait for memory too.
+            // Pass the deadline as the interrupt, so that it also ends a wait for response memory.
             let deadline = pin!(sleep_until(read.deadline).fuse());
             self.wait(read, memory, deadline).await
         })

@@ -237,24 +237,27 @@ fn known_positions(
     }
 }
 
-/// Resolves `Latest` in an origin log, which may be longer on other nodes.
+/// Resolves `Latest` in an origin log to its highest known end, because other nodes may have more of the log. Returns
+/// `None` for other start positions.
 fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Option<Offset> {
     topic
         .known_end(index)
         .filter(|_| *start == ReadStart::Latest)
 }
 
-/// Resolves a start position in a local replica. The caller handles timestamps and past ends, which need the disk.
+/// Resolves a start position in a local replica. The caller resolves timestamps and past-end placeholders, because that
+/// needs the disk.
 fn position_in(local: &Replica, from: &ReadStart) -> Position {
     let partition = local.id.index;
     let start = local.start();
     let end = local.stable_end();
     match *from {
         ReadStart::Offset(wanted) if time_of_past_end(wanted).is_some() => Ok(wanted),
-        // The origin logs of one topic have unrelated offset ranges.
+        // Clamp instead of failing: one offset applies to all origin logs of the topic, and their offset ranges are
+        // unrelated.
         ReadStart::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
-        // The offset lies in a successor, but this closed link is read because another partition has that offset in it.
-        // Start at the end.
+        // For this partition the offset lies in a successor. The closed predecessor is read only because it contains
+        // that offset in another partition, so start at its end.
         ReadStart::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
         ReadStart::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
             Err(FetchError::OutOfRange {

@@ -5,8 +5,9 @@
 //!            ▲───────────────── the topics or the rights have changed ───┘
 //! ```
 //!
-//! Only the topics that are ready are read, each through the single-topic read path. Groups use the same waiting logic
-//! and the same read rounds.
+//! A *lane* ([`TopicPositions`]) holds the reader's positions in one topic. A topic is *ready* if a read may make
+//! progress there. Only the topics that are ready are read, each through the single-topic read path. Groups use the
+//! same waiting logic and the same read rounds.
 
 mod ready;
 mod round;
@@ -171,8 +172,9 @@ impl ReadService {
             MultiReadStart::At(start) => {
                 let start = start.position().ok_or(FetchError::ForeignCursor)?;
                 if start != StartAt::Earliest && self.node.cluster.has_majority() {
-                    // Refresh the catalog, because a topic that this node does not know yet would count as new.
-                    // Continue even if the refresh fails: a new topic is read from its start, so no record is skipped.
+                    // Refresh the catalog, because a topic that this node does not know yet would count as created
+                    // after the reader began. Continue even if the refresh fails: a new topic is read from its start,
+                    // so no record is skipped.
                     let _ = self.topics.refresh().await;
                 }
                 Box::pin(self.topics.check_named(set)).await?;
@@ -271,13 +273,14 @@ impl ReadService {
                 mode: access.mode,
                 ..ReadRequest::new(topic.name.clone(), start.into(), Duration::ZERO)
             };
-            // Merging by time needs a record from every partition.
+            // Do not apply the topic's share of the bytes when merging by time, which needs a record from every
+            // partition.
             if poll.order != ReadOrder::Time {
                 request.max_bytes = max_bytes;
             }
 
             let mut polled = match self.poll(request).await {
-                // The right may have been revoked since the topic was matched.
+                // The right to read may have been revoked since the topic was matched.
                 _ if !(access.may_read)(&topic.name) => continue,
                 Ok(polled) => polled,
                 Err(error) => {

@@ -49,13 +49,14 @@ impl OutputPolicy {
 pub trait ScanOutput: Sized + Send + 'static {
     const POLICY: OutputPolicy;
 
-    /// Lets the first partition fill the response, if the order allows that.
+    /// Lets the first partition fill the response, unless the records must be merged by time.
     fn prefer_runs(&mut self) {}
-    /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
+    /// Prepares to read the next partition. `left` is the number of partitions still to read, including that one.
+    /// `max_bytes` is the soft limit of the whole response.
     fn begin(&mut self, left: usize, max_bytes: usize);
     /// Returns the number of bytes to read next, or `None` if the partition has had its share.
     fn wanted(&self, span: &ScanRange<'_>) -> Option<usize>;
-    /// Consumes as much of `batches` as fits, and advances the span.
+    /// Consumes as much of `batches` as fits, and advances `span` past the consumed records.
     fn take(
         &mut self,
         span: &mut ScanRange<'_>,
@@ -72,9 +73,11 @@ pub trait ScanOutput: Sized + Send + 'static {
     /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError>;
     fn note_bounds(&mut self, _part: &FetchedPartition) {}
-    /// Handles an aborted pass that began at `positions`.
+    /// Handles a pass that was aborted because it needs the store or a repair. `positions` are the scan's positions
+    /// before the pass.
     fn abort(_scan: &mut Scan<Self>, _positions: Vec<(PartitionIndex, Offset)>) {}
-    /// Begins to read more of one partition after all have had their share, and returns its slot.
+    /// Chooses a partition to read more from, after all have had their share. Returns its index in the scan's
+    /// positions, or `None` to end the pass.
     fn refill(_scan: &mut Scan<Self>) -> Option<usize> {
         None
     }

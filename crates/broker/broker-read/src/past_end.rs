@@ -24,7 +24,8 @@ impl ReadService {
     pub fn end_at(&self, time: Timestamp) -> Option<Offset> {
         let catalog = self.node.catalog();
         let has_older_nodes = catalog.nodes_older_than(VERSION_OF_PAST_ENDS).count() > 0;
-        // Add a millisecond, because a message with the same timestamp was published before the leader failed.
+        // Add a millisecond, so that a message with exactly this timestamp lies before the position. The leader was
+        // already unreachable at `time`, so such a message predates the reader.
         (!has_older_nodes).then(|| past_end(time.after(Duration::from_millis(1))))
     }
 

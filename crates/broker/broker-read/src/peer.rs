@@ -23,11 +23,12 @@ use super::stored::BatchCollector;
 use super::{ActiveRead, ReadPurpose, ReadService, Scan};
 use crate::FetchSize;
 
-/// Parts up to this size are never trimmed.
+/// A partition's batches are never trimmed if their total size is at most this.
 const WHOLE_BYTES_MAX: usize = 64 * 1024;
 
 impl ReadService {
-    /// Waits for the first batch. Ends early if this node no longer leads one of the partitions.
+    /// Serves another node's fetch, waiting up to `wait` for the first batch. Ends early if this node no longer leads
+    /// one of the partitions.
     pub(crate) async fn read_for_peer(
         &self,
         topic: Arc<Topic>,

@@ -1,5 +1,7 @@
-//! The positions of groups, queues and sessions in a topic that has predecessors. Such readers store their offsets under the id
-//! of each link, and this module moves them from one link to the next.
+//! The positions of groups, queues and sessions in a topic that has predecessors.
+//!
+//! The topic and each of its predecessors is a *link*. Such readers store their offsets under the id of each link, and
+//! this module moves them from one link to the next.
 
 mod lag;
 mod seek;
@@ -52,9 +54,10 @@ impl ReadService {
         predecessors.first().copied().unwrap_or(topic)
     }
 
-    /// Returns the link in which a queue continues while its coordinator is unavailable. That is the newest link that
-    /// the queue has reached, if this node can read from there on by itself. Otherwise it is the current link, so that
-    /// new messages are not delayed.
+    /// Returns the link in which a queue continues while its coordinator is unavailable.
+    ///
+    /// That is the newest link that the queue has reached, if this node can read from there on by itself. Otherwise it
+    /// is the current link, so that new messages are not delayed.
     pub fn link_to_continue(
         &self,
         topic: TopicId,
@@ -68,8 +71,10 @@ impl ReadService {
     }
 
     /// Returns the oldest link that a group has not finished, and the start position for the partitions of that link
-    /// that have no commit. As a result, all members commit one link to its end before any member continues in the
-    /// next. `commits` returns the group's commits in the given logs.
+    /// that have no commit.
+    ///
+    /// As a result, all members commit one link to its end before any member continues in the next. `commits` returns
+    /// the group's commits in the given logs.
     pub async fn resume(
         &self,
         name: &TopicName,
@@ -141,7 +146,7 @@ impl ReadService {
         .await
     }
 
-    /// Returns the commits that a reset stores, in all links of the topic.
+    /// Returns the offsets to commit in order to reset a group, in the topic and in all its predecessors.
     pub async fn positions_after(
         &self,
         reset: &GroupReset,
@@ -199,8 +204,9 @@ impl ReadService {
     }
 }
 
-/// Returns the first offset after the unused offsets at the start of an origin log. A commit at offset 0 would not do
-/// in such a log, because group descriptions would hide that commit and its lag.
+/// Returns the first offset after the unused offsets at the start of an origin log.
+///
+/// A reset commits this offset instead of 0, because group descriptions would hide a commit at 0 and its lag.
 fn first_used_offset(topic: &Topic, index: PartitionIndex) -> Offset {
     let holes = topic.led(index).map(|log| log.origin.skipped.ranges());
     let mut holes = holes.into_iter().flatten();

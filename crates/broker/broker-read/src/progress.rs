@@ -24,7 +24,7 @@ use crate::shared::SharedCalls;
 pub(super) const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 /// The timeout for the first responses if the read's deadline is too close to receive late responses afterwards.
 const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The increment by which a read extends its wait while a response is in transit over a slow link.
+/// The increment by which a read extends its wait while a response is in transit over a slow network link.
 pub(super) const SLOW_LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct ActiveRead<O> {
     pub(super) fetches: Option<Box<LeaderFetches>>,
     /// True while the read has only joined earlier fetches, whose responses may lack records committed before it began.
     has_only_joined: bool,
-    /// Set once a scan has found too little.
+    /// Wakes the read when records arrive. Registered only once a scan has found too little to respond.
     pub(super) waiter: Option<Waiter>,
 }
 
@@ -60,7 +60,8 @@ impl<O: ScanOutput> ActiveRead<O> {
         })
     }
 
-    /// Returns true if partitions were added in place since a cursor's read began. The next read includes them.
+    /// Returns true if this is a read by cursor, and the topic has gained partitions since the read began. The next
+    /// read includes them.
     pub(super) fn lacks_partitions(&self) -> bool {
         let Scan { topic, purpose, .. } = &self.scan;
         *purpose == ReadPurpose::Cursor

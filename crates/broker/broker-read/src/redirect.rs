@@ -53,7 +53,8 @@ impl ReadService {
             scan.reads_followers = true;
             return Ok(false);
         }
-        // This node has its own replica of a gossip topic, and a forwarded poll could skip the primary copy of a retried batch.
+        // Do not forward the read of a gossip topic. This node has its own replica, and if a retried batch is in
+        // several origin logs, a forwarded poll could skip the one copy that groups must deliver.
         if !scan.topic.needs_leaders() || scan.positions.is_empty() {
             return Ok(false);
         }

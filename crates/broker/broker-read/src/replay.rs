@@ -16,8 +16,8 @@ use crate::ReadService;
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 impl ReadService {
-    /// Passes the records after `since` to `note`. In the link that `since` belongs to, only the partitions listed in
-    /// `since` are read.
+    /// Passes the records after `since` to `note`. In the topic or predecessor that `since` belongs to, only the
+    /// partitions listed in `since` are read.
     pub async fn replay(
         &self,
         topic: &Arc<Topic>,
@@ -40,8 +40,8 @@ impl ReadService {
         Ok(())
     }
 
-    /// Passes the records of one link to `note`: those after `from`, or all if `from` is empty. In a gossip topic, reads
-    /// the origin logs as far as this node has them.
+    /// Passes the records of one topic or predecessor to `note`: those after `from`, or all if `from` is empty. In a
+    /// gossip topic, reads the origin logs as far as this node has them.
     async fn read_to_end(
         &self,
         link: &Arc<Topic>,

@@ -216,7 +216,8 @@ impl RpcHandler for ReadService {
         }
     }
 
-    /// Boxes each arm separately, because a waiting fetch would otherwise take the memory of the largest.
+    /// Boxes each arm separately, because a waiting fetch would otherwise take as much memory as the largest arm's
+    /// future.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let memory = call.memory;
         match request {

@@ -36,16 +36,19 @@ const SKIPPED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadPurpose {
-    /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
+    /// A client that resumes by cursor. It skips control batches, skips duplicates as its [`DuplicatePolicy`] says, and
+    /// sees missing records as gaps.
     Cursor,
     /// Like `Cursor`, for a group member that reads only some of the partitions.
     Group,
     /// A client that tracks its own offsets. It gets all batches except those that transactions hide, and missing
     /// records are reported to it as errors.
     Exact,
-    /// Like `Exact`, for another node, which needs every offset accounted for. The read ends if this node stops leading one of the partitions.
+    /// Like `Exact`, for another node. That node gets a gap batch in place of each aborted batch, so that it can
+    /// advance. The read ends if this node stops leading one of the partitions.
     Peer,
-    /// Like `Exact`, but it skips control batches and duplicates as `Group` does.
+    /// Like `Exact`, for a read by offset across a topic and its predecessors. It skips control batches and duplicates
+    /// as `Group` does.
     Chain,
 }
 
@@ -59,11 +62,11 @@ pub struct Scan<O> {
     pub(super) purpose: ReadPurpose,
     pub(super) isolation: Isolation,
     pub(super) duplicates: DuplicatePolicy,
-    /// The positions just before the first record in the output, up to which the reader has already received the
-    /// records. Empty in leader mode.
+    /// The positions at which the output begins. The reader has already received all records before them, so their
+    /// duplicates can be skipped. Empty in leader mode.
     received: Vec<(PartitionIndex, Offset)>,
     pub(super) max_bytes: ReadAllowance,
-    /// Reads local follower replicas up to their high watermark, instead of fetching from the leaders.
+    /// True if the scan reads local follower replicas up to their high watermark, instead of fetching from the leaders.
     pub(super) reads_followers: bool,
     /// Partitions with damage that no other replica could repair.
     pub(super) beyond_repair: Vec<PartitionIndex>,
@@ -86,7 +89,7 @@ pub(super) enum ScanOutcome {
 /// The offsets of one partition that a pass has yet to read.
 #[derive(Debug)]
 pub struct ScanRange<'a> {
-    /// Index into the positions.
+    /// The partition's index in [`Scan::positions`].
     pub(super) slot: usize,
     pub(super) partition: PartitionIndex,
     pub(super) next: Offset,
@@ -232,8 +235,8 @@ impl<O: ScanOutput> Scan<O> {
         if position <= replica.synced_end() {
             return true;
         }
-        // A reader of a chain in leader mode must get an error if its position is out of range. An in-sync follower has
-        // every valid position on disk, so lag is no explanation.
+        // A `ReadPurpose::Chain` reader in leader mode must get an error if its position is out of range. An in-sync
+        // follower has every valid position on disk, so a later position is invalid, and not a sign of lag.
         let is_exact = self.purpose == ReadPurpose::Chain && self.topic.needs_leaders();
         self.reads_followers && !is_exact
     }
@@ -311,8 +314,8 @@ impl<O: ScanOutput> Scan<O> {
         reader: &mut PrefetchReader<'_>,
         node: &Node,
     ) -> Result<(), ScanInterruption> {
-        // The position is still a past-end placeholder, because this node has become the leader since the read resolved
-        // its positions.
+        // Skip a position that is still a past-end placeholder, until the read loop resolves it. That happens if this
+        // node has become the leader since the read resolved its positions.
         if time_of_past_end(next).is_some() {
             return Ok(());
         }

@@ -102,7 +102,7 @@ impl SharedCalls {
         self.watches.is_waiting(watch_key(leader, cursors), wait)
     }
 
-    /// Asks the leader only for the batches that follow the recent ones.
+    /// Serves a fetch from the cache of recent batches, and asks the leader only for the batches that follow those.
     async fn fetch_after_recent(self: Arc<Self>, mut fetch: LeaderFetch) -> FetchResult {
         let topic = fetch.topic;
         let size = fetch.size;

@@ -176,8 +176,10 @@ impl ReadService {
         Ok(self.with_subscription(topic, mode).await)
     }
 
-    /// Returns the link in which `start` lies. An offset is looked up in `partitions`. A cursor may belong to a topic
-    /// that was just recreated, and that this node does not know yet.
+    /// Returns the topic or predecessor in which `start` lies. An offset is looked up in `partitions`.
+    ///
+    /// Refreshes the catalog if needed, because a cursor may belong to a recreated topic that this node does not know
+    /// yet.
     pub async fn link_to_read(
         &self,
         name: &TopicName,
@@ -193,8 +195,8 @@ impl ReadService {
             return Ok(topic);
         };
         let mut link = self.with_subscription(before, mode).await;
-        // The timestamp of a change of mode or partition count lies slightly in the future, so the requested time may
-        // lie in a later link.
+        // The timestamp of a change of mode or partition count lies slightly in the future, so the first record at the
+        // requested time may be in a successor.
         while matches!(start, ReadStart::Time(_))
             && let Some(next) = Box::pin(self.next_unless_found(&link, start)).await
         {
@@ -203,7 +205,7 @@ impl ReadService {
         Ok(link)
     }
 
-    /// Returns the successor of a closed link that has no record from `start` on.
+    /// Returns the successor of `link`, if `link` is closed and has no record from `start` on.
     async fn next_unless_found(&self, link: &Arc<Topic>, start: &ReadStart) -> Option<Arc<Topic>> {
         self.topics.succession(link)?;
         let partitions = Vec::from_iter(link.indexes());

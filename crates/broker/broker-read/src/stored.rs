@@ -1,4 +1,5 @@
-//! Collects stored batches without decoding them. Each partition yields one run of batches, one gap, or an error.
+//! Collects stored batches without decoding them. Each partition yields one sequence of consecutive batches, one gap,
+//! or an error.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -166,7 +167,7 @@ impl ActiveRead<BatchCollector> {
                 .map(|it| (it.start(), it.visible_end(scan.isolation)));
             let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
 
-            // Unknown bounds must not look like those of an empty partition.
+            // Report a remote partition with unknown bounds as unavailable, so that it does not look empty.
             let is_unknown = bounds.is_none() && !scan.topic.is_local(index);
             let silence = failed
                 .get(&index)

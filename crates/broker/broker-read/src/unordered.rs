@@ -1,7 +1,8 @@
 //! Reads a topic for a table of keys, which can take its logs in any order; see [`wire::RecordVersion`].
 //!
-//! An ordinary reader finishes a predecessor before it continues in the successor. This reader keeps a position in
-//! every link, so that the read of a gossip topic never waits for records on another node.
+//! An ordinary reader finishes a predecessor before it continues in the successor. This reader keeps a position in the
+//! topic and in each predecessor (each *link*), so that the read of a gossip topic never waits for records on another
+//! node.
 
 use std::sync::Arc;
 
@@ -95,7 +96,8 @@ impl ReadService {
         })
     }
 
-    /// Returns the partitions of one link of `topic`. A gossip topic leaves out those that it cannot reach.
+    /// Returns the partitions to read in `link`, which is `topic` or one of its predecessors. If `topic` is a gossip
+    /// topic, omits the partitions whose leader is unavailable.
     fn partitions_to_read(&self, topic: &Topic, link: &Topic) -> Vec<PartitionIndex> {
         let away = if topic.needs_leaders() {
             Vec::new()

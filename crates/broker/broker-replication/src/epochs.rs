@@ -1,6 +1,8 @@
 //! Begins a new leader epoch for each partition that this node leads and whose current epoch is
 //! [spent](broker_partitions::replica::unsynced).
 //!
+//! An epoch is spent if its leader may have lost a batch that a follower has. The leader must not append in it again.
+//!
 //! A new epoch begins only with a change of leader, so another in-sync replica takes over. If there is no other, this
 //! node resigns and then becomes the leader again.
 
@@ -29,7 +31,8 @@ impl Replication {
                 until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await;
             }
             due.extend(spent.take());
-            // Wait until the catalog lists this boot. Only then does it include every epoch that an earlier boot may have used.
+            // Wait until this node has registered in the catalog since it started. Only then is the local catalog
+            // certain to include every epoch that the node may have used before its restart.
             if self.node.registration.check_boot().is_ok() {
                 let is_stalled = !self.propose_epochs(&mut due).await;
                 spent.is_stalled.store(is_stalled, Ordering::Relaxed);

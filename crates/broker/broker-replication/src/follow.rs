@@ -153,7 +153,8 @@ impl Replication {
         }
     }
 
-    /// Fetches until the leader no longer knows the session, or the bulk lane is idle. The first request lists `changed`.
+    /// Runs one fetch loop, until the leader no longer knows the session or, in the bulk lane, has no more updates. The
+    /// first request lists the replicas at the session indexes in `changed`.
     async fn fetch_in_lane(
         &self,
         session: Session<'_>,
@@ -278,8 +279,9 @@ impl Replication {
                 committed.push((copy, part.committed));
             }
             let is_commit = part.next == FollowerAction::Batches(Vec::new());
-            // The leader waits for this node to report the new start offset, even if this node has already deleted the
-            // records.
+            // List the replica in the next fetch, unless the update only advances the high watermark. A new start
+            // offset counts as a change even if this node has already deleted the records, because the leader waits for
+            // this node to report it.
             if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
             }
@@ -315,7 +317,8 @@ impl Replication {
         match part.next {
             FollowerAction::Batches(batches) => {
                 let catches_up = lane == FetchLane::CatchUp;
-                // The batches may not be enough to rebuild the producer table.
+                // If the log has lost records to deletion or compaction, the batches are not enough to rebuild the
+                // producer table. Fetch the leader's table in that case.
                 if let Some(up_to) = batches.last().map(Batch::next_offset)
                     && replica.lacks_producers(up_to, catches_up)
                 {
@@ -363,7 +366,8 @@ impl Replication {
                 let metadata = self.node.metadata.clone();
                 self.node
                     .try_on_disk(move |store| {
-                        // This may run after the session has ended.
+                        // This closure may run after the session has ended, so check that the leader epoch is
+                        // unchanged.
                         if replica.leader_epoch() != epoch {
                             return Ok(());
                         }

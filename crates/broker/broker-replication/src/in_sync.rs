@@ -4,7 +4,8 @@
 //! cannot write, or if its disk hangs. While a preferred leader is down, its partitions are spread over the other
 //! replicas.
 //!
-//! [Settled](broker_partitions::replica::idle) partitions are checked only when something is wrong with a node.
+//! [Settled](broker_partitions::replica::idle) partitions, which are idle and have all followers in sync, are checked
+//! only when something is wrong with a node.
 
 mod interim_leaders;
 mod sick_followers;
@@ -40,7 +41,8 @@ struct PendingActions {
     silent: SortedSet<NodeId>,
     in_sync: Vec<(Arc<Replica>, PartitionChange)>,
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
-    /// True if this node cannot write, so that transfers must not wait for a drain.
+    /// True if this node cannot write or its disk hangs. Leadership then moves even if accepted batches are still
+    /// uncommitted.
     must_leave: bool,
     partitions: u32,
 }
@@ -107,7 +109,8 @@ impl Replication {
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         let is_receiving = |node| self.node.cluster.is_transferring(node);
         let sick = UnhealthyFollowers::reported(&self.watchdog);
-        // Two slow nodes must not pass a partition back and forth.
+        // If this node's disk is slow, do not transfer to another slow node, or the two would pass the partition back
+        // and forth.
         let is_unfit = |node| {
             node == self.node.id() || self.node.steps_aside() && self.watchdog.has_slow_disk(node)
         };
@@ -131,8 +134,8 @@ impl Replication {
 
             due.silent.extend(replica.silent_followers(now, silence));
             if catalog.partition(replica.id).map(|it| it.epoch) != Some(agreed.epoch) {
-                // Wait until the replica and the catalog have the same epoch, because the catalog ignores a change that is
-                // based on a different one.
+                // Wait until the replica and the catalog have the same partition epoch, because the catalog ignores a
+                // change that is based on a different one.
                 continue;
             }
 
@@ -242,7 +245,8 @@ impl Replication {
         let leaving = leaving.into_iter().take(CHANGES_PER_COMMAND_MAX);
         let (partitions, changes): (Vec<_>, Vec<_>) = leaving.unzip();
         if !partitions.is_empty() {
-            // A partition that has not drained does not block the transfer of the rest.
+            // Unless the transfer is forced, leave out the partitions that still have uncommitted batches, so that they
+            // do not block the rest.
             let command = |ready: &SortedSet<PartitionId>| {
                 let is_ready = |change: &PartitionChange| must || ready.contains(&change.partition);
                 let changes: Vec<_> = changes.into_iter().filter(is_ready).collect();

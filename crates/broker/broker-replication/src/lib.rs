@@ -74,9 +74,11 @@ impl Replication {
         })
     }
 
-    /// Transfers the leadership of `partitions`. Stops their appends, waits for them to drain, and proposes the result
-    /// of `command`, which receives the partitions that drained in time. Partitions that this node still leads
-    /// afterwards accept appends again.
+    /// Transfers the leadership of `partitions`.
+    ///
+    /// Stops their appends, waits for the accepted batches to be committed, and proposes the result of `command`.
+    /// `command` receives the partitions whose batches were all committed in time. Partitions that this node still
+    /// leads afterwards accept appends again.
     ///
     /// Publishers wait during the transfer, and then continue with the next leader.
     pub async fn transfer_leadership(

@@ -61,14 +61,14 @@ impl FollowedReplica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerLog {
     pub start: Offset,
-    /// One past its last record.
+    /// The offset after the log's last record.
     pub end: Offset,
     pub last_epoch: Option<LeaderEpoch>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChangedReplica {
-    /// The replica's index in the session's initial list.
+    /// The replica's index in the session's list, which includes the replicas that were added after the first fetch.
     pub place: u32,
     pub extent: FollowerLog,
 }
@@ -91,7 +91,8 @@ pub enum FollowerAction {
         end: Offset,
         epoch: LeaderEpoch,
     },
-    /// The leader has deleted all records that the follower has, so the follower restarts its log at `at`.
+    /// The logs have no record in common, for example because the leader has deleted all that the follower has. The
+    /// follower discards its log and restarts it at `at`.
     Restart {
         at: Offset,
     },

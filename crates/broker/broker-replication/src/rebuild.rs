@@ -1,7 +1,7 @@
 //! Rebuilds the replicas of a node that stays down.
 //!
-//! The controller adds a *substitute* to the end of each affected partition's replica list. The lost node stays in the
-//! list, so the balancer drops the substitute once that node is back in sync.
+//! The controller adds another node, the *substitute*, to the end of each affected partition's replica list. The lost
+//! node stays in the list, so the balancer drops the substitute once that node is back in sync.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const FREE_TO_CONTINUE: u64 = 5;
 struct RebuildPlan<'a> {
     catalog: &'a Catalog,
     lost: &'a SortedSet<NodeId>,
-    /// The nodes that may get substitutes, with their numbers of replicas.
+    /// The nodes that may become substitutes, with the number of replicas that each holds.
     candidates: SortedMap<NodeId, usize>,
     /// The nodes that must stop copying, because their disks are nearly full.
     crowded: SortedSet<NodeId>,
@@ -75,8 +75,10 @@ impl Replication {
         }
     }
 
-    /// Returns true if this node copies a partition at the limited rebuild rate. The limit does not apply while the partition
-    /// has too few in-sync replicas to accept appends.
+    /// Returns true if this node must catch up on a partition at the limited rebuild rate.
+    ///
+    /// The limit applies to all partitions while any node is lost, except those that have too few in-sync replicas to
+    /// accept appends.
     pub(crate) fn is_rebuilding(&self, id: PartitionId) -> bool {
         let catalog = self.node.catalog();
         let in_sync_min = catalog
@@ -141,7 +143,7 @@ impl Replication {
 impl RebuildPlan<'_> {
     fn changes(mut self, wanted_in: impl Fn(&catalog::Topic) -> usize) -> Vec<PartitionChange> {
         let catalog = self.catalog;
-        // Partitions that are still being copied count against the limit.
+        // Partitions that are still being copied count against `CONCURRENT_PARTITIONS_MAX`.
         let states = catalog.topics().flat_map(|topic| &topic.partitions);
         let is_copying = |state: &&Arc<PartitionState>| {
             let mut behind = state.replicas.iter().filter(|id| !state.isr.contains(id));

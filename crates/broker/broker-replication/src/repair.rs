@@ -163,8 +163,10 @@ impl Replication {
         Err(why)
     }
 
-    /// Fetches the first batches of `wanted` from a node. Replaces an aborted batch by a gap if `log` has already
-    /// dropped the aborted range that covers it.
+    /// Fetches the first batches of `wanted` from a node.
+    ///
+    /// Replaces an aborted batch by a gap if `log` no longer remembers the abort, because readers would otherwise get
+    /// the batch.
     async fn replacements(
         &self,
         node: NodeId,

@@ -67,7 +67,8 @@ pub enum Request {
 #[derive(Debug)]
 pub enum Response {
     FetchFailed(FetchError),
-    /// One part for each replica of the session that has an update.
+    /// One entry for each replica of the session that has an update. An empty list also acknowledges
+    /// [`Request::Extend`].
     Updates(Vec<ReplicaUpdate>),
     /// Like `Updates`, but a large update is pending too. The follower then fetches in [`FetchLane::Bulk`] until it gets an
     /// empty response there.

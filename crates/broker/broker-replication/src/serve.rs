@@ -1,7 +1,7 @@
 //! The leader side of replication.
 //!
-//! A follower has one request in flight per lane. Each request carries the durable end offsets of its replicas, which
-//! acknowledge the previous response.
+//! A follower has one request in flight per lane, or fetch loop (see [`FetchLane`]). Each request carries the durable
+//! end offsets of its replicas, which acknowledge the previous response.
 //!
 //! If a replica has a large update, the small lane hands the replica over to the bulk lane, and gets it back once that
 //! update is acknowledged. So a replica is in only one response at a time.
@@ -52,7 +52,7 @@ impl FetchLimits {
         }
     }
 
-    /// Returns the size at which an update counts as large. The threshold is lower on a slow link.
+    /// Returns the size at which an update counts as large. The threshold is lower on a slow network link.
     fn bulk_bytes(self) -> usize {
         BULK_BYTES.min(self.max_bytes / 2).max(1)
     }
@@ -276,7 +276,8 @@ impl Drop for DisconnectGuard<'_> {
     }
 }
 
-/// Checks that the follower's log matches, if that is not known yet, and reads the next batches.
+/// Reads the next batches for a follower. First compares the follower's log with the leader's, unless `fits` says that
+/// it is known to be a prefix.
 fn read(
     store: &dyn Store,
     node: NodeId,
@@ -294,7 +295,7 @@ fn read(
     }
     let mut next = None;
     if replica.synced_end() > extent.end && bytes_max > 0 {
-        // The follower's end may precede the log start, if that lies inside a partly deleted batch.
+        // The follower's end may precede the log start, if the log starts inside a partly deleted batch.
         let from = extent.end.max(replica.start());
         next = Some(FollowerAction::Batches(
             store.read(replica.id, from, bytes_max)?,

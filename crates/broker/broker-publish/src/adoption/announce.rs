@@ -27,7 +27,8 @@ impl TopicAdopter {
         }
     }
 
-    /// Opens an announced topic unless its name is taken, and returns its stage on this node.
+    /// Opens an announced topic unless its name is taken, and returns the stage that its adoption has reached on this
+    /// node.
     pub(crate) async fn on_announcement(
         &self,
         id: TopicId,

@@ -22,7 +22,7 @@ pub enum Request {
 
 #[derive(Debug)]
 pub enum Response {
-    /// The topic's stage on the receiver; `None` if the receiver never had it.
+    /// The stage that the topic's adoption has reached on the receiver; `None` if the receiver never had the topic.
     Stage(Option<AdoptionStage>),
 }
 

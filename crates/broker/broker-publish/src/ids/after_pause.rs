@@ -1,8 +1,9 @@
-//! Looks up message ids on other nodes, for publishes that arrive just after this node has resumed from a pause.
+//! Looks up message ids on other nodes, for publishes that arrive just after this node has resumed from a pause of its
+//! process.
 //!
-//! A request that sat in a socket buffer during the pause was probably retried on another node, and its publisher has sent
-//! further messages since. A second copy would get the current time as its timestamp, and so replace the later values of its
-//! key.
+//! A request that sat in a socket buffer during the pause was probably retried on another node, and its publisher has
+//! sent further messages since. Storing that request as well would create a second copy. That copy would get the
+//! current time as its timestamp, and so replace the later values of its key.
 
 use std::sync::Arc;
 use std::time::Duration;

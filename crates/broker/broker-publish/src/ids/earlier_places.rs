@@ -105,8 +105,8 @@ impl PublishService {
         Ok(found)
     }
 
-    /// Looks up the records that are not `found` yet in a closed topic. Skips unavailable partitions, unless
-    /// `is_required` is set.
+    /// Looks up message ids in the closed predecessor `link`, for the records that have no outcome in `found` yet.
+    /// Skips unavailable partitions, unless `is_required` is set.
     async fn ask_for_ids(
         &self,
         link: &Arc<Topic>,

@@ -17,8 +17,10 @@ use crate::retries::ReceiptLookup;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PublishService {
-    /// If another origin log already has the batch's message id, returns the batch's outcome, and the batch must not be
-    /// appended to `own`. The caller holds the topic's `id_lookup` lock until it has appended the batch.
+    /// Returns the batch's outcome if another origin log already has its message id. The batch must then not be
+    /// appended to `own`.
+    ///
+    /// The caller must hold the topic's `id_lookup` lock until it has appended the batch.
     pub(crate) async fn find_id_elsewhere(
         &self,
         topic: &Topic,

@@ -54,7 +54,8 @@ impl PublishService {
         newest: &mut NewestRecords<'_>,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        // Start comparing at the link that holds the ranges, because earlier links have only older values.
+        // If the ranges belong to a predecessor of the target, start comparing there, because earlier predecessors have
+        // only older values.
         let links = self.node.catalog().ids_of(target.id);
         let link = newest.ranges.first().map(|it| it.log.topic);
         let link = link.filter(|it| links.contains(it));
@@ -91,7 +92,7 @@ impl PublishService {
         Ok(count)
     }
 
-    /// Reads the topic from `unread` to its end, and compares its records with the local ones.
+    /// Reads the topic from `unread` to its end, and compares its records with the candidates in `newest`.
     async fn compare_with_topic(
         &self,
         newest: &mut NewestRecords<'_>,

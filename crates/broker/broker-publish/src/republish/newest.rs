@@ -29,7 +29,7 @@ pub(super) struct NewestRecords<'a> {
 
 struct Candidate {
     version: RecordVersion,
-    /// The latest link of the topic that has the key.
+    /// The latest link (the target topic or one of its predecessors) in which the comparison has found the key.
     link: Option<TopicId>,
     /// The logs of that link whose last record of the key is at least as new as the candidate.
     beaten_in: Vec<PartitionIndex>,

@@ -1,7 +1,8 @@
 //! Completes a change of mode or partition count when the nodes that should close the predecessor's partitions are
 //! absent. Runs on the controller.
 //!
-//! An absent node may have assigned offsets to unreplicated records, so the successor jumps over those offsets.
+//! An absent node may have assigned offsets to unreplicated records, so the successor's offsets start far enough ahead
+//! to avoid them (a *jump*).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 
 use super::{PROPOSE_TIMEOUT, TopicSwitcher};
 
-/// The time to wait for a node that is down. It is shorter than the time for which the successor holds back publishes.
+/// The time that the controller waits before it acts for a node that is down. It is shorter than the time for which
+/// publishes wait for the successor to open.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for closing a partition on a node that appears to be up. It is long enough for a failover.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,7 +45,8 @@ impl TopicSwitcher {
     ) {
         let catalog = self.node.catalog();
         open.retain(|index| match origin_of(&catalog, *index) {
-            // A node of an earlier release would not republish its records beyond the end that is chosen here.
+            // Act for an existing node only if the successor continues the offsets. Otherwise the node may run an
+            // earlier release, which would not republish its records beyond the end that is chosen here.
             Some(origin) => {
                 let can_close =
                     self.node.is_up(origin) && self.gossip.may_exchange(origin, topic.id);
@@ -74,8 +77,8 @@ impl TopicSwitcher {
                 partition: index,
                 leader_epoch: LeaderEpoch(0),
                 end,
-                // Most removed nodes never wrote to the topic. Treat their empty logs as proven, so that the offsets of
-                // their partitions do not jump at every change.
+                // Most removed nodes never wrote to the topic. Treat the ends of their empty logs as proven, so that
+                // the offsets of their partitions do not jump at every change.
                 is_proven: end == Offset::ZERO && origin_of(&catalog, index).is_none(),
             });
         }

@@ -1,8 +1,9 @@
 //! Republishes late messages: those that a node accepted for a gossip topic, but that lie after the final offset of its log.
 //!
-//! A message is late in two cases: its log was closed while its node was absent, or its log jumped after the change of
-//! mode, to offsets that the successor may use. The node republishes such messages to the successor and truncates the
-//! old log. Producer ids and sequence numbers derive from the log, so a repeat after a crash is deduplicated.
+//! A message is late in two cases: its log was closed while its node was absent, or its log skipped ahead after the
+//! change of mode, to offsets that the successor may use. The node republishes such messages to the successor and
+//! truncates the old log. Producer ids and sequence numbers derive from the log, so a repeat after a crash is
+//! deduplicated.
 
 use std::sync::Arc;
 
@@ -41,8 +42,10 @@ impl PublishService {
 }
 
 impl TopicSwitcher {
-    /// Republishes a log's late messages before the log is closed, as earlier releases expect. Does nothing if the successor
-    /// continues the log's offsets, because it cannot accept the messages until the log is closed.
+    /// Republishes a log's late messages before the log is closed, as earlier releases expect.
+    ///
+    /// Does nothing if the successor continues the log's offsets, because such a successor cannot accept the messages
+    /// until the log is closed.
     pub(super) async fn move_late_before_close(
         &self,
         topic: &GossipTopic,
@@ -57,7 +60,8 @@ impl TopicSwitcher {
         retry_later(topic, moved.await)
     }
 
-    /// Removes the records after the final offset from all local logs.
+    /// Removes the records after the final offset from all local logs of closed gossip topics, republishing them first
+    /// where necessary.
     pub(super) async fn settle_late_messages(&self) -> SwitchBlocker {
         let mut awaited = SwitchBlocker::Nothing;
         for topic in self.topics.gossip_topics() {
@@ -84,7 +88,8 @@ impl TopicSwitcher {
         log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), SwitchBlocker> {
-        // The origin may lack these records because it has lost them, and not because it has republished them.
+        // The origin node may lack these records because it has lost them, and not because it has republished them. So
+        // keep them until this node has uploaded the lost records.
         let may_be_lost =
             self.node.options.has_lost_records && self.publish.has_uploaded.get().is_none();
         let origin = origin_of(&self.node.catalog(), log.id.index);
@@ -92,7 +97,8 @@ impl TopicSwitcher {
             return Err(SwitchBlocker::Others);
         }
 
-        // Until the truncation, a reader would get a republished message from both logs.
+        // Hide the late messages now. Otherwise a reader would get each of them from both this log and the successor,
+        // until this log is truncated.
         log.hide_from(end);
         if !log.is_written() {
             return Err(SwitchBlocker::ThisNode);

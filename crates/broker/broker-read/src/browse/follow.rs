@@ -144,7 +144,8 @@ impl ReadService {
 
         let mut positions = Vec::new();
         for (lane, (start, top, end)) in lanes.iter_mut().zip(ends) {
-            // A partition that failed before it returned any record keeps its position.
+            // A partition that failed before it returned any record keeps its position, so that the next request tries
+            // it again.
             if lane.has_failed && lane.position().offset == top {
                 positions.push(position(lane.index, start));
             } else {
@@ -189,7 +190,7 @@ impl ReadService {
 
         let mut memory = ResponseMemory::default();
         let never = pin!(pending().fuse());
-        // The next survey finds the record, or reports the failure.
+        // Ignore the result: the next survey of the log bounds finds the record, or reports the failure.
         let _ = timeout_at(
             until,
             self.wait(ActiveRead::new(scan, until), &mut memory, never),

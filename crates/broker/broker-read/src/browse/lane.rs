@@ -1,4 +1,5 @@
-//! The state of one partition while a page is built: its unread offsets, and the records that are queued for the merge.
+//! A lane, which is the state of one partition while a page is built: its unread offsets, and the records that are
+//! queued for the merge.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,7 +19,7 @@ pub(super) struct PartitionBuffer {
     pub(super) index: PartitionIndex,
     is_forward: bool,
     /// The offsets that have not been read into the queue yet. The bound at which reading continues never lies in a
-    /// hole.
+    /// hole (a range of unused offsets).
     unread: Range<Offset>,
     holes: Vec<Range<Offset>>,
     /// Matches and gaps, in reading order.

@@ -1,5 +1,5 @@
-//! Merges the lanes of one generation into a page, by timestamp. Only the lanes near the front of the merge order are
-//! read.
+//! Merges the partitions of one topic or predecessor into a page, by timestamp. Each partition has a *lane*
+//! ([`PartitionBuffer`]). Only the lanes near the front of the merge order are read.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -47,13 +47,13 @@ pub(super) struct Page<'a> {
     pub(super) skipped: u64,
     bytes: usize,
     bytes_read: usize,
-    /// Set by the first read, so that every request makes progress.
+    /// The time after which no further read starts. It is set by the first read, so that every request makes progress.
     deadline: Option<Instant>,
 }
 
 struct PartitionMerger<'a> {
     lanes: &'a mut [PartitionBuffer],
-    /// The rank and slot of each lane that has entries or unread offsets left.
+    /// The rank and the index in `lanes` of each lane that has entries or unread offsets left.
     order: SortedSet<(i64, usize)>,
     /// The memory that all queues hold.
     bytes: usize,
@@ -101,8 +101,8 @@ impl ReadService {
         Ok(())
     }
 
-    /// Finds the lanes in which a record newer than `newest` is hidden behind records with old timestamps, as happens after a
-    /// replay. Moves those lanes to the front of the merge.
+    /// Finds the lanes in which a record newer than `newest` is hidden behind records with old timestamps, as happens
+    /// when old records are published again. Moves those lanes to the front of the merge.
     async fn raise_hidden_lanes(
         &self,
         topic: &Arc<Topic>,

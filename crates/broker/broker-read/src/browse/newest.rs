@@ -49,14 +49,15 @@ impl ReadService {
         })
     }
 
+    /// Browses backwards until it has found the requested number of records, and returns the cursor before them.
     /// Returns `None` if the read must begin at the first record.
     async fn search_backwards(
         &self,
         mut request: BrowseRequest,
     ) -> Result<Option<Cursor>, FetchError> {
         let until = Instant::now() + SEARCH_TIME_MAX;
-        // The start cursor: the first page's head, rewound to the records found so far. `None` once a predecessor is
-        // involved.
+        // The start cursor: the topic's end at the first page, rewound to before the records found so far. It is `None`
+        // once the search involves a predecessor.
         let mut start = None;
         loop {
             let page = self.page(&request).await?;

@@ -1,4 +1,4 @@
-//! Finds the offsets that the links of a partition hold.
+//! Finds the range of offsets that a partition holds in each link (topic or predecessor) of a chain.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tasks::Concurrently as _;
 use crate::stored::unanswered;
 use crate::{ReadService, rpc};
 
-/// The number of links for which a request calls other nodes at once.
+/// The maximum number of a chain's topics for which one request calls other nodes concurrently.
 const CALLS_AT_ONCE_MAX: usize = 64;
 
 /// The readable offsets of some logs, or the reasons why their leaders did not report them.

@@ -1,4 +1,5 @@
-//! Collects the stored batches of one link, within a limit for each partition and one for the whole response.
+//! Collects the stored batches of one link (topic or predecessor) of a chain, within a limit for each partition and one
+//! for the whole response.
 
 use std::borrow::Borrow;
 use std::ops::Range;
@@ -42,7 +43,7 @@ pub(super) struct Collector {
     size: Arc<ResponseSize>,
     /// The smaller of the request's byte limit and the response's current share of the node's memory.
     max_bytes: usize,
-    /// One for each of the scan's positions.
+    /// The state of each partition, in the order of the scan's positions.
     pub(super) slots: Vec<PartitionSlot>,
     /// The log bounds that remote leaders have reported.
     pub(super) bounds: SortedMap<PartitionIndex, (Range<Offset>, Option<Watermarks>)>,

@@ -1,4 +1,4 @@
-//! Runs the read loop on the links of one request.
+//! Runs the read loop on each link (topic or predecessor) that one request reads.
 //!
 //! The first pass visits the links in the order of the request, so the first partition that has records always gets a
 //! batch. If that pass finds too little data, the read waits on all links concurrently.
@@ -27,13 +27,14 @@ use crate::{ActiveRead, Interrupt, ReadPurpose, ReadService, Scan};
 
 /// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
 const FORWARDED_AT_ONCE_MAX: usize = 8;
-/// The minimum wait for a remote leader's first response, in addition to the failure grace. A partition without a response is
-/// reported as unavailable, and some Kafka consumers then rejoin their group.
+/// The minimum wait for a remote leader's first response, in addition to the cluster's `failure_grace`.
+///
+/// A partition without a response is reported as unavailable, and some Kafka consumers then rejoin their group.
 const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The read of some partitions of one link.
 pub(super) struct LinkRead {
-    /// `None` while the read loop has it.
+    /// The read, or its error. `None` while the read loop owns the read.
     read: Option<Result<Box<ActiveRead<Collector>>, FetchError>>,
     partitions: usize,
     is_forwarded: bool,

@@ -36,7 +36,8 @@ impl ReadService {
         mode: ReadMode,
         isolation: Isolation,
     ) -> Vec<OffsetLookup> {
-        // A transaction may still be open in a closed link.
+        // A transaction may still be open in a closed predecessor, and then the latest committed offset lies there
+        // instead of in the last log.
         let may_end_early =
             isolation == Isolation::Committed && rpc::has_transactions(&self.remote);
         let queries = queries.into_iter().map(|(chain, partition, query)| {
@@ -189,7 +190,8 @@ impl ReadService {
         offsets: &Range<Offset>,
         time: Timestamp,
     ) -> Result<Option<Offset>, FetchError> {
-        // Without a match, the lookup returns the end of the replica, and the local replica of an origin log may lag behind.
+        // Without a match, the lookup returns the end of the replica. The local replica of an origin log may end before
+        // `offsets` does, so compare with that end to recognise the lack of a match.
         let end = match log.topic.replica(log.index) {
             _ if log.topic.needs_leaders() => offsets.end,
             replica => replica.map_or(Offset::ZERO, |it| it.end().min(offsets.end)),

@@ -19,7 +19,7 @@ pub(super) struct PartitionReader {
     pub(super) logs: Vec<ChainLog>,
     /// The index of the log to read; `None` if no log has anything at or after the position.
     current: Option<usize>,
-    /// The offset at which the next round begins.
+    /// The offset at which the next round of the read begins.
     pub(super) position: Offset,
     /// The result of the latest round.
     pub(super) part: LinkPart,
@@ -110,7 +110,7 @@ impl PartitionReader {
         true
     }
 
-    /// Returns the start of the current log, if the position lies before it.
+    /// Returns the start of the current log if the last round failed because the position lies before that start.
     pub(super) fn missed_start(&self) -> Option<Offset> {
         match self.part.error {
             Some(FetchError::OutOfRange { wanted, start, .. }) if wanted < start => Some(start),

@@ -64,7 +64,8 @@ impl ReadService {
         let (before_cursor, before_end) = lacking;
         polled.cursor = polled.cursor.clone().before(before_cursor.iter().copied());
         from = from.before(before_cursor.into_iter());
-        // Stop skipping superseded records, because that needs an index with all records below the snapshot's end.
+        // This node lacks records below the snapshot's end. Stop skipping superseded records, because skipping needs an
+        // index of all those records.
         if !before_end.is_empty() {
             from = from.with_snapshot(end.map(Snapshot::Completing));
         }

@@ -30,7 +30,7 @@ struct RecordFilter<'a> {
     end: Option<&'a Cursor>,
     /// The reader's position after the records so far.
     passed: Cursor,
-    /// The values that the response has so far.
+    /// The locations of the current values that the response already contains.
     sent: SortedSet<(PartitionIndex, Offset)>,
 }
 
@@ -113,8 +113,8 @@ impl ReadService {
                 );
                 break;
             }
-            // If the record with the key's value has been removed, keep this record: either it is the newest one left,
-            // or a later one follows.
+            // If the record with the key's current value has been removed from the log, keep the polled record. Either
+            // it is the newest one left, or a later one follows.
             if let Some(replaced) = polled.records.get_mut(at)
                 && let Some(key) = &replaced.record.key
                 && let Some(found) = self.record_at(link, key, value).await?
@@ -155,7 +155,8 @@ impl RecordFilter<'_> {
         FilterDecision::LeaveOut
     }
 
-    /// Returns the last record of a key in the log of `own`, and the key's value. The index may not have `own` yet.
+    /// Returns the last record of a key in the log that holds `own`, and the version of the key's current value. The
+    /// index may not have `own` yet.
     fn look_up(&self, key: &[u8], own: RecordVersion) -> (Option<LastRecord>, RecordVersion) {
         let mut own_last = None;
         let mut value = own;

@@ -33,9 +33,10 @@ const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct HashedKeys {
-    /// The buckets, each sorted by hash. All entries of a key belong to the same generation.
+    /// The buckets, each sorted by hash. All entries of a key belong to the same generation, that is, to the same topic
+    /// or predecessor.
     buckets: SortedMap<u16, Vec<Entry>>,
-    /// Uses a secret key, so that publishers cannot cause collisions.
+    /// A hasher with a secret key, so that publishers cannot cause collisions.
     hasher: RandomState,
     coverage: Coverage,
     memory: PoolShare,
@@ -45,11 +46,11 @@ pub(crate) struct HashedKeys {
 /// An index's knowledge of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyLookup {
-    /// The key's last record in each log of the latest link that has the key. Some of these records may have been
-    /// deleted since.
+    /// The key's last record in each log of the latest link (topic or predecessor) that has the key. Some of these
+    /// records may have been deleted since.
     In(TopicId, Vec<RecordVersion>),
     Absent,
-    /// Only the log can tell.
+    /// The index cannot tell, so the caller must search the logs.
     Unknown,
 }
 
@@ -284,7 +285,7 @@ mod tests {
         RecordVersion::newest(table.last_records(key).map(|it| it.version))
     }
 
-    /// Returns the next record of a log, each of whose generations has three.
+    /// Returns the version of a record in a log. Each generation has three logs.
     fn in_log(log: usize, offset: usize, millis: i64) -> RecordVersion {
         RecordVersion {
             generation: log / 3,

@@ -46,7 +46,7 @@ pub struct KeyTableInput<'a> {
     pub is_backlog: bool,
 }
 
-/// The records that an index must have.
+/// The records that an index must have processed before it serves a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexFreshness {
     /// All records that were stored before the lookup. This may need a call to another node.
@@ -58,7 +58,8 @@ pub enum IndexFreshness {
 #[derive(Debug)]
 pub struct KeyIndex<T> {
     state: Arc<Mutex<IndexState<T>>>,
-    /// The number of callers so far. One read serves all callers that arrived before it began.
+    /// The number of [`IndexFreshness::Current`] lookups so far. One update serves all lookups that arrived before it
+    /// began.
     requests: AtomicU64,
 }
 
@@ -121,7 +122,8 @@ impl<T: KeyTable> KeyIndex<T> {
 }
 
 impl<T> IndexState<T> {
-    /// Returns true if a record of `link` may have replaced one that the index has never seen.
+    /// Returns true if `record`, which is stored in the topic `link`, may have replaced a record that compaction
+    /// removed before the index saw it.
     pub(super) fn may_lack_earlier(&self, link: TopicId, record: RecordVersion) -> bool {
         let Some(end) = &self.progress.compacted_before else {
             return false;
@@ -174,7 +176,7 @@ impl ReadService {
                 *progress = IndexProgress::new(topic.id);
             }
             let updated = self.read_into(topic, mode, table, progress).await;
-            // The log has lost records that the table has.
+            // The log has lost records that the table has, so rebuild the table at the next update.
             if let Err(FetchError::OutOfRange { .. } | FetchError::ForeignCursor) = updated {
                 table.clear();
                 *progress = IndexProgress::new(topic.id);

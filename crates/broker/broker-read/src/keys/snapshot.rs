@@ -84,7 +84,8 @@ impl ReadService {
             let snapshot = self.snapshot_at(request, &cursor).await?;
             let next = cursor.with_snapshot(Some(snapshot));
 
-            // Building the index may take long, so it must not begin while this read holds records.
+            // Prepare the index before polling. Building it may take long, and the read must not hold the memory of
+            // polled records meanwhile.
             if !self.prepare_index(request, &next, freshness, until).await? {
                 return Ok(unchanged);
             }

@@ -26,7 +26,7 @@ const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which unavailable partitions are tried again.
 const UNAVAILABLE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A reader's positions in one of its topics.
+/// A reader's positions in one of its topics, also called a lane.
 #[derive(Debug)]
 pub struct TopicPositions {
     pub topic: Arc<Topic>,
@@ -51,7 +51,7 @@ struct Plan<'a> {
 }
 
 impl TopicPositions {
-    /// Creates a lane for some of a topic's partitions.
+    /// Creates the positions for a reader of only some of a topic's partitions, such as a group member.
     pub const fn new(topic: Arc<Topic>, positions: Vec<(PartitionIndex, Offset)>) -> Self {
         Self {
             topic,
@@ -69,8 +69,8 @@ impl TopicPositions {
 }
 
 impl ReadService {
-    /// Waits until a lane is ready, `until` has passed or `interrupt` fires. May also return early with nothing ready,
-    /// so that the caller tries again.
+    /// Waits until a read may make progress in one of the topics in `lanes`, `until` has passed or `interrupt` fires.
+    /// May also return early with nothing ready, so that the caller tries again.
     pub async fn until_ready(
         &self,
         lanes: &[TopicPositions],
@@ -201,7 +201,8 @@ impl ReadService {
         plan
     }
 
-    /// Returns true if the lane has records at its `local` positions, or its topic has changed.
+    /// Returns true if the lane has records at its `local` positions, or its topic has gained partitions or continues
+    /// in a successor.
     fn is_ready(
         &self,
         lane: &TopicPositions,

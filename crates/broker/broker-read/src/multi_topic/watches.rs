@@ -33,7 +33,8 @@ pub(super) struct LeaderWatches<'a> {
     shared: &'a SharedCalls,
     remote: WatchedPositions<'a>,
     calls: FuturesUnordered<BoxFuture<'static, WatchResponse>>,
-    /// The leaders whose first response is deferred, and those whose first response is awaited.
+    /// `joined` has the leaders whose first call is deferred, because the reader has joined another reader's long poll.
+    /// `silent` has the leaders whose first response is awaited.
     joined: SortedSet<NodeId>,
     silent: SortedSet<NodeId>,
 }
@@ -63,7 +64,7 @@ impl<'a> LeaderWatches<'a> {
         this
     }
 
-    /// Asks for the first responses that were deferred.
+    /// Sends the deferred calls that ask leaders for an immediate response.
     pub(super) fn confirm(&mut self) {
         for node in std::mem::take(&mut self.joined) {
             self.send(node, Duration::ZERO);

@@ -146,7 +146,8 @@ impl ReadService {
         (committed, first.unwrap_or(0))
     }
 
-    /// Returns the start and the lag of each partition that has records in these links.
+    /// Returns the start and the lag of each partition that has records in `links`, which are a topic and its
+    /// predecessors.
     fn unread(&self, name: &TopicName, links: &[&TopicExtents]) -> Vec<GroupCommit> {
         // Visit the links from newest to oldest, so that the oldest link with records determines the partition's start.
         let mut uncommitted = SortedMap::new();
@@ -200,7 +201,8 @@ impl ReadService {
                 None => {}
             }
         }
-        // A position that lies after an offset jump does not prove that any record was written.
+        // A position shows that an origin log exists only if it lies after the log's first offset. That first offset
+        // may be far above 0, because offsets can jump ahead at a change of mode.
         let may_have_read = |link: &Topic| {
             let span = self.topics.span(link, index);
             !link.needs_leaders() && span.raise(Offset::ZERO) < from && from <= span.limit()

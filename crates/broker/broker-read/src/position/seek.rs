@@ -1,4 +1,5 @@
-//! Moves a queue to a target offset in each partition. The targets may lie in different links.
+//! Moves a queue to a target offset in each partition. The targets may lie in different links, that is, in the topic or
+//! in any of its predecessors.
 
 use broker_api::ReadStart;
 use broker_api::error::FetchError;
@@ -15,7 +16,7 @@ use crate::ReadService;
 #[derive(Debug)]
 pub struct ChainBounds<'a> {
     chain: &'a Chain,
-    /// Oldest link first.
+    /// The logs of all links, oldest link first.
     logs: Vec<BoundedLog>,
 }
 
@@ -27,7 +28,7 @@ struct BoundedLog {
 }
 
 impl ReadService {
-    /// Fails unless all leaders respond.
+    /// Returns the bounds of all logs of a topic and its predecessors. Fails unless all leaders respond.
     pub async fn bounds<'a>(&self, chain: &'a Chain) -> Result<ChainBounds<'a>, FetchError> {
         let mut logs = SortedMap::new();
         for index in (0..chain.partitions()).map(PartitionIndex) {
@@ -60,8 +61,10 @@ impl ReadService {
 }
 
 impl ChainBounds<'_> {
-    /// Plans a seek. The cursor goes into the oldest link that has a record at or after a target. A partition whose target lies
-    /// in a later link gets a floor in that link. A partition without a target is read from its start.
+    /// Plans a seek. The cursor goes into the oldest link that has a record at or after a target.
+    ///
+    /// A partition whose target lies in a later link gets a floor there: the offset at which the queue starts once it
+    /// reaches that link. A partition without a target is read from its start.
     pub fn plan_seek(
         &self,
         targets: &SortedMap<PartitionIndex, Offset>,

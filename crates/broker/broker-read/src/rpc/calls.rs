@@ -1,4 +1,4 @@
-//! The calls of a read.
+//! The client side of the calls that read from other nodes.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -108,7 +108,7 @@ pub fn log_extents(
     log_extents_from(remote, topic, partitions, &[])
 }
 
-/// Like [`log_extents`], with exact counts from these offsets.
+/// Like [`log_extents`], with exact record counts from each of `offsets` on.
 pub(crate) fn log_extents_from<'a>(
     remote: &'a RpcClient,
     topic: TopicId,

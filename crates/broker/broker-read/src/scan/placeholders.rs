@@ -18,7 +18,8 @@ impl<O> Scan<O> {
             let Some(part) = self.fetched.get(index).filter(|_| is_unresolved(*next)) else {
                 continue;
             };
-            // `part.end` already includes the batches that arrived during the long poll.
+            // Start at the first batch if there is one. `part.end` already lies after the batches that arrived during
+            // the long poll, so starting there would skip them.
             let first = part.batches.iter().flatten().next();
             *next = match *next {
                 UNRESOLVED_START => part.start,

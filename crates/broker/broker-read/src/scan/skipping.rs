@@ -11,7 +11,7 @@ use super::{ReadPurpose, ScanRange};
 enum BatchAction {
     Deliver,
     Skip,
-    /// Ends the read of the log before the batch.
+    /// Stops reading the log before the batch, and leaves the batch to a later read.
     Defer,
 }
 
@@ -52,7 +52,7 @@ impl ScanRange<'_> {
         }
     }
 
-    /// Applies the reader's [`DuplicatePolicy`].
+    /// Applies the reader's [`DuplicatePolicy`] to a batch that may also be stored in another origin log.
     fn treatment_of_copy(&self, batch: &Batch) -> BatchAction {
         let at = (self.partition, batch.header().base_offset);
         if !self.topic.has_other_copies(at) {

@@ -10,9 +10,11 @@ use crate::Replication;
 use crate::message::ReplicaUpdate;
 
 impl Replication {
-    /// Sleeps for as long as a response would take to transfer at the rebuild rate. Only the backlog that existed
-    /// before the session is throttled, so that a partition that is written faster than that rate still catches up.
-    /// `backlogs` holds the end offset of each backlog.
+    /// Sleeps for as long as a response would take to transfer at the rebuild rate. Also waits while the disk has no
+    /// room for a replica that is being rebuilt.
+    ///
+    /// Only the backlog that existed before the session is throttled, so that a partition that is written faster than
+    /// that rate still catches up. `backlogs` holds the end offset of each backlog.
     pub(super) async fn pace_rebuild(
         &self,
         replicas: &[FollowerReplica],

@@ -1,4 +1,5 @@
-//! Runs a task for each leader and kind of session, and keeps its list of replicas current.
+//! Runs a task for each *source*, which is a leader together with a kind of session, and keeps the source's list of
+//! replicas current.
 //!
 //! The replicas of a new topic are added to the running session, and the replicas of a deleted topic stay in it for a
 //! while. Any other change starts a new session, which lists all replicas again.
@@ -20,8 +21,8 @@ use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
 use crate::Replication;
 use crate::message::SessionKind;
 
-/// The minimum interval between two listings of all replicas is this duration times the number of replicas. It is a few
-/// times the cost of listing one replica.
+/// The minimum interval between two new sessions, each of which lists all replicas, is this duration times the number
+/// of replicas. It is a few times the cost of listing one replica.
 const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
 /// A session keeps the replicas of a deleted topic for this duration times the number of replicas in the session.
 const DELETED_KEPT_PER_REPLICA: Duration = Duration::from_millis(1);
@@ -78,7 +79,7 @@ impl Replication {
                 () = stopped.changed() => return tasks.shutdown().await,
                 changed = changes.changed() => changed,
                 Some(Ok(source)) = tasks.join_next() => {
-                    // The source may have gained replicas while its task was ending.
+                    // The source may have gained replicas while its task was ending, so check all topics again.
                     running.remove(&source);
                     None
                 }

@@ -7,7 +7,7 @@ use model::{NodeId, PartitionId, TopicId};
 use sorted::Order as _;
 
 /// Each partition's rank among its topic's partitions with the same preferred leader. Computed lazily, and valid for
-/// one catalog.
+/// one revision of the catalog.
 #[derive(Debug, Default)]
 pub(super) struct InterimLeaders(HashMap<TopicId, Vec<usize>>);
 

@@ -11,7 +11,7 @@ use sorted::SortedSet;
 #[derive(Debug, Default)]
 pub(super) struct UnhealthyFollowers {
     unable_to_write: SortedSet<NodeId>,
-    /// The nodes that can write only to internal topics.
+    /// The nodes whose disks are so full that they can write only to internal topics.
     in_headroom: SortedSet<NodeId>,
     slow: SortedSet<NodeId>,
 }
@@ -41,9 +41,10 @@ impl UnhealthyFollowers {
         self.unable_to_write.is_empty() && self.in_headroom.is_empty() && self.slow.is_empty()
     }
 
-    /// Returns the nodes that must not be in a partition's ISR. Exception: a node with a slow disk stays in the ISR if
-    /// the partition needs it in order to commit or to have a second replica, because the disk may have recovered
-    /// already.
+    /// Returns the nodes that must not be in a partition's ISR.
+    ///
+    /// A node with a slow disk is not excluded if the partition needs it in order to commit or to have a second
+    /// replica, because the disk may have recovered already.
     pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> SortedSet<NodeId> {
         let unable = if replica.is_internal() {
             self.unable_to_write.clone()

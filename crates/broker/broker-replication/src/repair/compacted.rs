@@ -1,5 +1,8 @@
-//! Repairs a compacted log. Each replica compacts independently, so the batches of another replica cannot overwrite the damaged
-//! bytes in place. The whole part of the log is rewritten instead.
+//! Repairs a compacted log. Each replica compacts independently, so the batches of another replica cannot overwrite the
+//! damaged bytes in place.
+//!
+//! Instead, the whole *finished part* around the damage is rewritten. A finished part is a range of the log that
+//! receives no more appends, such as a rolled segment.
 
 use std::ops::Range;
 use std::sync::Arc;

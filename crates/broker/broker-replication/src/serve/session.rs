@@ -1,6 +1,7 @@
 //! The leader's state of its followers' fetch sessions.
 //!
-//! A fetch looks only at the replicas that are awake, so its cost does not grow with the number of idle partitions.
+//! An idle replica *sleeps* until its partition changes. A fetch looks only at the replicas that are awake, so its cost
+//! does not grow with the number of idle partitions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ pub(super) struct FetchSession {
 }
 
 impl FetchSession {
-    /// Returns the indexes of the replicas with updates for the main lane. `led_for` finds a replica that this node leads.
+    /// Returns the session indexes of the replicas that have updates, except those in the bulk lane. `led_for` finds a
+    /// replica that this node leads.
     pub(super) fn with_updates(
         &self,
         led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>,
