@@ -25,7 +25,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of disks that must store a publisher's records before they are acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequiredDisks {
-    /// No other node's disk.
+    /// Only this node's disk.
     Own,
     AtLeast(u16),
     /// The disks of all live hubs that store the topic, except substitutes and unhealthy hubs.
@@ -49,7 +49,8 @@ impl Gossip {
         Err(TopicError::Setting(why).into())
     }
 
-    /// Waits until enough other nodes have this node's log up to `end`. Returns the nodes that store it.
+    /// Waits until enough nodes have this node's origin log on disk up to `end`. Returns those nodes, including this
+    /// one.
     pub async fn until_on_disks(
         &self,
         log: PartitionId,
@@ -111,8 +112,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the other nodes whose disks count towards the acknowledgement, best first. Like an in-sync set, `All`
-    /// omits unhealthy nodes, unless there are no healthy ones.
+    /// Returns the other nodes whose disks count towards the acknowledgement, best first. `All` omits substitutes. Like
+    /// an in-sync set, it also omits unhealthy nodes, unless there are no healthy ones.
     fn nodes_to_await(&self, topic: &GossipTopic, disks: RequiredDisks) -> Vec<NodeId> {
         let mut others = Vec::from(self.others_nearest_first(topic));
         if disks == RequiredDisks::All {
@@ -168,8 +169,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the other live hubs that store a topic, beginning with this node's direct push targets. Substitutes and
-    /// unhealthy nodes come last.
+    /// Returns the other live hubs that store a topic, beginning with those to which this node pushes its own records.
+    /// Substitutes and unhealthy nodes come last.
     pub fn others_nearest_first(&self, topic: &GossipTopic) -> VecDeque<NodeId> {
         let me = Peer::from(self.node.id());
         let members = self.members(topic);
@@ -188,8 +189,10 @@ impl Gossip {
         others.into()
     }
 
-    /// Waits like [`Self::until_stored`], on behalf of a publisher on the node `caller`. Pulls the records if they are
-    /// late, because their path through the broadcast tree may include a lagging or unhealthy node.
+    /// Waits like [`Self::until_stored`], on behalf of a publisher on the node `caller`.
+    ///
+    /// If no push delivers the records soon, pulls them from `caller`. Their path through the broadcast tree may
+    /// include a lagging or unhealthy node.
     pub(crate) async fn handle_await(
         &self,
         caller: NodeId,

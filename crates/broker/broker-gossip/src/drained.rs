@@ -36,7 +36,8 @@ impl Gossip {
         // Once the disk is no longer stalled, write locally rather than forward to nodes that may be unreachable.
         let steps_aside =
             steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
-        // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
+        // The handoff marker promises that this node appends no more records, so keep forwarding publishes until the
+        // marker is withdrawn.
         !is_internal(topic)
             && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
     }
@@ -90,7 +91,7 @@ impl Gossip {
             return false;
         }
         let mut topics = self.topics.gossip_topics();
-        // A removed node's subscriptions need not survive it.
+        // Skip `__subscriptions`, because a node's subscriptions are no longer needed once it is removed.
         topics.retain(|topic| topic.id != SUBSCRIPTIONS_ID);
         let mut logs = Vec::new();
         for topic in topics {
@@ -125,8 +126,10 @@ impl Gossip {
         false
     }
 
-    /// Fails if removing the node or forgetting its disk could lose gossip messages that no other node has. If
-    /// `is_lost` is set, the check succeeds for a node whose process has exited, because its disk is gone anyway.
+    /// Fails if removing the node `id`, or forgetting its disk, could lose gossip messages that no other node has.
+    ///
+    /// `is_lost` declares that the node's disk is gone anyway. The check then succeeds without a handoff marker,
+    /// provided that the node's process has exited.
     pub async fn check_handed_off(&self, id: NodeId, is_lost: bool) -> Result<(), NodeError> {
         let until = Instant::now() + REMOVAL_TIMEOUT;
         loop {

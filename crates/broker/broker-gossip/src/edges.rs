@@ -28,8 +28,10 @@ use crate::rpc::EdgeTopicAttachment;
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
     pub(crate) feeds: Mutex<EdgeFeeds>,
-    /// The parent of each topic; used only on an edge node. A feed must be stopped under this lock. Otherwise a late
-    /// stop could end the feed of the next attachment.
+    /// The parent hub of each topic. Used only on an edge node.
+    ///
+    /// Hold this lock while stopping the feed to a former parent. Otherwise the topic could attach to the same hub
+    /// again in between, and the stop would end the new feed.
     parents: Mutex<Parents>,
     parents_changed: Notify,
     /// Held while a topic's candidate parents are computed and set, so that an outdated list cannot replace a newer
@@ -37,7 +39,7 @@ pub(crate) struct Edges {
     choosing: Mutex<()>,
     /// True once a client of this edge node has used a group or a queue.
     has_groups: AtomicBool,
-    /// Used on a hub.
+    /// The latest report of each edge node. Used only on a hub.
     reports: Mutex<SortedMap<NodeId, EdgeReport>>,
 }
 
@@ -51,7 +53,8 @@ pub(crate) fn check_topic(edge: EdgeRights<'_>, topic: TopicId) -> Result<(), Ed
 }
 
 impl Gossip {
-    /// Returns false if `node` is an edge node that is confined to other topics.
+    /// Returns false if `node` is an edge node whose rights are limited to certain topics, and `topic` is not one of
+    /// them.
     pub fn may_exchange(&self, node: NodeId, topic: TopicId) -> bool {
         let catalog = self.node.catalog();
         let edge = catalog.edge_rights(node);
@@ -77,7 +80,7 @@ impl Gossip {
         }
     }
 
-    /// Passes the new end of a local log to the feeds.
+    /// Reports a local log's new end offset to [`EdgeFeeds`], which sends the records between edge node and hub.
     pub(crate) fn feed_stored(&self, log: PartitionId, end: Offset) {
         self.update_feeds(Input::Stored { log, end });
         if self.is_edge
@@ -88,7 +91,8 @@ impl Gossip {
         }
     }
 
-    /// Forgets the feeds and parents of removed nodes and deleted topics, and the feeds that a confinement forbids.
+    /// Forgets the feeds and parents of removed nodes and deleted topics, and the feeds of topics that an edge node may
+    /// no longer exchange.
     pub(crate) fn prune_feeds(&self) {
         let catalog = self.node.catalog();
         let is_open = |topic: TopicId| self.topics.gossip_by_id(topic).is_some();
@@ -125,8 +129,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the reply to assume for a part that could not be read, so that the feed neither stops nor retries in a
-    /// tight loop.
+    /// Returns the reply to assume for a range of a log that could not be read, and so was not pushed. The reply keeps
+    /// the feed from stopping, and from retrying in a tight loop.
     fn reply_without_records(&self, part: &PushedRange) -> PushReply {
         match self.topics.replica(part.log) {
             Some(log) if log.start() < log.synced_end() => PushReply::Has(part.from),

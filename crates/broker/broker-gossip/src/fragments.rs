@@ -43,7 +43,7 @@ impl BatchFragment {
 #[derive(Debug, PartialEq)]
 pub(crate) enum ReassemblyOutcome {
     Whole(Batch),
-    /// The position of the next fragment.
+    /// The batch is still incomplete. Holds the byte position at which the next fragment must start.
     UpTo(u32),
     SendWhole,
 }
@@ -88,7 +88,7 @@ impl Reassembly {
             self.0.insert(log, partial);
             return ReassemblyOutcome::UpTo(position);
         }
-        // Compaction may have rewritten the batch between two fragments.
+        // The fragments may not form a valid batch, because compaction may have rewritten it during the transfer.
         Batch::parse(partial.bytes.into())
             .map_or(ReassemblyOutcome::SendWhole, ReassemblyOutcome::Whole)
     }

@@ -4,9 +4,9 @@
 //! (`comparing`), and is in sync once it has received those records. The result of a check is the hub's *verdict*,
 //! which the other hubs fetch (`reports`).
 //!
-//! A verdict says nothing about later events. So a hub gets a new *generation* in a topic when it gains a replica,
-//! restarts or comes back after an outage. It then counts as behind until it has a verdict from that generation or a
-//! later one.
+//! A verdict becomes outdated when its hub gains a replica, restarts or comes back after an outage. Each node numbers
+//! these events as it observes them, and calls the number a *generation*. A hub counts as behind in a topic until there
+//! is a verdict that was requested in or after the generation in which the hub joined that topic.
 
 mod checking;
 pub(crate) mod comparing;
@@ -49,7 +49,7 @@ pub(crate) struct SyncState {
     generations: Mutex<SyncGenerations>,
     /// The latest verdict of each hub, including this one.
     verdicts: Mutex<SortedMap<NodeId, SyncVerdict>>,
-    /// The number of requests for a check of all replicas.
+    /// The number of times that [`Gossip::check_in_sync`] has requested a check of all replicas.
     requests: AtomicU64,
     last_full_check: Mutex<Option<FullCheck>>,
     check_wanted: Notify,
@@ -64,7 +64,7 @@ struct SyncGenerations {
     of_hub: SortedMap<NodeId, u64>,
 }
 
-/// A hub's verdict on its own replicas.
+/// The result of a hub's check of its own replicas: the topics in which it lacks records.
 #[derive(Debug, Clone)]
 struct SyncVerdict {
     /// The newest generation that this node had assigned before it asked for the verdict.
@@ -98,7 +98,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the generation in which a hub's current boot joined a topic, or `None` if that is not recorded yet.
+    /// Returns the generation since which a hub has stored a topic without a restart or an outage, or `None` if that is
+    /// not recorded yet.
     fn generation_in(&self, topic: &GossipTopic, node: NodeId) -> Option<u64> {
         let incarnation = self.node.catalog().node(node)?.incarnation;
         match topic.gossip.holders.lock().as_deref() {
@@ -138,7 +139,7 @@ impl Gossip {
 }
 
 impl SyncState {
-    /// Starts a generation for a hub, and returns it.
+    /// Assigns the next generation number to a hub that has joined a topic, requests a check, and returns the number.
     fn join(&self, node: NodeId) -> u64 {
         let mut generations = self.generations.lock();
         generations.newest += 1;

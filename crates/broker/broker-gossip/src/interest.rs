@@ -32,9 +32,10 @@ pub use self::record::reread;
 use self::record::{SubscriptionReason, Subscriptions};
 use super::Gossip;
 
-/// The pseudo topic id of the handoff marker, which a node writes as a subscription to this id. The marker states that
-/// the node is drained or stopped, that it accepts no more gossip records, and that other nodes store all its records.
-/// Older releases ignore it.
+/// The pseudo topic id of the handoff marker, which a node writes as a subscription to this id.
+///
+/// The marker states that the node is drained or stopped, that it accepts no more gossip records, and that other nodes
+/// store all its records. Older releases ignore it.
 const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,7 +48,8 @@ pub struct SubscriptionTable {
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
     announce_lock: tokio::sync::Mutex<()>,
-    /// Held while pending subscriptions are delivered, so that a delivery cannot undo a cancellation.
+    /// Held while this node delivers the subscriptions that it has accepted for unreachable nodes, so that a delivery
+    /// cannot undo a concurrent cancellation.
     delivery_lock: tokio::sync::Mutex<()>,
     pub changed: Notify,
 }
@@ -102,8 +104,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers. Those that
-    /// store a topic also store its predecessors.
+    /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers. If
+    /// the topic is superseded, this includes the nodes that store its current successor.
     pub fn storing_nodes(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
         let nodes_of = |it| self.with_subscribers(it, self.topics.replicas_and_substitutes(it));
         let mut nodes = nodes_of(topic);
@@ -118,9 +120,11 @@ impl Gossip {
         current.is_some_and(|it| self.is_stored_here(&it))
     }
 
-    /// Returns true if this node may delete its logs of a predecessor that it is no longer required to store. An edge
-    /// node keeps the records of a gossip topic until they expire, because the next reader would otherwise download
-    /// them again.
+    /// Returns true if this node may delete its logs of a superseded topic that it is no longer required to store.
+    ///
+    /// Returns false until this node has restored its subscriptions after a restart. An edge node keeps the logs until
+    /// they expire if the current successor is a gossip topic, because the next reader would otherwise download them
+    /// again.
     pub fn may_release_topic_of(&self, predecessor: &Topic) -> bool {
         let is_kept = self.is_edge && self.current_of(predecessor).is_some();
         !is_kept && self.interests.is_restored.load(Ordering::SeqCst)
@@ -177,7 +181,8 @@ impl Gossip {
 
     /// Returns whether this node is subscribed to a topic, explicitly or through recent reads.
     fn is_subscribed(&self, topic: &GossipTopic) -> bool {
-        // Just after a restart the subscriptions are unknown, so a topic with local replicas counts as subscribed.
+        // Just after a restart the subscriptions are unknown, so a topic counts as subscribed if this node has logs of
+        // other nodes in it.
         let is_restored = self.interests.is_restored.load(Ordering::SeqCst);
         self.has_subscription(&topic.name)
             || !is_restored && self.has_logs_of_others(topic)
@@ -196,8 +201,8 @@ impl Gossip {
         let is_handed_off = if self.is_leaving_cluster() {
             was_handed_off || self.is_fully_replicated().await
         } else {
-            // Keep the handoff marker until this node has its own logs back, so that publishes are forwarded to other
-            // nodes until then.
+            // After a drain has ended, keep the handoff marker until this node has pulled its own logs back. Publishes
+            // are forwarded to other nodes for as long as the marker exists.
             was_handed_off && self.may_lack_own_logs.load(Ordering::SeqCst)
         };
         if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {

@@ -6,9 +6,12 @@
 //!                                      └─► Spread ─► one member of each part of the cube ─► on its disk ─► …
 //! ```
 //!
-//! The [`Disseminator`] state machine decides which records go to which node, and this module performs its I/O.
-//! `interest` determines which nodes store a topic. Consumers read all origin logs from their local node. Edge nodes
-//! are not part of the hypercube; see `edges`.
+//! The [`Disseminator`] state machine decides which records go to which node, and this crate performs its I/O.
+//! `interest` determines which nodes store a topic. Consumers read all origin logs from their local node.
+//!
+//! A node's *origin log* holds the records that it has accepted for a topic. *Hubs* are all nodes except edge nodes.
+//! The hubs that store a topic form a hypercube, and records spread along a broadcast tree within it. Edge nodes are
+//! not part of the hypercube; see `edges`.
 //!
 //! 1. `own_log.rs` decides where this node's origin log continues.
 //! 2. `overlay::spread` chooses the recipients of a batch, and `pushing.rs` sends it. Large batches travel as
@@ -100,7 +103,7 @@ pub struct Gossip {
     remote: RpcClient,
     topics: Arc<Topics>,
     directory: Arc<NodeDirectory>,
-    /// Unused on an edge node.
+    /// The state machine that spreads records among the hubs. Unused on an edge node.
     machine: Mutex<Disseminator>,
     is_edge: bool,
     edges: Edges,
@@ -112,7 +115,7 @@ pub struct Gossip {
     last_pushes: Mutex<SortedMap<NodeId, u64>>,
     /// The logs that are being pushed to this node over a slow link, each with the time by which its next push is due.
     slow_pushes: Mutex<SortedMap<PartitionId, Instant>>,
-    /// The large batches for each node, in the order in which they are sent.
+    /// For each node, the batches that are too large for one transfer, in the order in which their fragments are sent.
     large_batches: Mutex<SortedMap<NodeId, Vec<LargeBatch>>>,
     reassembly: Mutex<Reassembly>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
@@ -139,8 +142,9 @@ struct MembershipInputs {
     revision: u64,
     topics: usize,
     subscriptions: u64,
-    /// The live nodes. On an edge node, each entry includes the number of connections made to that node so far. A
-    /// changed count reveals an outage between two checks, during which a topic may have been registered.
+    /// The live hubs. On an edge node, each entry includes the number of connections made to that hub so far.
+    ///
+    /// A changed count reveals an outage between two checks, during which a topic may have been registered.
     up: Vec<(NodeId, u64)>,
     lost: Arc<SortedSet<NodeId>>,
     sick: Arc<SortedSet<NodeId>>,
@@ -286,7 +290,8 @@ impl Gossip {
         self.sync.has_started.store(true, Ordering::SeqCst);
     }
 
-    /// The caller holds the lock on `last_inputs`, because several tasks update the members.
+    /// Reports the members of all topics to the state machine, unless their inputs equal `last_inputs`. The caller
+    /// holds the lock on `last_inputs`, because several tasks update the members.
     fn register_topics(
         &self,
         gossiped: &[GossipTopic],

@@ -1,5 +1,7 @@
-//! Opens this node's origin log for writing, once per boot. The log continues at its end offset if no higher offset can
-//! ever have been used. Otherwise its offsets jump ahead; see [`replica::continuity`].
+//! Opens this node's origin log for writing, at its first use after a start or a drain.
+//!
+//! The log continues at its end offset if no higher offset can ever have been used. Otherwise it *jumps*: it skips to
+//! an offset that derives from the current time, so that no offset is used twice. See [`replica::continuity`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +20,8 @@ use crate::{Gossip, rpc};
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// The recovery timeout if the disk is known to be outdated. It is longer, because the link may be busy with the records that
-/// the disk lacks.
+/// Replaces [`RECOVERY_TIMEOUT`] if the data directory is a copy or replaces a lost one. It is longer, because the
+/// network link may be busy with the records that the directory lacks.
 const OUTDATED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of attempts without progress after which this node gives up recovering its own log's records from live
 /// hubs.
@@ -28,7 +30,7 @@ const RECOVERY_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for which an edge node waits for the next records of its own log while a hub is pushing them.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The most by which one change of a topic can move the topic's creation time ahead of the clock.
+/// The most by which a successor's creation time can be ahead of the clock, for each predecessor that it has.
 const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 
 /// The result of comparing this node's origin log with its replicas.
@@ -103,9 +105,10 @@ impl Gossip {
             return self.start_at(log, first).await;
         }
 
-        // The offsets derive from this time, and must be higher than those of the topic's predecessor.
+        // The offset to jump to derives from this time. Use at least the topic's creation time, so that the offset is
+        // higher than all offsets of the topic's predecessor.
         let now = self.node.time().max(topic.agreed().created);
-        // Readers get a gap for the records that could not be recovered.
+        // `lost_end` makes readers report the records that could not be recovered as a gap.
         let lost_end = if self.has_lost_only_replica(topic) {
             Some(Offset::MAX)
         } else {
@@ -180,8 +183,8 @@ impl Gossip {
             let is_outdated = continuity.check(&own).is_err();
             let answers = self.pull_from_hubs(topic, log, is_outdated).await;
 
-            // The records before the saved end offset may have been dropped on purpose during a drain, so do not warn
-            // about those.
+            // The records before the saved end offset may have been dropped on purpose during a drain. So warn only if
+            // a hub has records beyond that offset.
             let saved_end = topic.gossip.own_log_progress.lock().saved_end;
             let ahead = answers.furthest.filter(|(end, _)| *end > saved_end);
             if let Some((end, node)) = ahead {
@@ -306,8 +309,8 @@ impl Gossip {
 
     /// Returns a time before which no node can have written to a topic.
     fn earliest_write(&self, topic: &GossipTopic) -> Timestamp {
-        // A provisional topic has no such bound, because an earlier data directory may have created one with the same
-        // id.
+        // A provisional topic's creation time is not a lower bound. This node may have created a topic with the same id
+        // earlier, in a data directory that has since been replaced.
         if self.node.provisional.contains(topic.id) {
             return Timestamp::default();
         }

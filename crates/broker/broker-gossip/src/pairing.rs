@@ -1,5 +1,7 @@
-//! Detects duplicates: before readers can see a batch that this node stores, pairs the batch with its copies in other
-//! origin logs.
+//! Detects batches that are stored in two origin logs, because a publisher has retried on another node.
+//!
+//! Before readers can see a batch, this node looks for its copies in the other logs, and records each match as a
+//! *pair*. Readers then get only one copy of a pair.
 
 use std::sync::Arc;
 
@@ -92,7 +94,8 @@ impl Gossip {
             copies.iter().any(is_paired)
         });
 
-        // Save the pairs now, because a restart rediscovers only the pairs whose ids are still remembered.
+        // Save the pairs now. A restart finds a pair again only if its message id is still in the in-memory id tables,
+        // and these ids may be too old for that.
         if has_found.await.unwrap_or(false) {
             self.topics.save_producers().await;
         }

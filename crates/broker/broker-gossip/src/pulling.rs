@@ -45,8 +45,10 @@ impl Gossip {
         }
     }
 
-    /// Pulls once. A source behind a slow uplink withholds records that it is sending to another node. In that case, pulls them
-    /// from that other node instead.
+    /// Pulls the next batches of a log from `source`, or else from another node that has them.
+    ///
+    /// A source behind a slow uplink returns no records while it is sending the same ones to another node. They are
+    /// then pulled from that other node.
     async fn pull_with_fallback(
         &self,
         source: NodeId,
@@ -96,8 +98,8 @@ impl Gossip {
         log: &'a Arc<Replica>,
     ) -> BoxFuture<'a, Result<Offset, String>> {
         Box::pin(async move {
-            // Hold the pull lock until the batches are stored. Otherwise the next pull of this log would fetch them
-            // again.
+            // On a slow link, `_turn` blocks other pulls from `node`. Hold it until the batches are stored, because the
+            // next pull of this log would otherwise fetch them again.
             let Some((part, _turn)) = self.fetch_next(node, log).await? else {
                 return Ok(log.synced_end());
             };
@@ -152,8 +154,8 @@ impl Gossip {
         }
     }
 
-    /// Records that a push of a log has arrived over a slow link. A pull of that log from another node would probably
-    /// cross the same link.
+    /// Records that a push of a log has arrived over a slow link. Pulls of that log then wait for the next push,
+    /// because they would probably send the same records over the same link.
     pub(crate) fn note_push(&self, from: NodeId, log: PartitionId) {
         if self.is_slow(from) {
             let now = self.node.now();

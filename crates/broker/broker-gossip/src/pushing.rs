@@ -1,4 +1,6 @@
-//! Sends one push of the broadcast tree or of a feed: the next batches of several logs, and one fragment of a large batch.
+//! Sends one push to another node: the next batches of several logs, and at most one fragment of a large batch.
+//!
+//! Both the broadcast tree of the hubs and the feeds between an edge node and its hub use this module.
 
 mod builder;
 
@@ -18,7 +20,7 @@ use crate::rpc::{PushedBatches, Request, Response};
 pub(crate) struct LargeBatch {
     log: PartitionId,
     from: Offset,
-    /// The position of the next fragment.
+    /// The byte position in the batch at which the next fragment starts.
     position: u32,
 }
 
@@ -29,8 +31,8 @@ impl LargeBatch {
 }
 
 impl Gossip {
-    /// Sends a push, and returns a reply for each part, or `None` if the call failed. `unavailable` supplies the reply
-    /// for a part that cannot be read.
+    /// Pushes ranges of logs to `node`. Returns a reply for each range in `parts`, or `None` if the call failed.
+    /// `unavailable` supplies the reply for a range that cannot be read locally.
     pub(crate) async fn push(
         &self,
         node: NodeId,
@@ -93,8 +95,10 @@ impl Gossip {
         Some(replies)
     }
 
-    /// If all records that an edge node lacks were deleted, returns a part that carries only the log's start offset. An
-    /// edge node does not pull, so its readers would otherwise keep waiting for those records.
+    /// If all records that an edge node lacks were deleted, returns a push without batches, which carries only the
+    /// log's start offset.
+    ///
+    /// An edge node does not pull, so its readers would otherwise keep waiting for those records.
     fn start_for_edge(&self, node: NodeId, part: &PushedRange) -> Option<PushedBatches> {
         let log = self.topics.replica(part.log)?;
         let is_deleted = part.from < log.start() && log.start() == log.synced_end();

@@ -62,7 +62,8 @@ pub enum Request {
         topics: Vec<TopicName>,
         is_on: bool,
     },
-    /// Makes the receiver the parent of the calling edge node for these topics.
+    /// Asks the receiving hub to become the calling edge node's parent for these topics, and so to exchange their
+    /// records with it.
     Attach {
         topics: Vec<EdgeTopicAttachment>,
     },
@@ -70,7 +71,7 @@ pub enum Request {
     ReportUnsent {
         messages: u64,
     },
-    /// Pushes a fragment of a log's next batch. `part` has no batches.
+    /// Pushes a fragment of a log's next batch. `part` identifies the log, and its list of batches is empty.
     PushFragment {
         part: PushedBatches,
         fragment: BatchFragment,
@@ -114,7 +115,7 @@ pub enum Response {
     Logs(Vec<LogExtent>),
     /// The receiver's profile after the change, or the limit that prevented it.
     Profile(Result<NodeProfile, LimitExceeded>),
-    /// The position of the next fragment, or `None` if the batch must be sent whole.
+    /// The byte position at which the next fragment must start, or `None` if the batch must be sent whole.
     NextFragment(Option<u32>),
     /// The bounds of a log, without batches, and a fragment of its next batch.
     Fragment(FetchedPartition, BatchFragment),
@@ -125,7 +126,8 @@ pub enum Response {
 #[derive(Debug, Clone, PartialEq)]
 pub struct PushedBatches {
     pub log: PartitionId,
-    /// The hypercube level up to which the receiver forwards the batches.
+    /// The part of the broadcast tree that the receiver is responsible for: it forwards the batches to its subcubes of
+    /// the hypercube up to this level.
     pub scope: u8,
     /// The sender's first retained offset.
     pub start: Offset,
@@ -201,8 +203,8 @@ impl RpcHandler for Gossip {
     type Request = Request;
 
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
-        // Topics are not checked here. A push or an attachment covers many topics, so its handler checks each one
-        // separately.
+        // The topics of a push or an attachment are not checked here. Such a request covers many topics, so its handler
+        // checks each one separately.
         let check_own = |part: &PushedBatches| {
             if edge.is_own_log(part.log.index) {
                 Ok(())

@@ -1,4 +1,4 @@
-//! Handles gossip requests from other nodes: pushes, pulls and head announcements.
+//! Handles gossip requests from other nodes: pushes, pulls, and announcements of log end offsets ("heads").
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ impl Gossip {
                 Ok(end) if is_edge_link => {
                     let from = from.into();
                     let log = id;
-                    // Report the sender's end offset and not the local one, because the local log may be longer.
+                    // Report the end of the received batches, and not that of the local log. The local log may have
+                    // more records, which the sender may lack.
                     self.update_feeds(feeds::Input::Received {
                         from,
                         log,
@@ -182,7 +183,8 @@ impl Gossip {
         drop(id_locks);
 
         if restarts {
-            // The first batch may begin with deleted records.
+            // Batches are sent whole, so the first one may begin with records that the sender has deleted. Delete them
+            // here too.
             let start = start.max(end).min(log.synced_end());
             let log = Arc::clone(log);
             self.node
@@ -224,9 +226,11 @@ impl Gossip {
         self.node.catalog().span(log.id).raise(log.synced_end())
     }
 
-    /// Returns the offset from which received records of a log are dropped, because their origin node republishes them
-    /// to the topic's successor. The origin node itself has no such limit until its log is closed, so that it can
-    /// recover those records.
+    /// Returns the offset at and after which received records of a log are dropped.
+    ///
+    /// In a superseded topic, records beyond the log's limit in the catalog are republished to the successor by the
+    /// node that wrote them. That node accepts all records of its own log until the log's final offset is known, so
+    /// that it can recover them from other nodes.
     fn accept_limit(&self, log: PartitionId) -> Offset {
         let span = self.node.catalog().span(log);
         if !span.is_final() && self.node.own_slot() == Some(log.index) {
@@ -236,8 +240,8 @@ impl Gossip {
         }
     }
 
-    /// Limits the rate at which a substitute replica receives old records during a rebuild. Fails if its disk has no
-    /// room to spare.
+    /// Limits the rate at which this node receives old records of a topic that it stores in place of a lost node. Fails
+    /// if the disk has no room to spare for them.
     async fn pace_rebuild(&self, log: &Replica, batches: &[Batch]) -> Result<(), String> {
         let topic = self.topics.gossip_by_id(log.id.topic);
         if self.node.own_slot() == Some(log.id.index)

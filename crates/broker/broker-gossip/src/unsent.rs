@@ -30,7 +30,8 @@ impl Gossip {
         }
     }
 
-    /// Reports the unsent messages that retention or a client has deleted since the last call, and saves the progress.
+    /// Reports the unsent messages that retention or a client has deleted since the last call, and saves in `hark.db`
+    /// how far each log has been replicated.
     pub async fn account_for_deletions(&self) {
         let mut unsaved = Vec::new();
         for topic in self.topics.gossip_topics() {
@@ -57,7 +58,7 @@ impl Gossip {
 
         let discarded = self.node.counts.discarded.get();
         if discarded > 0 {
-            // After a failure, the next call saves it.
+            // Ignore a failure, because the next call saves the count again.
             let metadata = &self.node.metadata;
             let _ = metadata.run(move |db| db.save_discarded(discarded)).await;
         }
@@ -82,7 +83,7 @@ impl Gossip {
         true
     }
 
-    /// Restores the progress of the open topics at startup.
+    /// Loads from `hark.db`, at startup, how far each of this node's origin logs has been replicated to another node.
     pub async fn restore_progress(&self) -> Result<(), TopicError> {
         let metadata = &self.node.metadata;
         let discarded = metadata.run(MetadataDb::discarded).await?;
@@ -98,7 +99,8 @@ impl Gossip {
                 .unwrap_or_default();
             let saved = saved.get(&topic.partition_id(own)).copied();
             let saved = saved.unwrap_or(Some(Offset::ZERO));
-            // Earlier releases did not track this offset. The messages before the log's start can no longer be counted.
+            // `saved` is `None` for a log of an earlier release that did not track replication, and such a log counts
+            // as fully replicated. Messages before the log's start are deleted, and can no longer be counted as unsent.
             let end = saved.unwrap_or(end).max(start);
             let mut progress = topic.gossip.own_log_progress.lock();
             progress.replicated_end = end;
@@ -107,7 +109,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// Records that another node has a log up to `end`. Only this node's own logs matter.
+    /// Records that another node has a log up to `end`. Does nothing unless it is one of this node's own origin logs.
     pub fn note_replicated(&self, log: PartitionId, end: Offset) {
         if self.node.own_slot() == Some(log.index)
             && let Some(topic) = self.topics.gossip_by_id(log.topic)

@@ -22,7 +22,7 @@ use crate::metadata::rows::SavedAges;
 #[derive(Debug)]
 pub struct RecordAges {
     pub lifetime: Mutex<RunTimeHistory>,
-    /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
+    /// True if `hark.db` had no [`RunTimeHistory`]: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
     /// The saved age marks of logs that are not open yet.
     saved: Mutex<HashMap<PartitionId, Vec<u8>>>,

@@ -15,7 +15,7 @@ pub fn unblock<T: Send + 'static>(
     result
 }
 
-/// Not generic, so that the runtime's code for tasks is compiled once.
+/// Takes a boxed closure instead of a generic one, so that Tokio's spawn code is compiled only once.
 fn spawn(work: Box<dyn FnOnce() + Send>) {
     #[cfg(feature = "testing")]
     if let Some(time) = simulated::disk_time() {

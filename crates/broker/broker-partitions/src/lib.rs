@@ -5,10 +5,10 @@
 //! whether it is an origin log.
 //!
 //! # Quotas
-//! `node/tenants.rs` has a `Tenant` for each user, and names the one of the running request. `door/tenants.rs` counts
-//! connections, and the machines count their own objects. `listener/pacing.rs` and `door-kafka/throttle.rs` apply the
-//! rates. `memory/pool.rs` shares the memory for requests and responses, and `broker-topics/budgets.rs` admits new
-//! topics. See `docs/decisions/2027-01-02-quotas.md`.
+//! `node/tenants.rs` has a `Tenant` for each user, and tracks which tenant the current request belongs to.
+//! `door/tenants.rs` counts connections, and the machines count their own objects. `listener/pacing.rs` and
+//! `door-kafka/throttle.rs` apply the rates. `memory/pool.rs` shares the memory for requests and responses, and
+//! `broker-topics/budgets.rs` admits new topics. See `docs/decisions/2027-01-02-quotas.md`.
 
 pub mod address;
 pub mod ages;

@@ -217,7 +217,8 @@ impl MetadataDb {
         Ok(topics)
     }
 
-    /// Inserts a topic with its settings marked as applied, or adds held partitions to an existing topic.
+    /// Records that the partitions in `topic.held` exist in the store. If the topic has no row yet, inserts one with
+    /// its settings marked as applied.
     pub fn hold(&self, topic: &TopicRow) -> rusqlite::Result<()> {
         self.change(|change| {
         let settings = rows::settings(&topic.settings);

@@ -114,7 +114,8 @@ impl Node {
         self.provisional.view(self.cluster.catalog())
     }
 
-    /// Returns true if this boot is registered and a majority of the voters is believed to be reachable.
+    /// Returns true if the cluster has registered this start of the node, and a majority of the voters is believed to
+    /// be reachable.
     pub fn can_propose(&self) -> bool {
         self.registration.check().is_ok() && self.cluster.has_majority()
     }
@@ -221,7 +222,7 @@ impl Node {
         }
     }
 
-    /// Returns true while this node leaves its work to nodes with better disks.
+    /// Returns true while this node's disk is slow, and enough other hubs are healthy to take over its work.
     pub fn steps_aside(&self) -> bool {
         self.state.steps_aside.load(Ordering::Relaxed)
     }
@@ -235,7 +236,7 @@ impl Node {
         *self.state.sick_nodes.lock() = Arc::new(nodes);
     }
 
-    /// Returns true while writes hang. The disk counts as slow for some time longer.
+    /// Returns true while writes hang. After they resume, [`Self::condition`] still reports a slow disk for some time.
     pub fn is_disk_stalled(&self) -> bool {
         self.state.is_disk_stalled.load(Ordering::Relaxed)
     }

@@ -62,8 +62,8 @@ impl Partition {
         self.replica().filter(|replica| replica.serves())
     }
 
-    /// Returns the local replica if it has all committed records. For a closed partition, that can be determined
-    /// without a leader.
+    /// Returns the local replica if it has all committed records. That is true of a serving leader, and of any replica
+    /// that has reached the final end offset of a closed partition.
     pub fn complete_replica(&self) -> Option<Arc<Replica>> {
         self.led().or_else(|| {
             let end = *self.final_end.get()?;
@@ -71,7 +71,7 @@ impl Partition {
         })
     }
 
-    /// Returns the local replica if it is complete or in the ISR.
+    /// Returns the local replica if it [has all committed records](Self::complete_replica) or is in the ISR.
     pub fn in_sync_replica(&self) -> Option<Arc<Replica>> {
         self.complete_replica().or_else(|| {
             let replica = self.replica()?;

@@ -5,7 +5,7 @@
 //!
 //! There are two locks. `log` assigns offsets and is held across [`Appender::append`], so that offset order is store
 //! order. The store's thread takes only `outcomes` when a batch is durable or lost, and no callback runs under that
-//! lock. So appends and completions never wait for each other. A failed write is recorded in `outcomes`, and the next
+//! lock. So a completion never waits for a call to the store. A failed write is recorded in `outcomes`, and the next
 //! holder of `log` rolls it back.
 
 mod append;
@@ -108,7 +108,7 @@ struct Watermarks {
 #[derive(Debug, Default)]
 struct Role {
     leader_epoch: AtomicU32,
-    /// Earlier epochs are [spent](unsynced).
+    /// The lowest leader epoch in which this replica may append. Earlier epochs are [spent](unsynced).
     first_usable_epoch: AtomicU32,
     serves: AtomicBool,
     /// True during a leadership transfer, which rejects appends.
@@ -139,7 +139,7 @@ pub struct ReplicaContext {
     pub producer_memory: Arc<memory::PoolAccount>,
     /// The disk headroom that appends must respect. `None` for the internal topics, which may use the headroom.
     pub headroom: Option<Arc<DiskHeadroom>>,
-    /// The size from which the partition refuses publishes.
+    /// The size in bytes at which the partition starts to refuse publishes.
     pub bytes_max: Arc<AtomicU64>,
     /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
@@ -150,9 +150,11 @@ pub struct ReplicaContext {
     pub grown: Option<Arc<AppendedLogs>>,
     /// True once the topic is superseded, and accepts no new batches.
     pub closed: Arc<AtomicBool>,
-    /// True if the topic has a predecessor.
+    /// True if the topic is in leader mode and has a predecessor, so that a producer's earlier batches may be in
+    /// another log.
     pub follows_others: bool,
-    /// The time of the cluster's rollback, and the topic's creation time. Set only for user topics in leader mode.
+    /// The time at which the cluster was last restored from backups, and the topic's creation time. Set only for user
+    /// topics in leader mode.
     pub rollback: Option<Box<(Arc<RollbackTime>, Timestamp)>>,
 }
 
@@ -165,12 +167,13 @@ struct Log {
     arrivals: Option<Box<ArrivalTimes>>,
     last_epoch: Option<LeaderEpoch>,
     next: Offset,
-    /// The first offset of the latest origin epoch begun here, and the log's end before it.
+    /// The offset to which this node last made the log [jump](jumps), and the log's end before that jump.
     epoch_start: Option<(Offset, Offset)>,
     producers: Producers,
     /// Boxed, so that a replica stays within its allocator size class.
     ids: Box<MessageIdTable>,
-    /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
+    /// The number of rollbacks of failed writes. Each write carries this number, so that the late failure of a write
+    /// that is already rolled back is not mistaken for a new failure.
     attempt: u64,
 }
 
@@ -246,7 +249,8 @@ impl Replica {
         Offset::new(self.extent.synced_end.load(Ordering::SeqCst)).unwrap_or_default()
     }
 
-    /// Returns true if this node is the leader and has committed the log that it inherited.
+    /// Returns true if this node is the leader, has not resigned, and has committed all records that it had at its
+    /// election.
     pub fn serves(&self) -> bool {
         self.role.serves.load(Ordering::Acquire)
     }
@@ -269,13 +273,15 @@ impl Replica {
     }
 
     /// Returns true if the partition has replicas on other nodes, or cannot commit records without such replicas.
+    /// Always true for an origin log.
     pub fn is_replicated(&self) -> bool {
         self.is_origin_log()
             || self.role.is_replicated.load(Ordering::Relaxed)
             || self.role.needs_followers.load(Ordering::Relaxed)
     }
 
-    /// Returns the approximate size on disk. The overhead of sealing is counted only after the next deletion.
+    /// Returns the approximate size on disk. The overhead of encryption is included only once [`Self::measure`] has
+    /// run, as it does after a deletion.
     pub fn bytes(&self) -> u64 {
         self.extent.bytes.load(Ordering::Relaxed)
     }

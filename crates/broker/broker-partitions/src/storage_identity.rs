@@ -1,8 +1,9 @@
 //! Checks that `hark.db` belongs to this node and is not an old copy.
 //!
 //! If the catalog assigns this node a partition that `hark.db` does not list, the node creates it empty and may lead
-//! it. That is safe only with the newest `hark.db`. So, like the catalog, `hark.db` records the last boot id, and only
-//! a boot that knows that id may open it. The file is created before the node's first registration, and never again.
+//! it. That is safe only with the newest `hark.db`. So, like the catalog, `hark.db` records the *boot id* that
+//! identifies the node's last start. A starting node may open the file only if that id is its current one, or one of
+//! the earlier ones that it knows. The file is created before the node's first registration, and never again.
 
 use std::path::Path;
 

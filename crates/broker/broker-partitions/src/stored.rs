@@ -29,7 +29,7 @@ pub struct UnreadablePartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UnreadableCause {
     Failed(String),
-    /// Only the messages of that transaction are missing.
+    /// A transaction that begins at `from` is still open. Only its own messages are missing.
     OpenTransaction,
 }
 
@@ -86,7 +86,7 @@ struct PartitionScan<'a> {
     id: PartitionId,
     store: &'a dyn Store,
     is_origin_log: bool,
-    /// The outcomes of the log's transactions, from the first batch of one on.
+    /// The outcomes of the log's transactions. `None` until the scan reaches the first transactional batch.
     transactions: Option<TransactionTable>,
     /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
     seen: &'a mut SortedSet<BatchKey>,
@@ -117,7 +117,8 @@ impl PartitionScan<'_> {
         Ok(())
     }
 
-    /// Returns true for a batch of a transaction that the log does not commit. Reports those that are still open.
+    /// Returns true for a batch of a transaction that the log does not commit. Also adds the log's open transactions to
+    /// `unreadable`.
     fn is_withheld(&mut self, batch: &Batch, bounds: Bounds) -> bool {
         let header = batch.header();
         if self.transactions.is_none() && header.transactional_producer().is_some() {

@@ -36,7 +36,8 @@ pub struct Topic {
     pub created: Timestamp,
     /// The time at which this node opened the topic.
     pub opened: tokio::time::Instant,
-    /// False if this topic never changes the headers of its records, so that a publish need not consult the catalog.
+    /// False if the broker never changes the headers of this topic's records, as it does to name their publisher. A
+    /// publish then need not consult the catalog.
     pub may_stamp: bool,
     pub partitions: Partitions,
     kind: ModeState,
@@ -55,7 +56,8 @@ pub struct TopicState {
     pub is_decided: AtomicBool,
     /// The size at which a partition starts to refuse publishes, instead of deleting old records.
     pub bytes_max: Arc<AtomicU64>,
-    /// True once the topic accepts records, which requires its predecessor to be closed.
+    /// True once publishes no longer wait for the topic's predecessor to close, because it has closed or the wait has
+    /// timed out.
     is_open: AtomicBool,
     pub counts: Arc<TopicCounts>,
     /// Counts publishes, to spread keyless records over the partitions.

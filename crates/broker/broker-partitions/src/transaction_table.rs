@@ -1,6 +1,8 @@
 //! The transactions of one log, derived from its batches. Performs no I/O.
 //!
-//! A marker takes effect when it is committed, and can be rolled back until then.
+//! A *marker* is the control batch that commits or aborts a transaction. It takes effect when the high watermark passes
+//! it, and can be rolled back until then. A *run* is a range of consecutive offsets, and a *gap* is a control batch
+//! that stands for records removed by compaction.
 
 mod hidden;
 mod runs;
@@ -25,8 +27,8 @@ pub use self::snapshot::{SavedTransactions, replay};
 const OPEN_BYTES: usize = 256;
 const ABORTING_PRODUCER_BYTES: usize = 80;
 const ABORTED_BYTES: usize = 24;
-/// The memory per run of an open transaction's batches. `OPEN_RUNS_MAX` limits the number of those runs in each
-/// snapshot.
+/// The memory per run of consecutive offsets in an open transaction. `OPEN_RUNS_MAX` limits the number of runs per
+/// transaction.
 const RUN_BYTES: usize = 32;
 const OPEN_RUNS_MAX: usize = 4096;
 
@@ -43,12 +45,12 @@ pub struct TransactionTable {
     pub(crate) aborted_count: usize,
     /// The number of runs of the transactions in `open` and `ending`.
     open_runs: usize,
-    /// The gaps that are not committed, in log order.
+    /// The offset ranges of compacted records that the high watermark has not passed yet, in log order.
     gaps: VecDeque<(Offset, Offset)>,
     pub(crate) hidden: HiddenOffsets,
-    /// The markers before this offset are applied.
+    /// The high watermark as the table last saw it. The markers before this offset have taken effect.
     pub(crate) settled: Offset,
-    /// The aborted ranges before this offset are forgotten.
+    /// The log's start offset. The table has dropped the aborted ranges before it.
     pub(crate) start: Offset,
     /// Compaction has removed the aborted batches before this offset, so the table has dropped their aborted ranges
     /// too.
@@ -80,7 +82,7 @@ pub(crate) struct UncommittedMarker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DamagedRange {
     pub(crate) at: Offset,
-    /// The last stable offset at that point.
+    /// The last stable offset when the replay reached the damage.
     pub(crate) stable_end: Offset,
 }
 
@@ -201,7 +203,8 @@ impl TransactionTable {
         open.into_iter().chain(damaged).min()
     }
 
-    /// Returns true if a batch belongs to a transaction that is aborted, has no known outcome, or is forgotten.
+    /// Returns true if a batch belongs to a transaction that is aborted or has no known outcome. Also true for a
+    /// transactional batch before the log's start, whose outcome the table has dropped.
     pub fn withholds(&self, header: &BatchHeader) -> bool {
         let at = header.base_offset;
         let is_undecided = |it: Producer| {
@@ -210,7 +213,8 @@ impl TransactionTable {
         self.is_aborted(header) || header.transactional_producer().is_some_and(is_undecided)
     }
 
-    /// Returns true if a batch belongs to a transaction that is aborted or forgotten.
+    /// Returns true if a batch belongs to an aborted transaction. Also true for a transactional batch before the log's
+    /// start, whose outcome the table has dropped.
     pub(crate) fn is_aborted(&self, header: &BatchHeader) -> bool {
         let Some(producer) = header.transactional_producer() else {
             return false;
@@ -260,7 +264,7 @@ impl TransactionTable {
             + self.hidden.bytes()
     }
 
-    /// Adds a range that follows all known ones of its producer.
+    /// Adds an aborted transaction, which must be later than all that the table has for its producer.
     pub fn insert_aborted(&mut self, range: AbortedRange) {
         let ranges = self.aborted.entry(range.producer).or_default();
         if ranges.len() == ranges.capacity() {

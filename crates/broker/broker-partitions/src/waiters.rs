@@ -35,7 +35,7 @@ pub struct Waiters {
 /// A registered reader. It misses no notification until it is dropped.
 #[derive(Debug)]
 pub struct Waiter {
-    /// Its topics, and its id in each.
+    /// The `Waiters` of each topic that the reader waits in, with the reader's id there.
     registered: Vec<(Arc<Waiters>, u64)>,
     events: Vec<Event>,
     signal: Arc<Notify>,
@@ -45,8 +45,8 @@ pub struct Waiter {
 struct State {
     next_id: u64,
     signals: SortedMap<(Event, u64), Arc<Notify>>,
-    /// The undelivered events, each mapped to a waiter id. An event must be delivered to the waiters with lower ids.
-    /// `None` while no wake-up task runs.
+    /// The events that the wake-up task has yet to deliver, or `None` while no such task runs. Each event maps to the
+    /// value of `next_id` when it occurred, and is delivered only to waiters with lower ids.
     due: Option<SortedMap<Event, u64>>,
 }
 
@@ -152,7 +152,8 @@ impl Waiters {
         state.due.as_mut().map(std::mem::take)
     }
 
-    /// Returns the id of the last waiter that it woke.
+    /// Wakes up to [`WAKE_AT_ONCE`] of the waiters for `event` whose ids are in `ids`. Returns the id of the last one
+    /// woken.
     fn wake_some(&self, event: Event, ids: Range<u64>) -> Option<u64> {
         let state = self.state.lock();
         let signals: Vec<_> = state.signals_of(event, ids).take(WAKE_AT_ONCE).collect();

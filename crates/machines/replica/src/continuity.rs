@@ -1,8 +1,8 @@
 //! Decides whether a node may continue its origin log at the end offset that it finds on its disk.
 //!
 //! A record leaves its origin node only after the local sync. So even after a crash, the data directory of the last
-//! boot holds every offset that any other node or client has seen. Offsets must jump only if the directory may be an
-//! older copy.
+//! boot holds every offset that any other node or client has seen. If the directory may be an older copy, the log must
+//! *jump*: skip ahead past all offsets that may have been used.
 //!
 //! When a node boots and suspects that its directory is outdated, it starts a new *epoch*, which it writes into all
 //! later batches. If a log's last batch has that epoch, the log has already been checked since that boot, however many
@@ -42,7 +42,7 @@ pub struct SuspectBoot {
     pub epoch: LeaderEpoch,
 }
 
-/// The state of an origin log before its first append in a boot.
+/// The state of a node's own origin log before the first append since the node started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnLogState {
     /// A time before which no node can have written to the topic.
@@ -66,16 +66,18 @@ pub enum JumpCause {
     UnconfirmedDirectory,
     /// The topic's predecessor is still open, and this log's start offset depends on where that one ends.
     OpenPredecessor,
-    /// Another node, whose registration was lost in a rollback, may have used the same slot and written the same log.
+    /// The cluster was restored from backups before this node joined. A node that the backups do not know may have had
+    /// the same slot, and so have written to the same origin log.
     ReusedSlot,
 }
 
 impl Continuity {
-    /// Returns the state for a boot at `now`.
+    /// Returns the state after the node has started at `now`. Starts a new epoch unless `directory` is known to be
+    /// current.
     #[must_use]
     pub fn after_boot(mut self, directory: DirectoryState, now: Timestamp) -> Self {
-        // The lost history may have used epochs that this directory does not know. Only an epoch derived from the clock is sure
-        // to exceed them.
+        // If the directory is an older copy, the node may have used higher epochs after that copy was made. Only an
+        // epoch derived from the clock is sure to exceed them.
         let by_clock = OriginEpoch::after(Offset::ZERO, now).get();
         let epoch = LeaderEpoch(self.epoch().0.max(by_clock).saturating_add(1));
         match directory {

@@ -40,8 +40,10 @@ pub enum LogMatch {
     Restart(Offset),
 }
 
-/// Compares the end of a follower's log with the leader's log. A leader that may have lost records which a follower has
-/// must not append again in the same epoch.
+/// Compares the end of a follower's log with the leader's log.
+///
+/// The result is valid only if no offset is assigned twice within an epoch. So a leader that may have lost records
+/// which a follower has must not append again in the same epoch.
 pub fn compare<H: EpochHistory>(leader: &H, follower: LogEnd) -> Result<LogMatch, H::Error> {
     let (start, end) = leader.bounds();
     let Some(epoch) = follower.epoch else {

@@ -68,7 +68,8 @@ struct LeaderState {
     inherited: Offset,
     replicas: Vec<NodeId>,
     isr: Vec<NodeId>,
-    /// The members of pending ISR requests. A request may already have taken effect, so commits wait for them too.
+    /// The nodes in the ISRs that this leader has requested from the catalog, without seeing the result yet. A request
+    /// may already have taken effect, so commits wait for these nodes too.
     pending_isr: Vec<NodeId>,
     /// True if an ISR request got no response, so that it may still take effect.
     has_unanswered_request: bool,
@@ -249,10 +250,11 @@ impl Replica {
         self.term.iter().flat_map(|term| term.followers.last_ends())
     }
 
-    /// Returns true if a follower's fetch can skip [`compare`]. That requires two things: the follower's log has
-    /// already matched in this epoch, and it either is unchanged or ends with a record of this epoch. Any other fetch
-    /// may have been delayed, and describe records that the follower has since truncated. `start` is the leader's log
-    /// start offset.
+    /// Returns true if a follower's fetch can skip [`compare`]. `start` is the leader's log start offset.
+    ///
+    /// That requires two things: the follower's log has already matched in this epoch, and it either is unchanged or
+    /// ends with a record of this epoch. Any other fetch may have been delayed, and describe records that the follower
+    /// has since truncated.
     pub fn can_skip_compare(&self, follower: NodeId, tip: LogEnd, start: Offset) -> bool {
         let Some(term) = &self.term else {
             return false;
@@ -286,8 +288,10 @@ impl Replica {
     }
 
     /// Returns the ISR to request from the catalog, if it should change: lagging followers leave and caught-up
-    /// followers join. Commits wait for the new members at once, because one of them may be elected before this leader
-    /// learns that the request was committed.
+    /// followers join.
+    ///
+    /// Commits wait for the new members at once, because one of them may be elected before this leader learns that the
+    /// request was committed.
     ///
     /// A fenced node is excluded (as in Kafka's KIP-841). A node that is shutting down fences itself while it is still
     /// fetching, and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond

@@ -1,4 +1,5 @@
-//! Attaches an edge node's topics to their parents.
+//! Attaches each topic of an edge node to its *parent*: the one hub with which the edge node exchanges the topic's
+//! records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,8 +43,8 @@ impl Gossip {
         requests.shutdown().await;
     }
 
-    /// Records that a client has used a group. An edge node then starts to receive the groups' progress, so that they
-    /// can continue from there while the node is disconnected.
+    /// Records that a client has used a consumer group. An edge node then starts to download `__progress`, so that
+    /// groups can resume from their stored positions while the node is disconnected.
     pub fn note_group_request(&self) {
         if self.is_edge
             && !self.edges.has_groups.swap(true, Ordering::Relaxed)
@@ -74,8 +75,8 @@ impl Gossip {
         self.edges.parents.lock().parent(topic)
     }
 
-    /// Drops the attachment of a topic after one of its logs was truncated. On the next attachment, the hub sends each
-    /// log from its end offset on this edge node.
+    /// Detaches a topic from its parent hub after one of its local logs was truncated. When the topic attaches again,
+    /// the hub resumes each log at this edge node's current end offset.
     pub fn attach_again(&self, topic: TopicId) {
         if let Some(hub) = self.parent_of(topic) {
             self.leave_parent(topic, hub);
@@ -90,7 +91,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the connected hubs that always store a topic. The order differs between edge nodes, to spread the load.
+    /// Returns the hubs that can be a topic's parent: connected hubs that store it without needing a subscription. The
+    /// order differs between edge nodes, to spread the load.
     fn parent_candidates(&self, topic: &GossipTopic) -> Vec<NodeId> {
         if !self.may_exchange(self.node.id(), topic.id) {
             return Vec::new();

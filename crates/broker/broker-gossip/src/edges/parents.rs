@@ -1,6 +1,7 @@
-//! Chooses the parent of each topic on an edge node, without I/O.
+//! Chooses each topic's *parent*, the hub with which an edge node exchanges the topic's records. Performs no I/O.
 //!
-//! A topic keeps its parent for as long as that parent works, because switching parents may repeat the push in flight.
+//! A topic keeps its parent for as long as that parent works, because after a switch the records that were in flight
+//! may be sent a second time.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use tasks::Backoff;
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
-/// The interval at which each topic's attachment is renewed. It limits the harm if a hub has lost a feed without this
-/// node noticing.
+/// The interval at which each topic's `Attach` request is repeated. If a hub has stopped sending a topic's records
+/// without this node noticing, the request makes it resume.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Identifies one connection to one incarnation of a hub.
@@ -20,7 +21,7 @@ pub(super) type Session = (Incarnation, u64);
 #[derive(Debug, Default)]
 pub(super) struct Parents(SortedMap<TopicId, ParentChoice>);
 
-/// A request that is due.
+/// A topic for which an `Attach` request must be sent to `hub` now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DueAttachment {
     pub topic: TopicId,
@@ -35,7 +36,7 @@ struct ParentChoice {
     uploads: bool,
     downloads: bool,
     parent: Option<Parent>,
-    /// Selects the next parent from the candidates.
+    /// The number of parents that have failed. Modulo the number of candidates, it is the index of the next one to try.
     turn: usize,
     retry_at: Option<Instant>,
     backoff: Option<Backoff>,

@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The last report that a hub has received.
+/// The last report that this edge node has delivered to a hub.
 #[derive(Debug, Clone, Copy)]
 struct SentReport {
     connection: u64,
@@ -36,7 +36,7 @@ impl Gossip {
         }
     }
 
-    /// Returns what this node knows of an edge node, which may be this one.
+    /// Returns when an edge node was last seen, and how many messages it had not sent. `edge` may be this node.
     pub fn edge_report(&self, edge: NodeId) -> Option<EdgeReport> {
         if edge != self.node.id() {
             return self.edges.reports.lock().get(&edge).copied();

@@ -28,9 +28,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// A finished check of all replicas.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FullCheck {
-    /// The number of requests before it began.
+    /// The value of `SyncState::requests` when the check began. The check answers all requests up to that number.
     requests: u64,
-    /// The revision of [`Gossip::members_changed`] when it began.
+    /// The revision of [`Gossip::members_changed`] when the check began.
     members: u64,
     outcome: Result<(), SyncObstacle>,
 }
@@ -47,8 +47,8 @@ impl Gossip {
         self.sync.check_wanted.notify_one();
 
         // Also accept the result of a check that was already running, because a check may take longer than the caller
-        // waits. That is safe if the members have not changed: `acks=all` has then waited for this node ever since that
-        // check began.
+        // waits. That is safe if no topic's members have changed since that check began, because every publish with
+        // `acks=all` has then waited for this node's disk.
         let is_valid = |check: &FullCheck| {
             let was_running = Some(check.requests) != previous;
             check.requests >= request || was_running && check.members == members
@@ -85,7 +85,8 @@ impl Gossip {
         }
     }
 
-    /// Renews this hub's verdict. Returns the time that the comparison with the other hubs took.
+    /// Checks the replicas that are due, and stores the result as this hub's verdict. Returns the time that the
+    /// comparison with the other hubs took.
     async fn check_once(&self) -> Duration {
         let requests = self.sync.requests.load(Ordering::SeqCst);
         let is_full = requests > self.sync.last_full_check.lock().map_or(0, |it| it.requests);
@@ -143,7 +144,8 @@ impl Gossip {
         if self.is_stored_here(topic) {
             return !self.is_in_sync(me, topic);
         }
-        // This hub keeps only its own log.
+        // This hub does not store the topic, so only its own origin log can lack records. The last check covers that
+        // log.
         let verdicts = self.sync.verdicts.lock();
         verdicts
             .get(&me)
@@ -216,7 +218,7 @@ impl Gossip {
         }
 
         // Records that no live hub has normally count as lost. But while a hub is down and not yet declared lost, it
-        // may still have them, so they remain part of the target.
+        // may still have them, so this hub must still reach the highest end offsets that it has heard of.
         let lost = self.node.rebuild.lost_nodes();
         if !comparison.down.is_subset(&lost) {
             ends.extend(topic.known_ends());

@@ -40,7 +40,8 @@ pub(super) struct Comparison {
 }
 
 impl Gossip {
-    /// Compares these topics with all hubs that have a disk. Also raises the known end of each log.
+    /// Asks every other hub in which logs of these topics it is ahead, and records the end offsets that it reports.
+    /// Skips hubs that are waiting for a replacement disk.
     pub(super) async fn compare_with_hubs(&self, topics: &[GossipTopic]) -> Comparison {
         let mut comparison = Comparison::default();
         if topics.is_empty() {

@@ -1,6 +1,7 @@
-//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store. If no
-//! hub has the records, this hub resumes the log immediately, so that readers are notified of the lost records by a
-//! gap.
+//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store.
+//!
+//! If no hub has the records, this hub opens the log for writing without waiting for a publish. That moves the log's
+//! offsets past the lost records, and readers are told about the gap.
 
 use broker_partitions::topic::GossipTopic;
 use model::{Offset, PartitionIndex};
@@ -29,7 +30,7 @@ impl Gossip {
         targets: &mut [OriginEnds],
         until: Instant,
     ) {
-        // Skip a drained node, which drops its own logs on purpose.
+        // Do nothing while this node is drained, because it then drops its own logs on purpose.
         let Some(own) = self.node.own_slot().filter(|_| !self.is_leaving_cluster()) else {
             return;
         };

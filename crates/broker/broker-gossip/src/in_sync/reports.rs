@@ -1,4 +1,5 @@
-//! Fetches the verdicts of the other hubs, so that every hub knows the health of every gossip topic.
+//! Fetches each other hub's *verdict*, the list of topics in which it is not in sync. Every hub thereby knows the
+//! health of every gossip topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +52,8 @@ impl Gossip {
     }
 
     async fn fetch_verdict(&self, hub: NodeId) {
-        // Read the generation before the catalog revision. A hub that has applied that revision has then applied every
-        // change that caused a generation up to this one.
+        // Read the generation before the catalog revision. The hub applies that revision before it answers, so its
+        // verdict covers every catalog change that has started a generation up to this one.
         let generation = self.sync.newest_generation();
         let revision = self.node.cluster.catalog().revision();
         let request = Request::TopicsBehind {
@@ -100,7 +101,7 @@ impl Gossip {
 
         let checked = async {
             if has_returned {
-                // Ignore the result, because the verdict has the details.
+                // Ignore the result. The check also stores a new verdict, which is returned below.
                 let _ = self.check_in_sync().await;
             }
             self.sync.checked.until(|| current().is_some()).await;

@@ -79,7 +79,8 @@ impl Gossip {
             );
         }
 
-        // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
+        // Profiles list only explicit subscriptions. Take the rest from `__subscriptions`: those caused by reads, and
+        // all subscriptions of nodes that have no profile because they run an older release.
         let with_profile: SortedSet<NodeId> = profiles.iter().map(|it| it.node).collect();
         let logs = self.interests.announced.lock();
         for node in catalog.nodes().filter(|node| node.id != me) {

@@ -22,7 +22,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_REQUESTS_MAX: usize = 4;
 
 impl Gossip {
-    /// Returns true if this node already has the topic's records, so that a read does not need to subscribe it.
+    /// Returns true if a read does not need to subscribe this node, because the node already stores the topic or the
+    /// name is not that of a gossip topic.
     pub fn can_read_passively(&self, name: &model::TopicName) -> bool {
         let topic = self.topics.gossip_by_name(name);
         topic.is_none_or(|it| self.is_stored_here(&it))

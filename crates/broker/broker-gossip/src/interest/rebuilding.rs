@@ -1,5 +1,7 @@
-//! Notifies all nodes when a substitute for a lost replica has caught up. The substitute announces a subscription to a
-//! pseudo topic, which earlier releases ignore.
+//! Notifies all nodes when a *substitute*, a hub that stores a topic in place of a lost node, has caught up.
+//!
+//! The substitute announces a subscription to a pseudo topic, whose id is the bitwise complement of the real topic's
+//! id. Earlier releases ignore that subscription.
 
 use broker_partitions::topic::GossipTopic;
 use model::{NodeId, TopicId};
@@ -19,7 +21,7 @@ impl Gossip {
         nodes
     }
 
-    /// Returns the pseudo topics to announce.
+    /// Returns a pseudo topic id for each topic in which this node is a substitute and has caught up.
     pub(super) fn finished_rebuilds(&self) -> Vec<TopicId> {
         let me = self.node.id();
         let mut topics = self.topics.gossip_topics();

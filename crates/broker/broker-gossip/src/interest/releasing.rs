@@ -33,8 +33,10 @@ impl Gossip {
         }
     }
 
-    /// Returns the logs that this node need not keep. A log with late records (those beyond its final offset in the
-    /// catalog) is kept until they have been republished to the topic's successor.
+    /// Returns the local logs of a topic that this node need not keep.
+    ///
+    /// A log of a superseded topic may have records beyond the final offset that the catalog gives it. Such a log is
+    /// kept until those records have been republished to the topic's successor.
     fn unwanted_logs(&self, topic: &GossipTopic) -> Vec<Arc<Replica>> {
         if self.is_stored_here(topic) {
             return Vec::new();

@@ -145,8 +145,8 @@ impl Gossip {
         let written = self
             .announce_subscriptions(&log, self.interests.is_handed_off())
             .await;
-        // A failed write is an error only when unsubscribing, because a restart would then restore the old
-        // subscription.
+        // The profile already has the change, so a failed write to `__subscriptions` is an error only when
+        // unsubscribing. A restart would then restore the old subscription from that log.
         if is_on { Ok(()) } else { written }
     }
 
@@ -224,8 +224,10 @@ impl Gossip {
         })
     }
 
-    /// Returns the id of a topic, or `None` if the topic is provisional. Merging provisional topics deletes their id,
-    /// and the subscription must survive that.
+    /// Returns the id of a topic, or `None` if the topic does not exist or is provisional (created without a majority).
+    ///
+    /// A provisional topic loses its id if it is merged into another topic of the same name. A subscription that was
+    /// bound to that id would then end.
     fn id_of(&self, topic: &TopicName) -> Option<TopicId> {
         let id = self.topics.by_name(topic)?.id;
         self.node.cluster.catalog().is_id_used(id).then_some(id)

@@ -19,7 +19,7 @@ pub(super) enum PushPart {
     Batches(PushedBatches),
     /// The next batch is too large for one transfer, and takes no space from the other logs.
     Oversized(PushedBatches),
-    /// The message is full.
+    /// The log must wait for a later push, because this one has reached its limit of bytes or of oversized batches.
     Deferred,
     /// The log is missing or unreadable, or no longer has the requested records.
     Unavailable,

@@ -9,7 +9,7 @@ use broker_api::environment::Uptime;
 use bytes::{Buf, BufMut};
 use model::{Instant, Timestamp};
 
-/// Maximum number of pauses that are stored separately. Older ones are merged.
+/// The maximum number of pauses (downtimes between two runs) that are stored separately. Older ones are merged.
 const PAUSES_MAX: usize = 64;
 const HEAD_BYTES: usize = 8 + 8 + 16 + 8;
 const PAUSE_BYTES: usize = 16;
@@ -18,7 +18,7 @@ const PAUSE_BYTES: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct RunTimePoint(pub i64);
 
-/// A node's total run time, and the pauses between its runs.
+/// A node's total run time, and the pauses between its runs. A *run* lasts from the start of the process to its exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunTimeHistory {
     begun: RunTimePoint,

@@ -21,10 +21,11 @@ const MARK_BYTES: usize = 16;
 pub struct AgeMarks {
     /// Sorted by both offset and moment.
     marks: Vec<AgeMark>,
-    /// The last time that this run saved the marks.
+    /// The last time that the marks were saved since the process started.
     saved: Option<RunTimePoint>,
     is_changed: bool,
-    /// A node from which records were replicated, and whose older marks have yet to be fetched.
+    /// A node from which this log has copied records. Its marks have yet to be fetched, so that the copied records keep
+    /// their age instead of counting as new.
     pub source_node: Option<NodeId>,
 }
 
@@ -136,7 +137,8 @@ impl AgeMarks {
         &self.marks
     }
 
-    /// Returns the encoded marks if they have changed and a save is due. After a crash, unmarked records count as new.
+    /// Returns the encoded marks if they have changed and a save is due. After a crash, the records after the last
+    /// saved mark count as new.
     pub fn unsaved(&mut self, now: RunTimePoint, spacing: MarkSpacing) -> Option<Vec<u8>> {
         let pause = spacing.at_age(0) / 2;
         let is_due = |saved: RunTimePoint| now.0.saturating_sub(saved.0) >= pause;

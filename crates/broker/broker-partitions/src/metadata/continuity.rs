@@ -1,5 +1,7 @@
-//! The table `continuity`, which records how the last boot ended, and when the node last suspected that its directory
-//! was outdated. The table is created at the first boot of a release that supports it.
+//! The table `continuity`, which records whether the node last stopped cleanly, and when it last suspected that its
+//! directory was outdated.
+//!
+//! The table is created at the first boot of a release that supports it.
 
 use model::{LeaderEpoch, Timestamp};
 use replica::continuity::{Continuity, DirectoryState, SuspectBoot};
@@ -20,7 +22,7 @@ CREATE TABLE IF NOT EXISTS continuity (
 ) STRICT;
 ";
 
-/// The facts about a boot that decide whether the node can trust its data directory.
+/// The facts about one start of the node that decide whether the node can trust its data directory.
 #[derive(Debug, Clone, Copy)]
 pub struct BootFacts {
     pub at: Timestamp,
@@ -33,7 +35,8 @@ pub struct BootFacts {
 }
 
 impl MetadataDb {
-    /// Records that the node is running, and returns the continuity of its origin logs.
+    /// Records that the node is running. Returns the [`Continuity`], which decides whether the node's origin logs can
+    /// continue at their end offsets.
     pub fn record_boot(&self, boot: &BootFacts) -> rusqlite::Result<Continuity> {
         let saved = self.saved_continuity()?;
         let machine = boot.machine.map(Vec::from);

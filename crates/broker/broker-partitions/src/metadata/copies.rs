@@ -1,5 +1,8 @@
-//! The table `copies`: the closed partitions that this node copies from their leaders. Such a copy has only committed
-//! batches. In contrast, a former replica that the catalog has reassigned may also have uncommitted ones.
+//! The table `copies`: the partitions of superseded topics that this node copies from their leaders, although the
+//! catalog does not list it as a replica.
+//!
+//! Such a copy has only committed batches. The table tells it apart from a former replica that the catalog has
+//! reassigned, which may also have uncommitted ones.
 
 use model::PartitionId;
 use rusqlite::params;

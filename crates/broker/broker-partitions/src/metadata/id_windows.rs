@@ -27,7 +27,8 @@ impl MetadataDb {
         })
     }
 
-    /// Saves the start of each window, and removes the ids before it.
+    /// Saves the offset at which each partition's deduplication window starts, and removes the saved ids before that
+    /// offset.
     pub fn save_id_windows(&self, windows: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
         self.change(|change| {
             let mut delete = change.prepare(

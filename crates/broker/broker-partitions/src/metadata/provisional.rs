@@ -31,7 +31,8 @@ pub enum AdoptionStage {
 }
 
 impl MetadataDb {
-    /// Returns the open topics, and the merged ones whose logs are still on this node.
+    /// Returns the provisional topics in the stage `Open`, and those in the stage `Merged` whose logs are still on this
+    /// node.
     pub fn unresolved_provisional(&self) -> rusqlite::Result<Vec<ProvisionalEntry>> {
         let filter = "stage = 0 OR stage = 2 AND id IN (SELECT id FROM topics)";
         self.select_provisional(filter, [])

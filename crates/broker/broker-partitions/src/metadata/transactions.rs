@@ -46,8 +46,8 @@ impl MetadataDb {
         Ok(Some(table))
     }
 
-    /// Returns each of `offsets` with the number of hidden offsets at or after it, according to the blocks of the snapshot at
-    /// `up_to`.
+    /// Counts the hidden offsets (those without a message) at or after each of `offsets`. Uses the blocks that were
+    /// saved with the snapshot at `up_to`.
     pub fn count_hidden(
         &self,
         id: PartitionId,
@@ -108,8 +108,8 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     delete.execute(params![topic, index, 0, start.to_wire()])?;
     delete.execute(params![topic, index, saved_until.to_wire(), i64::MAX])?;
 
-    // Merge the blocks in the compacted part of the log into one block without positions. Positions are useless there:
-    // compaction also removes records, so no count would be exact anyway.
+    // Merge the blocks in the compacted part of the log into one, which keeps only the number of hidden offsets and not
+    // their positions. Compaction also removes records there, so no count of messages would be exact anyway.
     let mut joined = None;
     visit_blocks(database, id, start..saved.compacted, |block| {
         joined = joined
@@ -132,7 +132,7 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     Ok(())
 }
 
-/// Passes the blocks that were formed at these offsets to `visit`.
+/// Calls `visit` with each saved block of hidden offsets whose `formed_at` lies in `formed`.
 fn visit_blocks(
     database: &Connection,
     id: PartitionId,

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use catalog::{Catalog, User};
 use login::Account;
 
-/// No user can have this name.
+/// The owner that a replay gives to the state of a deleted account. No real user can have this name.
 pub const DELETED_USER: &str = "*deleted*";
 
 /// Returns the stamp for a user, or the bare name if this node does not have the user's account.
@@ -43,8 +43,8 @@ pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
     if has_names_of_users(before, after) || has_names_of_users(after, before) {
         return true;
     }
-    // Deleting a user and adding it again takes two catalog changes that do not raise the number of users. Skip the comparison
-    // if there cannot have been any such changes.
+    // Deleting a user and adding it again takes two catalog changes, on top of one for each user that the catalog has
+    // gained. Skip the comparison if there were fewer changes, or if none of them affected access.
     let changes = after.revision().saturating_sub(before.revision());
     let added = after.user_count().saturating_sub(before.user_count());
     if changes < added as u64 + 2 || after.shares_access_with(before) {

@@ -139,7 +139,8 @@ impl NodeBudget {
         permit
     }
 
-    /// Returns the pools for state, with their names in the metrics.
+    /// Returns the memory pools for long-lived state, such as producer tables and groups, with their names in the
+    /// metrics.
     pub fn state_pools(&self) -> [(&'static str, &FairPool); 7] {
         [
             ("producers", &self.producers),
@@ -251,7 +252,8 @@ impl ResponseMemory {
     }
 }
 
-/// Acquires up to `max` permits. Returns `None` only for a closed semaphore, which does not occur.
+/// Acquires one permit per byte, but no more than `max`. Returns `None` only for a closed semaphore, which does not
+/// occur.
 async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<OwnedSemaphorePermit> {
     // Asking for more than the capacity would wait forever.
     let permits = u32::try_from(bytes.min(max)).unwrap_or(u32::MAX);

@@ -22,7 +22,7 @@ pub struct DiskHeadroom {
     is_reached: AtomicBool,
     /// The disk counts as nearly full when fewer than this many bytes remain before `limit`.
     margin: AtomicU64,
-    /// Notified by each append within that margin.
+    /// Notified by each append while fewer than `margin` bytes remain.
     pub nearly_reached: Notify,
 }
 
@@ -72,7 +72,8 @@ impl DiskHeadroom {
         let room = space.free_bytes.saturating_sub(unflushed + headroom);
         self.limit.store(settled.saturating_add(room), SeqCst);
         self.margin.store(headroom, SeqCst);
-        // The gap between the two conditions prevents flapping.
+        // Refuse records once no room is left, and accept them again only when a quarter of the headroom's size is free
+        // in addition. That keeps the state from flapping.
         if room == 0 || room > headroom / 4 {
             self.is_reached.store(room == 0, SeqCst);
         }

@@ -1,5 +1,8 @@
 //! This node's provisional topics, and the view of the catalog that includes them.
 //!
+//! A *provisional* topic is a gossip topic that was created without a majority, so the committed catalog lacks it.
+//! Later the catalog adopts it, or its messages are merged into another topic that has taken the name.
+//!
 //! Services read the catalog through [`ProvisionalTopics::view`]. They therefore treat a provisional topic like any
 //! other gossip topic, and a provisional topic that has lost its name to another topic like a deleted one. `adoption`
 //! resolves provisional topics.
@@ -15,7 +18,7 @@ use sorted::SortedMap;
 use crate::metadata::provisional::{AdoptionStage, ProvisionalEntry};
 use crate::revision::{RevisionCounter, RevisionWatcher};
 
-/// The provisional topics for which this node still has work to do.
+/// The provisional topics whose adoption or merge this node has not finished yet.
 #[derive(Debug, Default)]
 pub struct ProvisionalTopics {
     /// Lets catalog readers skip the lock while there are no entries.
@@ -99,7 +102,8 @@ impl ProvisionalTopics {
         self.state.lock().entries.len()
     }
 
-    /// Returns true while this node has messages to merge into the topic `id` of this name.
+    /// Returns true while this node has another provisional topic called `name`, whose messages must still be merged
+    /// into the topic `id`.
     pub fn has_to_merge(&self, name: &TopicName, id: TopicId) -> bool {
         let is_unmerged = |it: &ProvisionalEntry| {
             it.stage == AdoptionStage::Open && it.topic.name == *name && it.topic.id != id

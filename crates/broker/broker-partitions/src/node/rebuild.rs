@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until};
 
-/// A transfer is limited to the bytes allowed per second divided by this. That keeps the rate limiter's pause after
-/// each transfer short, so other traffic does not wait long behind it.
+/// The size limit of one transfer is the rate limit, in bytes per second, divided by this number.
+///
+/// That keeps the rate limiter's pause after each transfer short, so other traffic does not wait long behind it.
 const TRANSFERS_PER_SECOND: u64 = 4;
 
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub struct RebuildState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RebuildSpace {
     Ample,
-    /// Enough to finish the copies that have begun.
+    /// Enough to finish the replicas whose rebuild has begun, but not to begin others.
     Scarce,
     None,
 }

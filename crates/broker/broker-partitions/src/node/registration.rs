@@ -1,4 +1,5 @@
-//! Keeps a node from acknowledging writes until the cluster has registered its boot.
+//! Keeps a node from acknowledging writes until the cluster has registered its *boot*, the current start of its
+//! process.
 //!
 //! A node that starts without a majority cannot know whether its data directory is still valid: the directory may be a
 //! copy, or the node may have been replaced. The node still serves reads, because its stored records were acknowledged.
@@ -21,7 +22,8 @@ pub struct RegistrationState {
     /// True once this boot is registered. It is never reset: if another process registers as this node, this process
     /// exits.
     is_registered: AtomicBool,
-    /// True while this node runs on a copied directory, and does not know yet whether the whole cluster runs on copies.
+    /// True while this node runs on a copied directory, and does not know yet whether the whole cluster was restored
+    /// from backups.
     pub is_copy_unchecked: AtomicBool,
 }
 

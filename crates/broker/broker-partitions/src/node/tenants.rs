@@ -1,4 +1,6 @@
 //! Tracks the tenants that hold resources on this node, and the tenant on whose behalf the current request runs.
+//!
+//! A *tenant* is a user in the role of an owner of connections and state, to which quotas apply.
 
 use std::sync::Arc;
 
@@ -28,16 +30,17 @@ pub struct Tenants {
     cluster: Arc<dyn Cluster>,
     table: RwLock<Table>,
     memory: TenantMemory,
-    /// Advances when this node learns that a name has passed to another account.
+    /// Advances when this node learns that a user name now belongs to a different account, as when a user is deleted
+    /// and added again.
     pub reused_names: RevisionCounter,
 }
 
 #[derive(Debug)]
 struct Table {
     by_name: SortedMap<Box<str>, Tenant>,
-    /// The catalog whose quotas the tenants have.
+    /// The catalog from which the tenants' current quotas were read.
     catalog: Arc<Catalog>,
-    /// The size at which unused tenants are dropped.
+    /// The number of tenants at which the unused ones are dropped.
     prune_at: usize,
 }
 
@@ -89,7 +92,7 @@ impl Tenants {
         self.named(name.unwrap_or_default())
     }
 
-    /// Returns the tenants that hold anything.
+    /// Returns the tenants that are in use on this node.
     pub fn all(&self) -> Vec<Tenant> {
         let table = self.table.read();
         let used = table.by_name.values().filter(|it| !it.is_unused());

@@ -8,7 +8,8 @@ use model::PartitionIndex;
 
 use super::Partition;
 
-/// The minimum capacity after growing, so that readers of a gossip topic rarely miss the log of a new node.
+/// The minimum capacity after growing, so that a gossip topic usually has a spare partition for a new node's log.
+/// Readers that are already running then rarely miss that log.
 const GROWN_MIN: usize = 8;
 
 /// The partitions of a topic, indexed by number.

@@ -88,7 +88,8 @@ impl ProducerIdLease<'_> {
 impl Drop for ProducerIdLease<'_> {
     fn drop(&mut self) {
         let mut senders = self.senders.0.lock();
-        // Retire the id. A lost batch leaves a sequence gap, so the leader would reject all later batches with this id.
+        // Stop using the id if the batch may not have been appended. A missing batch leaves a sequence gap, so the
+        // leader would reject all later batches with this id.
         if !self.is_placed {
             senders.remove(&self.id);
         } else if let Some(sender) = senders.get_mut(&self.id) {

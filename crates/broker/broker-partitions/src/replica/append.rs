@@ -44,7 +44,8 @@ impl Replica {
                 Some(found) => Ok(found?),
                 None => check_producer(&log, &batch, self.is_origin_log()),
             };
-            // A closed replica still answers retries of batches that it accepted.
+            // A replica of a superseded topic rejects new batches, but still answers retries of batches that it
+            // accepted.
             if self.is_closed() && !matches!(judged, Ok(Some(_))) {
                 return Err(PublishError::Superseded);
             }

@@ -24,8 +24,9 @@ impl Replica {
         self.log.lock().producers.skip_to(producer);
     }
 
-    /// Returns the runs of sequence numbers that each producer has committed since the topic's last change of mode or
-    /// partitions, as far as they are known.
+    /// Returns each producer's latest range of consecutive committed sequence numbers.
+    ///
+    /// The ranges are tracked only in a topic that has a predecessor, and only for batches since the table was loaded.
     pub fn sequence_runs(&self) -> Vec<SequenceRun> {
         self.log.lock().producers.table().runs(self.end()).collect()
     }
@@ -87,7 +88,8 @@ pub(super) fn check_producer(
         Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
             Ok(None)
         }
-        // Accept a batch that was delayed across a mode change: it predates its producer's first batch here.
+        // Accept a batch that was delayed while the topic changed its mode. Its sequence number precedes that of its
+        // producer's first batch in this log.
         Verdict::OutOfOrder { .. } if table.is_before_first(producer) => Ok(None),
         Verdict::OutOfOrder { expected, given } => {
             let expected = expected.to_wire();

@@ -28,11 +28,11 @@ pub struct SessionSignal {
     pub wake: Notify,
 }
 
-/// A follower's replica that is caught up, so that fetches skip it.
+/// A follower's replica that is caught up, so that the leader need not check it on each fetch.
 #[derive(Debug)]
 pub struct SleepingReplica {
     pub session: Arc<SessionSignal>,
-    /// The index in the session.
+    /// The replica's index among the partitions of the fetch session.
     pub place: usize,
     pub epoch: LeaderEpoch,
     pub start: Offset,
@@ -121,8 +121,8 @@ impl Replica {
         outcomes.idle.is_settled
     }
 
-    /// Wakes one follower, or all if `follower` is `None`. Call it before changing the partition, so that earlier fetches are
-    /// counted against the earlier state.
+    /// Wakes one follower, or all if `follower` is `None`. Call it before changing the partition, so that the fetches
+    /// made while asleep still count as caught up.
     pub(super) fn wake(&self, outcomes: &mut AppendOutcomes, follower: Option<NodeId>) {
         outcomes.count_heartbeats();
         outcomes

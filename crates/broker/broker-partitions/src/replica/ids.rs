@@ -23,8 +23,8 @@ use super::{AppendOutcome, Log, Replica};
 use crate::metadata::{MetadataDb, RememberedId};
 
 impl Replica {
-    /// Returns the offset of the oldest id in the window, or the high watermark if that is lower. Every id that may still have
-    /// to be recognised lies at or after this offset.
+    /// Returns the offset of the oldest id in the deduplication window, or the high watermark if that is lower. Every
+    /// id that may still have to be recognised lies at or after this offset.
     pub fn id_window_start(&self) -> Offset {
         // After a restart the high watermark is unknown for a while, and the saved offset is the better bound.
         let saved = self.snapshot.id_window_start.lock().unwrap_or_default();
@@ -53,8 +53,10 @@ impl Replica {
         Some(original.offset)
     }
 
-    /// Returns the receipt of a committed message whose id is still remembered. It names only this node. Fails if the id belongs to
-    /// another message, or may be one that the table left out.
+    /// Returns the receipt of a committed message whose id is still remembered. The receipt lists only this node's
+    /// disk.
+    ///
+    /// Fails if the id belongs to another message, or if the table may have omitted the id for lack of memory.
     pub fn receipt_of_message(
         &self,
         message: Fingerprint,
@@ -63,12 +65,13 @@ impl Replica {
         Ok(original.and_then(|it| self.receipt_of_retry(it.offset, it.timestamp)))
     }
 
-    /// Ignores the ids before `start`, which have left the leader's window.
+    /// Ignores the ids before `start`, which have left the leader's deduplication window.
     pub fn skip_ids_before(&self, start: Offset) {
         self.log.lock().ids.skip_before(start);
     }
 
-    /// Returns one page of the first ids in a range of offsets, in order. The page is empty only if the range has no ids.
+    /// Returns the first ids in a range of offsets, in offset order and up to a page limit. The result is empty only if
+    /// the range has no ids.
     pub fn page_of_ids(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
         self.lock_log().ids.page(offsets)
     }
@@ -109,7 +112,8 @@ impl Replica {
         }
     }
 
-    /// Reports a reused id as the batch's outcome. A rejection would also stop the later batches of its publish.
+    /// Returns a receiver that already holds the error `IdReused`. Returning the error from [`Self::append`] itself
+    /// would also stop the later batches of the same publish.
     pub(super) fn reused_id(&self) -> oneshot::Receiver<AppendOutcome> {
         self.context.counts.publishes_failed.add(1);
         let (reply, receiver) = oneshot::channel();

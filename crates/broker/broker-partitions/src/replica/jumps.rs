@@ -1,6 +1,10 @@
-//! Jumps of the offset in a leader's log: after the cluster was rolled back, and in a log that is being restored.
+//! Makes a leader's log *jump*: skip a range of offsets that may have been used before.
 //!
-//! A jump is an [`EpochStart`] at a multiple of 2²², as in an origin log. Followers copy it like any other batch.
+//! That is needed after the cluster was rolled back to backups of its data directories, and in a log that is being
+//! restored from a backup.
+//!
+//! The jump is recorded by a marker: an [`EpochStart`] batch at an offset that is a multiple of 2²², as in an origin
+//! log. Followers copy it like any other batch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -130,7 +134,7 @@ pub fn fill_hole(mut end: Offset, to: Offset) -> Result<Vec<Batch>, PublishError
     let last = to.get().saturating_sub(1);
     let marker = Offset::new(last - last % OFFSETS_PER_EPOCH).unwrap_or_default();
     if marker > end {
-        // With the timestamp 0, a search by time skips the batch.
+        // Give the marker the timestamp 0, so that a search by time skips it.
         batches.push(epoch_start(end, Timestamp::default())?.placed_at(marker, LeaderEpoch(0)));
         end = marker.saturating_add(1);
     }

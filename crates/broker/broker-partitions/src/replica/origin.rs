@@ -26,7 +26,7 @@ pub struct OriginLogState {
     pub skipped: SkippedOffsets,
     /// Set on this node's own log if the topic is signed.
     pub signer: OnceLock<Arc<Signer>>,
-    /// The offset at which readers leave the log, or `u64::MAX`.
+    /// The offset at which readers stop and move on to the topic's successor, or `u64::MAX` if there is none yet.
     pub(super) final_end: AtomicU64,
 }
 
@@ -47,8 +47,10 @@ impl Replica {
         self.role.leader_epoch.store(epoch.0, Ordering::Release);
     }
 
-    /// Continues this node's own log after every offset that an earlier boot may have used. `elsewhere` is the highest end
-    /// offset known on other nodes. Readers get a gap for any offsets that the log lacks before `lost_end`.
+    /// Appends a marker that moves this node's own log past every offset that it may have used before a restart.
+    ///
+    /// `elsewhere` is the highest end offset known on other nodes. If the log ends before `lost_end`, readers are told
+    /// that the records in between are lost.
     pub fn jump(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -69,8 +71,11 @@ impl Replica {
         self.store_jump(&mut log, store, marker, Acks::Leader)
     }
 
-    /// Returns the offset at which this log must restart to continue with the batches of another node, whose replica begins at
-    /// `start`. Batches are stored whole, so if the first one was partly deleted, this is its base offset.
+    /// Returns the offset at which this log must restart to continue with another node's batches, or `None` if it need
+    /// not.
+    ///
+    /// `start` is the start offset of the other node's replica, and usually the result. But batches are stored whole,
+    /// so if the first batch was partly deleted, the result is that batch's base offset.
     pub fn restart_offset(&self, start: Offset, batches: &[Batch]) -> Option<Offset> {
         let end = self.synced_end();
         let wanted = end.max(start);
@@ -84,7 +89,8 @@ impl Replica {
     /// Moves the log's end to its [restart offset](Self::restart_offset), unless another transfer got there first, and then
     /// works like [`Self::take`]. May block.
     ///
-    /// Both happen under one lock, so the caller that moves the end also awaits the write, and can delete what precedes `start`.
+    /// Both steps happen under one lock. So the caller that moves the end is also the one that awaits the write, and it
+    /// can then delete the records before `start`.
     pub fn restart(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -144,7 +150,8 @@ impl Replica {
         last
     }
 
-    /// Returns the receipt of a batch that this log has already committed. It names only this node.
+    /// Returns the receipt for the retry of an idempotent producer's batch, if this log has already committed the
+    /// original. The receipt lists only this node's disk.
     pub fn receipt_of(&self, batch: &Batch) -> Option<Receipt> {
         let header = batch.header();
         let producer = header.producer?;
@@ -191,7 +198,7 @@ impl Replica {
 }
 
 impl AppendedLogs {
-    /// Called on the store's thread.
+    /// Records that a log has grown, and wakes the task that spreads it. Runs on the store's thread.
     pub(crate) fn note(&self, log: PartitionId) {
         self.logs.lock().insert(log);
         self.changed.notify_one();

@@ -32,10 +32,10 @@ pub(super) struct AppendOutcomes {
     pub(super) idle: IdleState,
     /// `None` until the first unsynced batch is offered to followers, which keeps unused replicas small.
     pub(super) unsynced: Option<Box<UnsyncedBatches>>,
-    /// The attempt and first offset of failed writes that are not rolled back yet.
+    /// The first failed write that is not rolled back yet: the value of `Log::attempt` when it began, and its offset.
     lost_from: Option<(u64, Offset)>,
-    /// Retries of batches whose local write is still in flight, keyed by the attempt and offset of the original batch.
-    /// Each retry gets the same outcome as its original.
+    /// Retries of batches whose local write is still in flight, keyed by the `Log::attempt` and offset of the original
+    /// batch. Each retry gets the same outcome as its original.
     retries: SortedMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
     /// Locally durable batches that are not committed yet, in offset order.
     waiting: VecDeque<PendingBatch>,
@@ -358,14 +358,14 @@ impl Replica {
         log
     }
 
-    /// Rolls back failed writes in the log state. Returns the current attempt.
+    /// Rolls back failed writes in the log state. Returns `Log::attempt`, the number of rollbacks so far.
     pub(super) fn apply_losses(&self, log: &mut Log) -> u64 {
         let lost = self.outcomes.lock().lost_from.take();
         if let Some((attempt, from)) = lost
             && attempt == log.attempt
         {
             debug_assert!(from >= self.synced_end(), "a durable batch cannot be lost");
-            // If an epoch marker was lost, the log ends where it did before the jump to that epoch.
+            // If the failed write was the marker of an offset jump, the log ends where it did before that jump.
             let epoch_start = log.epoch_start.filter(|(first, _)| *first == from);
             let end = epoch_start.map_or(from, |(_, previous_end)| previous_end);
             log.next = log.next.min(end);

@@ -70,8 +70,10 @@ impl PartialBatchCache {
         self.version.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns the cached records from `next` to the end of their batch. Returns `None` at a batch's first offset, so
-    /// that the scan decides again whether to skip the batch.
+    /// Returns the cached records from `next` to the end of their batch.
+    ///
+    /// Returns `None` if `next` is a batch's first offset. The reader then reads the batch in the usual way, which
+    /// includes the check whether to skip it as a whole.
     pub fn at(&self, partition: PartitionId, next: Offset) -> Option<CachedPartialBatch> {
         let mut rest = self.node.lock().before(partition, next)?.clone();
         let batch = &mut rest.batch;

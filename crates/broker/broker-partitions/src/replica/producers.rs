@@ -54,7 +54,9 @@ struct Entry {
     epoch: ProducerEpoch,
     next: Sequence,
     /// The first sequence number recorded since the most recent of these events: the table was loaded, the producer
-    /// epoch began, or the producer left a sequence gap. Kept only if the topic has a predecessor.
+    /// epoch began, or the producer left a sequence gap.
+    ///
+    /// It identifies delayed batches, and is kept only if the topic has a predecessor.
     first: Option<Sequence>,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
     batches: SmallVec<[RememberedBatch; 1]>,
@@ -148,7 +150,8 @@ impl ProducerTable {
         first.is_some_and(|first| first.is_after(producer.base_sequence))
     }
 
-    /// Returns the committed sequence numbers of each producer, from its [marked](Self::mark_first) batch on.
+    /// Returns each producer's range of committed sequence numbers, starting at the batch that was
+    /// [marked](Self::mark_first) as its first. Omits producers without such a batch.
     pub(crate) fn runs(&self, committed_end: Offset) -> impl Iterator<Item = SequenceRun> {
         self.entries.iter().filter_map(move |entry| {
             let uncommitted = entry

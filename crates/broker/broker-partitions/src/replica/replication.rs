@@ -108,8 +108,8 @@ impl Replica {
         self.heard_committed(self.leader_epoch(), self.synced_end());
     }
 
-    /// Makes a closed log readable up to its final offset, whatever this replica's role. A node that starts in isolation has no
-    /// role.
+    /// Makes a closed log readable up to its final offset, even on a replica that is neither leader nor follower. That
+    /// is the case on a node that starts without reaching the cluster.
     pub(crate) fn commit_final(&self, end: Offset) {
         // Stop at an uncommitted transaction marker. Markers may be appended after the close, and another leader may write them
         // in a different order.
@@ -201,7 +201,8 @@ impl Replica {
             // Commit the new end now. The next write would do that too, but there may never be one.
             self.update(|machine| machine.synced(start));
         }
-        // The markers that end the open transactions may lie in the offsets that this replica skips.
+        // The markers that end the open transactions may lie in the offsets that this replica has skipped. Set the end
+        // again now that the log is empty, which resets the transaction table.
         if self.has_transactions() {
             self.end_at(store, start)
         } else {

@@ -25,7 +25,8 @@ impl Signer {
     /// Loads the key, or creates it from `new_seed`. Blocks.
     pub fn open(dir: &Path, new_seed: [u8; SEED_BYTES]) -> std::io::Result<Self> {
         let path = dir.join(FILE);
-        // An earlier release could leave an empty file on a full disk. No key was used in that case.
+        // An earlier release could leave an empty file on a full disk. Nothing was signed in that case, so it is safe
+        // to create a new key.
         let seed = match files::durable::read_unless_empty(&path)? {
             Some(seed) => <[u8; SEED_BYTES]>::try_from(seed).map_err(|_| {
                 std::io::Error::new(ErrorKind::InvalidData, "not a valid signing key")

@@ -1,5 +1,5 @@
-//! The offsets of a log that hold no message because of a jump: the skipped offsets, and the offset of the jump marker
-//! itself.
+//! The offsets of a log that hold no message because the log has [jumped](super::jumps) over them. They include the
+//! offset of the marker batch that records each jump.
 
 use std::ops::Range;
 
@@ -10,12 +10,13 @@ use wire::{Batch, EpochStart};
 
 use crate::log_reader::batch_at;
 
-/// The offsets that an origin log has skipped, as one range per epoch.
+/// The offsets that a log has skipped, as one range per jump.
 #[derive(Debug, Default)]
 pub struct SkippedOffsets(Mutex<Box<[Range<Offset>]>>);
 
 impl SkippedOffsets {
-    /// Recovers the ranges from a stored log. Reads one batch per epoch.
+    /// Recovers the ranges from a stored log. A jump's marker lies at a multiple of `OFFSETS_PER_EPOCH`, so only the
+    /// batches at those offsets are read.
     pub fn find(store: &dyn Store, log: PartitionId, bounds: Bounds) -> Self {
         let mut ranges = Vec::new();
         let mut end = bounds.end;
@@ -26,15 +27,15 @@ impl SkippedOffsets {
             }
             let first = batch_at(store, log, base).ok().flatten();
             let range = first.as_ref().and_then(range_of);
-            // An epoch with many records spills over into the following offset blocks, which then do not start with a
-            // marker.
+            // If there is no marker at `base`, the log has reached this offset by ordinary appends. Continue the search
+            // at the previous multiple.
             end = range.as_ref().map_or(base, |range| range.start.min(base));
             ranges.extend(range);
         }
         Self(Mutex::new(ranges.into()))
     }
 
-    /// Records the range of an appended batch, if it is an epoch marker.
+    /// Records the offsets that an appended batch skips, if it is the marker of a jump.
     pub(super) fn note(&self, batch: &Batch) {
         let mut ranges = self.0.lock();
         // The same marker is appended again if its first write failed.

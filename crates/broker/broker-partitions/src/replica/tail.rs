@@ -169,7 +169,8 @@ impl TailCache {
                 run.bytes += size;
                 run.batches.push_back(Arc::new(decoded));
             }
-            // Skipping the batch would leave a hole in the run.
+            // The node's cache is full. Drop the partition's earlier batches too, because the cached ones must reach
+            // the log's end.
             None => *run = Run::default(),
         }
     }

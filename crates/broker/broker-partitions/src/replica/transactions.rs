@@ -42,7 +42,7 @@ struct State {
     memory: PoolShare,
     /// Counts the readers that have read batches, but not filtered them yet. Each of them holds a clone.
     pins: Arc<()>,
-    /// Compaction has removed no record in favour of one at or after this offset.
+    /// Only records before this offset may have caused compaction to remove older records of their keys.
     superseding_end: Offset,
 }
 
@@ -74,7 +74,7 @@ impl Replica {
         held.map_or(end, |first| first.max(self.start()).min(end))
     }
 
-    /// Returns `None` if the replica has never had a transaction.
+    /// Returns the last stable offset and the high watermark, or `None` if the replica has never had a transaction.
     pub fn watermarks(&self) -> Option<Watermarks> {
         self.has_transactions().then(|| Watermarks {
             stable: self.stable_end(),
@@ -142,8 +142,11 @@ impl Replica {
         ranges
     }
 
-    /// Like [`Self::offsets_without_messages`], but the total length of the ranges is exact from each offset in `counted` on.
-    /// `counted` has the [counts](crate::metadata::MetadataDb::count_hidden) from the current snapshot in `hark.db`.
+    /// Like [`Self::offsets_without_messages`], but exact when the ranges are summed from one of the offsets in
+    /// `counted`.
+    ///
+    /// `counted` pairs each of those offsets with its [count](crate::metadata::MetadataDb::count_hidden) from the
+    /// current snapshot in `hark.db`.
     pub fn offsets_without_messages_from(
         &self,
         counted: &[(Offset, u64)],
@@ -161,7 +164,8 @@ impl Replica {
         shared.sum::<u64>().min(offsets.end.since(offsets.start))
     }
 
-    /// Records a batch before the store gets it, because the high watermark may pass it at any time after that.
+    /// Adds a batch to the transaction table. Call it before passing the batch to the store, because the high watermark
+    /// may move past the batch at any time after that.
     pub(super) fn note_in_transactions(&self, batch: &Batch) {
         let header = batch.header();
         if header.is_transactional || header.is_control {

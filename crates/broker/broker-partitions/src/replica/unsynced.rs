@@ -23,8 +23,8 @@ use super::Replica;
 use super::outcome::AppendOutcomes;
 use crate::revision::RevisionCounter;
 
-/// The placeholder for the first usable epoch of a replica from an earlier boot. It is replaced once the catalog is
-/// known to be current.
+/// The first usable epoch of a replica that existed before the node restarted, which makes every epoch count as spent.
+/// It is replaced by the real value once the catalog is known to be current.
 const UNKNOWN: u32 = u32::MAX;
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -83,7 +83,8 @@ impl Replica {
         }
     }
 
-    /// Returns true if a leader in this epoch must not append.
+    /// Returns true if this replica must not append in `epoch`, because it may have lost a batch of that epoch which a
+    /// follower has.
     pub fn is_spent(&self, epoch: LeaderEpoch) -> bool {
         epoch.0 < self.role.first_usable_epoch.load(Ordering::SeqCst)
     }
@@ -103,7 +104,7 @@ impl Replica {
         }
     }
 
-    /// Marks a replica as opened by an earlier boot of this node. If it may offer unsynced batches, all its epochs
+    /// Marks a replica as having existed before this node restarted. If it may offer unsynced batches, all its epochs
     /// count as spent until `bound_inherited_epochs` is called.
     pub fn inherit(self: &Arc<Self>) {
         if self.may_offer_unsynced() {
@@ -111,8 +112,8 @@ impl Replica {
         }
     }
 
-    /// Sets the first usable epoch to one that no earlier boot can have spent. `current` must come from a catalog that
-    /// lists this boot.
+    /// Sets the first usable epoch to one in which this node cannot have lost a batch before its restart. `current`
+    /// must come from a catalog that has registered the restart.
     pub fn bound_inherited_epochs(&self, current: &PartitionState) {
         let never_had_followers = current.replicas.len() == 1 && current.epoch == 0;
         let first = if never_had_followers {

@@ -1,4 +1,5 @@
-//! The timestamps that a node gives to the records of a gossip topic. Across origin logs, they decide a key's newest value.
+//! The timestamps that a node gives to the records of a gossip topic. If several origin logs have a record with the
+//! same key, the timestamps decide which one is the newest.
 //!
 //! A hybrid logical clock absorbs a skew of up to [`CLOCK_SKEW_MAX`], so that a reply sorts after the message that it
 //! answers. A record dated further in the future must not advance the clock of the whole topic. Instead, only the next
@@ -29,7 +30,7 @@ pub struct TopicClock {
     latest: AtomicI64,
     /// Like `latest`, but only for the records that were at most [`CLOCK_SKEW_MAX`] in the future when they arrived.
     plausible: AtomicI64,
-    /// False until `latest` also covers the records that were stored before this boot.
+    /// False until `latest` also covers the records that were stored before the node started.
     is_recovered: AtomicBool,
     pub future_keys: Arc<tokio::sync::Mutex<Option<FutureKeys>>>,
 }
@@ -54,8 +55,8 @@ impl TopicClock {
         self.observe_own(newest.after(TICK), now);
     }
 
-    /// Like [`Self::observe_received`], for this node's own log. No tick is added, because within one log the offsets order
-    /// records with equal timestamps.
+    /// Like [`Self::observe_received`], for this node's own log. The next record may have the same timestamp, because
+    /// within one log the offsets order records with equal timestamps.
     pub fn observe_own(&self, newest: Timestamp, now: Timestamp) {
         self.latest.fetch_max(newest.as_millis(), SeqCst);
         if newest <= now.after(CLOCK_SKEW_MAX) {
@@ -77,7 +78,7 @@ impl TopicClock {
         !self.is_recovered.load(SeqCst) || self.latest.load(SeqCst) > time.as_millis()
     }
 
-    /// Records the result of a search of all logs.
+    /// Initializes `latest` after a restart, from the keys that a search of all logs has found. Later calls do nothing.
     pub fn recover(&self, keys: &FutureKeys) {
         if !self.is_recovered.load(SeqCst) {
             let newest = keys.times.values().fold(keys.overflow, |a, b| a.max(*b));

@@ -29,11 +29,11 @@ pub use self::search::find_copies;
 use crate::log_reader::{BatchVisibility, LogReader};
 
 const PRODUCERS_MAX: usize = 10_000;
-/// The number of batches that can be paired before they are on disk.
+/// The number of recent batches that are remembered, so that two copies can be paired before either is on disk.
 const RECENT_MAX: usize = 64;
 const PAIRS_MAX: usize = 50_000;
-/// The maximum number of runs per producer. A producer starts a new run whenever it switches to another node. Beyond
-/// this limit, older runs are merged.
+/// The maximum number of runs (ranges of sequence numbers in one log) per producer. A producer starts a new run
+/// whenever it switches to another node. Beyond this limit, older runs are merged.
 const RUNS_PER_PRODUCER_MAX: usize = 8;
 /// The approximate memory per entry, assuming that the chunks which hold the entries are half full.
 const PRODUCER_BYTES: usize = 192;
@@ -57,7 +57,7 @@ pub struct DuplicateTracker {
 struct DuplicateTable {
     runs: SortedMap<(ProducerId, ProducerEpoch), Vec<Run>>,
     pairs: PairTable,
-    /// The latest batches with their places, oldest first.
+    /// The latest batches with their logs and offsets, oldest first.
     recent: VecDeque<(BatchIdentity, CopyLocation)>,
     /// The end offset of each log when the table was saved.
     ends: SortedMap<PartitionIndex, Offset>,
@@ -137,7 +137,8 @@ impl DuplicateTable {
         while self.is_short(PoolShare::is_overdrawn) && self.runs.pop_first().is_some() {}
     }
 
-    /// Updates the table's share of the budget, and applies `test` to it.
+    /// Reports the table's current size to its memory budget, and returns the result of `test` for that budget. Returns
+    /// false if the table has no budget.
     fn is_short(&mut self, test: fn(&PoolShare) -> bool) -> bool {
         let bytes = self.runs.len() * PRODUCER_BYTES + self.pairs.len() * PAIR_BYTES;
         self.memory.as_mut().is_some_and(|memory| {

@@ -45,13 +45,13 @@ pub struct GossipState {
     pub holders: Mutex<Option<Box<[Holder]>>>,
 }
 
-/// A hub that has stored a topic and has been up without interruption, within one boot.
+/// A hub that stores a topic, and has neither restarted nor been seen down since this entry was created.
 #[derive(Debug, Clone, Copy)]
 pub struct Holder {
     pub node: NodeId,
     pub incarnation: Incarnation,
-    /// A logical timestamp of the start of the hub's uninterrupted period, in the order in which this node observed
-    /// such starts. 0 if the hub has stored the topic since its creation.
+    /// The number that this node assigned when it saw the hub begin to store the topic, restart or come back. Later
+    /// events get higher numbers. It is 0 if the hub has stored the topic since its creation.
     pub generation: u64,
 }
 

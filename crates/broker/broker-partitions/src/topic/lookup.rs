@@ -99,8 +99,8 @@ pub fn look_back(
     let mut records = FIRST_RECORDS;
     let mut bytes = 0;
 
-    // If `before` is not the log's end, it comes from a key index, so the record just before it probably matches. Try
-    // that record first.
+    // A caller that has a key index ends the range just after the likely match. So try the last record of the range
+    // first.
     if start < before && before <= end {
         let found = record_before(store, topic, replica, key, before)?;
         if found.is_some() {
@@ -175,7 +175,7 @@ fn look_through(
     for batch in LogReader::new(store, replica.id, range.clone(), BatchVisibility::Stored) {
         let batch = batch.map_err(|error| read_failed(error, topic, replica))?;
         let header = batch.header();
-        // Skip the unused offsets between two epochs.
+        // If the batch marks a jump of the offsets, the search continues before the offsets that were skipped.
         let first = EpochStart::read(&batch).map_or(header.base_offset, |it| it.previous_end);
         looked.first = looked.first.min(first).max(start);
         looked.bytes += header.size;
@@ -213,7 +213,7 @@ fn last_match(
     Ok(found)
 }
 
-/// Returns the offset of the first record at or after `time`, or the end offset if there is none.
+/// Returns the offset of the first record at or after `time`, or the last stable offset if there is none.
 pub fn find_time(
     store: &dyn Store,
     topic: &Topic,

@@ -63,7 +63,8 @@ impl Topic {
         self.gossip_state().map(|state| &state.duplicates)
     }
 
-    /// Returns the [lock](GossipState::id_lookup) for message ids, if several logs share them.
+    /// Returns the [lock](GossipState::id_lookup) for looking up message ids across a gossip topic's logs, or `None` in
+    /// leader mode.
     pub fn id_lookup(&self) -> Option<&tokio::sync::Mutex<()>> {
         self.gossip_state().map(|state| &state.id_lookup)
     }

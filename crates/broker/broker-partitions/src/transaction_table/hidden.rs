@@ -1,14 +1,16 @@
-//! The offsets of a log that have no message: markers, aborted batches and gaps. Counts of records and lags leave them out.
+//! The *hidden* offsets of a log, which have no message: transaction markers, aborted batches and compacted records.
+//! Record counts and consumer lags leave them out.
 //!
-//! Each transaction adds a run of such offsets, so only the newest runs stay in memory. Older ones move to `hark.db` in blocks,
-//! which are read only when a count starts at an offset among them.
+//! Each transaction adds a *run*, a range of consecutive hidden offsets, so only the newest runs stay in memory. Older
+//! ones move to `hark.db` in blocks, which are read only when a count starts at an offset among them.
 
 use model::Offset;
 use wire::codec::{Format, Reader, Writer};
 
 use super::runs::{OffsetRuns, run_before};
 
-/// The number of runs in a block. At least as many newer ones stay in memory.
+/// The number of runs (ranges of hidden offsets) in a block. A block is formed only if at least as many newer runs
+/// remain in memory.
 pub const BLOCK_RUNS: usize = 64;
 /// The number of blocks that a replay keeps until the next snapshot.
 const REPLAYED_BLOCKS_MAX: usize = 1 << 16;

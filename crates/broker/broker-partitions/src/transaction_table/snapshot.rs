@@ -31,7 +31,8 @@ pub struct SavedTransactions {
     /// The committed offset at which the state applies.
     pub up_to: Offset,
     pub state: Vec<u8>,
-    /// The saved ranges and blocks stay valid if they were formed between these offsets.
+    /// The start and end of the offsets whose aborted ranges and blocks in `hark.db` stay valid. Saving this snapshot
+    /// deletes all others.
     pub kept: (Offset, Offset),
     /// The saved ranges before this offset are obsolete, because compaction has removed their batches.
     pub compacted: Offset,
@@ -91,7 +92,8 @@ impl TransactionTable {
         Some(table)
     }
 
-    /// Applies the oldest marker or gap if too many are unsettled, which bounds the memory of a replay.
+    /// Treats the oldest marker or gap as committed if more than [`UNSETTLED_MAX`] are pending, which bounds the memory
+    /// of a replay.
     fn settle_oldest(&mut self) {
         let end = if self.ending.len() > UNSETTLED_MAX {
             self.first_uncommitted_marker()

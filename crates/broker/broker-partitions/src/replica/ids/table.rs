@@ -45,13 +45,13 @@ pub struct MessageIdPool {
 #[derive(Debug)]
 pub struct MessageIdTable {
     pool: Arc<MessageIdPool>,
-    /// Counts entries instead of bytes.
+    /// The table's share of the pool. Its unit is entries, although its methods speak of bytes.
     share: PoolShare,
     /// Oldest first, which is also offset order.
     generations: VecDeque<Generation>,
     /// Ids before this offset have expired on the leader.
     skipped_before: Offset,
-    /// Ids before this offset are in `hark.db`, and so outlast their messages.
+    /// Ids before this offset are in `hark.db`, so a restart finds them even after their messages are deleted.
     saved_before: Offset,
 }
 
@@ -93,7 +93,7 @@ impl MessageIdTable {
     }
 
     /// Returns the original of a repeated message, or `None` for a new id. Fails if the id belongs to another message,
-    /// or may be one that was left out.
+    /// or if the table may have omitted it for lack of memory.
     pub(crate) fn find(
         &mut self,
         message: Fingerprint,
@@ -120,12 +120,12 @@ impl MessageIdTable {
         self.share.room() > 0
     }
 
-    /// Records a marked batch whose offset is assigned.
+    /// Records the id of a batch's message. The batch must already have its offset.
     pub fn record(&mut self, message: Fingerprint, header: &BatchHeader) {
         self.insert(message, header.base_offset, header.max_timestamp);
     }
 
-    /// Adds an id from `hark.db`. It must follow all that the table has.
+    /// Adds an id from `hark.db`. Its offset must be higher than that of every id in the table.
     pub fn restore(&mut self, id: RememberedId) {
         self.insert(Fingerprint::from_bytes(id.message), id.offset, id.timestamp);
         self.saved_before = id.offset.saturating_add(1);
@@ -171,7 +171,8 @@ impl MessageIdTable {
         entries.map(|(message, original)| (*message, original.offset))
     }
 
-    /// Returns one page of the first ids in a range of offsets, in order. The page is empty only if the range has no ids.
+    /// Returns the first ids in a range of offsets, in offset order and at most [`PAGE_IDS_MAX`]. The result is empty
+    /// only if the range has no ids.
     pub(crate) fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
         let mut pages = self.generations.iter().map(|it| it.page(offsets));
         pages.find(|it| !it.is_empty()).unwrap_or_default()

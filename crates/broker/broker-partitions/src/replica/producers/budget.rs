@@ -1,10 +1,10 @@
 //! Keeps the producer tables of a node within its memory budget.
 //!
-//! Evicting a producer is safe once it no longer retries. So once half of the budget is used, the tables of holders
-//! that use a large part of it evict the producers that have been idle for [`RETRY_PERIOD`]. Once three quarters are
-//! used, those tables refuse new producers. Memory can still grow, because a follower cannot refuse a batch, and a
-//! known producer's entry grows with its first batches. If the whole budget is exceeded, the producers that wrote least
-//! recently are evicted, even if they may still retry.
+//! Evicting a producer is safe once it no longer retries. So once half of the budget is used, the tables of *holders*
+//! (the accounts that tables are charged to) that use a large part of it evict the producers that have been idle for
+//! [`RETRY_PERIOD`]. Once three quarters are used, those tables refuse new producers. Memory can still grow, because a
+//! follower cannot refuse a batch, and a known producer's entry grows with its first batches. If the whole budget is
+//! exceeded, the producers that wrote least recently are evicted, even if they may still retry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,7 +28,8 @@ pub(crate) struct Producers {
     memory: PoolShare,
     /// Samples of the log's committed end offset, each with the time at which it was taken, oldest first.
     marks: VecDeque<(Instant, Offset)>,
-    /// The refused batches of the previous and of the current [sweep](Self::sweep).
+    /// The batches that were refused for lack of memory: those between the last two calls of [`Self::sweep`], and those
+    /// since the last call.
     refused: [Vec<Producer>; 2],
 }
 

@@ -19,7 +19,7 @@ use crate::replica::{Log, Replica};
 pub struct AdmissionPermit {
     pub epoch: ProducerEpoch,
     pub serial: Serial,
-    /// True if the transaction has its own epoch, so that its first batch has the sequence number 0.
+    /// True if the transaction starts a new producer epoch, so that its first batch has the sequence number 0.
     pub starts_epoch: bool,
 }
 
@@ -33,7 +33,8 @@ pub struct AdmissionTicket {
 
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
-    /// The outstanding tickets, each with the highest serial of the markers that have arrived since it was taken.
+    /// The outstanding tickets. Each has the highest transaction serial among its producer's markers that have arrived
+    /// since the ticket was taken.
     tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
     last_ticket: u64,
     permits: SortedMap<ProducerId, AdmissionPermit>,
@@ -102,14 +103,15 @@ impl Replica {
 }
 
 impl AdmissionTicket {
-    /// Stores the permit, unless it is void already.
+    /// Exchanges the ticket for the permit. Does nothing if the transaction has already begun or ended in this log, or
+    /// if the leader epoch has changed.
     pub fn admit(self, permit: AdmissionPermit) {
         let replica = &self.replica;
         let (producer, _) = self.key;
         replica.with_transactions(|state| {
             let admissions = &mut state.admissions;
             let ended = admissions.tickets.get(&self.key).copied().flatten();
-            // Another admission may have begun the transaction.
+            // The transaction may already be open, if a concurrent request obtained a permit first.
             if ended < Some(permit.serial)
                 && replica.leader_epoch() == self.leader_epoch
                 && !state.table.open.contains_key(&producer)

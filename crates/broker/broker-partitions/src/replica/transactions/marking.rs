@@ -1,9 +1,10 @@
 //! Appends the markers of transactions as the leader.
 //!
-//! A delayed marker must not end a later transaction of the same producer. The leader can compare serials for the transactions
-//! that it has admitted itself. It does not know the serials of transactions from earlier leader epochs. However, a coordinator
-//! addresses each marker to one epoch, and stops sending it before the next transaction begins. So a marker for the current
-//! epoch is never older than a transaction from an earlier epoch.
+//! A delayed marker must not end a later transaction of the same producer. Each transaction of a producer has an
+//! increasing number, its *serial*. The leader can compare serials for the transactions that it has admitted itself. It
+//! does not know the serials of transactions from earlier leader epochs. However, a coordinator addresses each marker
+//! to one epoch, and stops sending it before the next transaction begins. So a marker for the current epoch is never
+//! older than a transaction from an earlier epoch.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::replica::{AppendOutcome, Log, Replica, deposed};
 /// The outcome of the marker's append, or `None` if no marker is needed.
 type MarkerAppend = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishError>;
 
-/// The position of a producer's transaction when its marker arrives.
+/// The state of a producer's transaction in this log when a request to append its marker arrives.
 enum TransactionPosition {
     Open(Offset),
     /// The transaction's marker has been appended at this offset, but is not committed yet.
@@ -52,7 +53,8 @@ impl Replica {
                 let receiver = self.follow(&log, OriginalBatch { offset, timestamp });
                 return receiver.map(Some).ok_or_else(deposed);
             }
-            // The final offset of a closed log leaves no room for this marker.
+            // The final offset of a closed log reserves one offset for the marker of each open transaction, and none
+            // for this one.
             TransactionPosition::Nothing if self.is_closed() => {
                 return Err(PublishError::Superseded);
             }
@@ -83,8 +85,10 @@ impl Replica {
         )
     }
 
-    /// Returns the end that a closed log will have once the markers of its open transactions are appended. Returns
-    /// `None` until all accepted batches are committed, or if damage hides some transactions.
+    /// Returns the end that a closed log will have once the markers of its open transactions are appended.
+    ///
+    /// Returns `None` until all accepted batches are committed, or if a damaged part of the log may contain unknown
+    /// transactions.
     pub fn final_end(&self) -> Option<Offset> {
         let log = self.log.lock();
         let open =

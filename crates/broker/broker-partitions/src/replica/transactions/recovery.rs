@@ -28,7 +28,7 @@ impl Replica {
         });
     }
 
-    /// Returns the offset of the snapshot in `hark.db`, and the count of its hidden offsets.
+    /// Returns the offset of the snapshot in `hark.db`, and its count of hidden offsets (those without a message).
     pub fn saved_hidden(&self) -> Option<(Offset, SavedHiddenCount)> {
         self.with_transactions(|it| (it.table.saved_until, it.table.hidden.saved))
     }
@@ -75,7 +75,7 @@ impl Replica {
         if self.with_transactions(|it| is_void(&it.table)) == Some(true) {
             let table = replay(store, self.id, bounds, None, false)?;
             self.with_transactions(|it| it.table = table);
-            // The saved snapshot describes another log.
+            // The snapshot in `hark.db` describes records that the log no longer has, so replace it soon.
             self.request_snapshot();
         }
         self.roll_back_transactions(bounds.end);

@@ -136,8 +136,8 @@ impl GossipTopic {
         }
     }
 
-    /// Pairs the messages whose ids are remembered by both `log` and another log. This recovers the latest pairs, which
-    /// a crash loses. May block.
+    /// Pairs the messages whose ids are remembered by both `log` and another log. This recovers the pairs that were not
+    /// yet saved in `hark.db` at a crash. May block.
     pub fn pair_remembered(&self, store: &dyn Store, log: &Replica) {
         let others = self.other_logs_with_ids(log.id.index);
         if others.is_empty() {

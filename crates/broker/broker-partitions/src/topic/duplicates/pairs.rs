@@ -1,4 +1,5 @@
-//! The known pairs of copies, each with its primary copy.
+//! The known pairs of batches that are stored in two origin logs. One copy of each pair is the *primary*, which readers
+//! prefer over the other.
 
 use std::collections::VecDeque;
 

@@ -15,8 +15,8 @@ impl Topic {
 
     /// Returns true if this node can deliver a primary copy of the batch at `spot`. `ends` limits the read of each log.
     ///
-    /// Copies are totally ordered, and the first copy has no primary. So no reader skips the first copy, regardless of
-    /// which nodes have served the reader.
+    /// All nodes order the copies of a batch in the same way, and a copy's primary always precedes it. So this returns
+    /// false for the first copy, and a reader gets that one regardless of which nodes serve it.
     pub fn has_primary_copy(&self, spot: CopyLocation, ends: Option<&[Offset]>) -> bool {
         let is_readable = |copy: &DuplicateLocation| {
             let log = self.replica(copy.log);
