@@ -44,13 +44,13 @@ pub struct ConsumerActivity {
     /// The number of consumers in `groups`. Changed only while `groups` is locked.
     count: AtomicUsize,
     count_max: usize,
-    /// An `Arc` that serves as a counter. It is cloned for each subscription to a topic that did not exist yet. The
-    /// number of such subscriptions is also limited to `count_max`.
+    /// Counts the entries in the `subscribed_early` maps of all consumers: each entry holds a clone of this `Arc`. That
+    /// total is also limited to `count_max`.
     early_topics: Arc<()>,
 }
 
 impl ConsumerActivity {
-    /// Takes at most a quarter of `group_bytes`, the budget for groups.
+    /// Creates a table that uses at most a quarter of `group_bytes`, the node's memory budget for groups.
     pub(crate) fn new(group_bytes: usize) -> Self {
         Self {
             groups: Mutex::default(),
@@ -146,8 +146,8 @@ impl Groups {
         let auto_commit = poll.auto_commit;
         let begun = self.node.time();
 
-        // Record the commit now, because the poll commits before a possibly long wait. Do not create an entry for the
-        // consumer yet, because its names may be invalid.
+        // Record the commit of the `done` cursor now, because the coordinator commits it before a possibly long wait.
+        // Do not create an entry for the consumer yet, because the group or consumer name may be invalid.
         let mut before = None;
         self.visits.update(&group, &consumer, false, |activity| {
             if activity.subscribed_early.contains_key(&topic) {
@@ -297,7 +297,7 @@ impl Groups {
             .max()
     }
 
-    /// Queries all nodes, because a client may use any of them.
+    /// Collects the activity of a group's consumers from all nodes, because a client may connect to any of them.
     async fn activity_everywhere(&self, group: &str) -> Vec<Vec<ActivityReport>> {
         let others = self.node.others();
         let asked = others

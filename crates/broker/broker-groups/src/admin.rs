@@ -125,7 +125,7 @@ impl Groups {
         Ok(described)
     }
 
-    /// Returns one position per partition, even if the group has commits in several of the partition's logs. The
+    /// Returns one position per partition, even if the group has commits both in a topic and in its predecessors. The
     /// positions are sorted by topic and partition.
     pub(crate) fn positions_of(
         &self,
@@ -164,7 +164,8 @@ impl Groups {
             held.retain(|(_, indexes)| !indexes.is_empty());
         }
 
-        // While the group still reads the closed logs of a predecessor, list the topic's name without partitions.
+        // The member may still be reading a topic's logs from before a change of mode or partitions. Those closed logs
+        // are not partitions of the current topic, so list only the topic's name.
         let topics = partitions.into_iter().flat_map(|it| it.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
         for topic in topics.filter(|topic| topic.is_closed()) {

@@ -22,7 +22,7 @@ const POSITIONS_MIN: usize = 64;
 type Position = (PartitionId, Offset);
 
 impl Groups {
-    /// Returns the timestamp at each position with lag, with one request per node.
+    /// Returns the timestamp of the first uncommitted record in each lagging partition. Sends one request per node.
     pub(super) async fn backlog_timestamps(
         &self,
         reports: &[GroupReport],

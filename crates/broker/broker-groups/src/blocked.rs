@@ -20,7 +20,8 @@ impl Groups {
         }
     }
 
-    /// Returns true if the group may have a coordinator that this node cannot learn of, because it is cut off from the majority.
+    /// Returns true if this node is cut off from the majority, so that the group may have a coordinator that it cannot
+    /// learn of.
     pub fn is_cut_off_from(&self, group: &str) -> bool {
         GROUPS.is_cut_off(&self.node, group.as_bytes())
     }

@@ -156,16 +156,16 @@ impl Groups {
         }))
     }
 
-    /// Encodes subscriptions and assignments in Kafka's consumer protocol, for the members for which the coordinator
-    /// holds them in its own representation.
+    /// Converts a description to the form that Kafka's admin clients expect. Subscriptions and assignments that the
+    /// coordinator keeps as lists are encoded in Kafka's consumer protocol.
     fn encoded(&self, mut group: Description) -> Description {
         for member in &mut group.members {
             let mut topics = std::mem::take(&mut member.topics);
             if let Some(partitions) = member.assignment.partitions()
                 && member.metadata.is_empty()
             {
-                // A member that reads a predecessor is subscribed to the predecessor's internal name. Replace such
-                // names with those that clients know.
+                // A member that still reads a topic's predecessor (its logs from before a change of mode or partitions)
+                // is subscribed to an internal name. Replace such names with the names that clients know.
                 topics.retain(|name| !name.is_internal());
                 topics.extend(self.in_chains(partitions).into_keys());
                 member.metadata = encode_subscription(&topics);
@@ -230,7 +230,8 @@ impl Coordinator {
     }
 
     /// Waits until the members that read through the coordinator have committed the records that they received from
-    /// `partitions`. The classic member fetches the group's commits next, so it would otherwise get those records again.
+    /// `partitions`. The classic member fetches the group's commits next, so it would otherwise get those records
+    /// again.
     async fn await_handover(
         &self,
         group: GroupName,

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 
 /// The time for which the clock keeps running while writes are pending and none finishes.
 ///
-/// Like the tolerance of the [`PauseMeter`], this value is below two thirds of the shortest lease. That is how much of
-/// its lease a worker has left when it extends the lease.
+/// A worker extends a lease while two thirds of it are left. This value, like the tolerance of the [`PauseMeter`], is
+/// below two thirds of the shortest lease, so a stall cannot use up the rest of a lease.
 const WRITE_TOLERANCE: Duration = Duration::from_millis(500);
-/// The shortest sleep while a write is overdue, so that a timer that is almost due does not spin.
+/// The shortest sleep while an overdue write has stopped the clock. Without it, a timer that is almost due would spin.
 const STALLED_SLEEP_MIN: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]

@@ -24,8 +24,8 @@ use super::slot::{ConsumerSlot, Membership};
 pub(super) type Positions = Vec<(PartitionId, Offset)>;
 
 impl Coordinator {
-    /// Submits a commit, a late commit or initial offsets. A plain commit without a member fence is accepted only if the
-    /// group is empty.
+    /// Submits a commit, a late commit or initial offsets. A plain commit without a member fence is accepted only if
+    /// the group is empty.
     pub(super) async fn commit(
         &self,
         request: fn(CommitRequest) -> Request,
@@ -190,8 +190,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Commits offsets for a consumer, fenced by its cached membership. Offsets in gossip topics are also shared with the
-    /// other nodes.
+    /// Commits offsets for a consumer, fenced by its cached membership. Offsets in gossip topics are also shared with
+    /// the other nodes.
     pub(super) async fn commit_and_gossip(
         &self,
         request: fn(CommitRequest) -> Request,
@@ -219,7 +219,8 @@ impl Groups {
 }
 
 pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
-    // An unresolved end is a placeholder, not an offset that can be committed.
+    // Skip the placeholders that stand for the end of a partition whose leader was unreachable. They are not real
+    // offsets, so they cannot be committed.
     let resolved = cursor.positions().iter().filter(|it| !is_unresolved(it.1));
     Vec::from_iter(resolved.map(|&(index, at)| (topic.partition_id(index), at)))
 }

@@ -14,8 +14,8 @@ use super::{GROUPS, Groups};
 use crate::message::survey::{ConsumptionProgress, SurveyRequest, SurveyResponse};
 
 impl Groups {
-    /// Asks every coordinator for its progress in these topics. Returns `None` unless all have answered, because the slowest
-    /// group may be at any of them.
+    /// Asks every coordinator for its progress in these topics. Returns `None` unless all have answered, because the
+    /// slowest group may be at any of them.
     pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<ConsumptionProgress>> {
         let (others, _) = self.other_coordinators();
         let count = GROUPS.states(&self.node.catalog()).len();
@@ -69,8 +69,8 @@ impl Groups {
             }
         }
 
-        // A topic that was not found exists on this node under another id, so its readers are unknown. Report that
-        // nothing is finished.
+        // On this node, a topic that was not found is unknown or has been replaced by a successor, so its readers are
+        // unknown. Report that nothing is finished.
         let unknown = || ConsumptionProgress {
             finished: Some(Vec::new()),
             is_failed_topic: false,
@@ -118,8 +118,8 @@ impl Groups {
         }
     }
 
-    /// Returns true if the topic uses consumption-based retention. A group's first poll must then commit its start offsets,
-    /// so that the topic keeps records for the group even after its members are gone.
+    /// Returns true if the topic uses consumption-based retention. A group's first poll must then commit its start
+    /// offsets, so that the topic keeps records for the group even after its members are gone.
     pub(super) fn keeps_records_for_groups(&self, link: &Topic) -> bool {
         let catalog = self.node.catalog();
         catalog.deletes_consumed(catalog.newest(link.id))

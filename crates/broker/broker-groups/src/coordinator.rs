@@ -1,8 +1,8 @@
 //! Drives the group state machine for one partition of `__groups`.
 //!
 //! Requests enter under one lock, and each response returns through a channel. Records are appended to the log under
-//! the same lock, so tickets are in log order. One task waits for the writes to commit, reports them in order, and runs
-//! the timers.
+//! the same lock, so the order of their [`WriteId`]s is the order of the log. One task waits for the writes to commit,
+//! reports them in order, and runs the timers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ use crate::message::GroupRequest;
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) machine: Mutex<CoordinatorState>,
-    /// False as long as no transaction has staged a commit at this coordinator. It lets polls skip locking the state
-    /// machine to check for staged commits.
+    /// False only if no transaction has offsets staged at this coordinator. It lets polls skip locking the state
+    /// machine to check for staged offsets.
     pub(super) may_have_staged: AtomicBool,
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
@@ -79,7 +79,8 @@ pub(super) struct CoordinatorState {
 #[derive(Debug)]
 struct PendingRequest {
     answer: oneshot::Sender<MachineResponse>,
-    /// The in-flight permit. It is released when the response is sent, even if the caller was cancelled.
+    /// The request's share of [`Coordinator::permits`]. It is released when the response is sent, even if the caller
+    /// was cancelled.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -136,8 +137,8 @@ impl Coordinator {
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
         let catalog = self.node.catalog();
-        // Report the successors first. Reconciling members identify a topic by its first id, so a later id must never look
-        // like a new topic, even for a moment.
+        // First report which topic replaced which. Reconciling members identify a topic by the id of its oldest
+        // predecessor, so a successor must never look like an unrelated new topic, even for a moment.
         for &[topic, next] in catalog.ids_of(catalog.newest(topic.id)).array_windows() {
             self.feed(Input::Superseded { topic, next });
         }
@@ -190,8 +191,8 @@ impl Coordinator {
         let catalog = self.node.catalog();
         self.ledgers
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
-        // Keep the slot of every consumer that a delivery ledger still tracks. Evicting a slot also removes its
-        // consumer from the ledger, so eviction bounds the memory of both.
+        // Keep the slot of every consumer that `ledgers` still tracks. Only the eviction below removes such a slot, and
+        // it also removes the consumer from `ledgers`, which bounds the memory of both.
         self.slots
             .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
         self.slots.request_eviction();
@@ -204,7 +205,8 @@ impl Coordinator {
         self.request(request).await.ok()
     }
 
-    /// Submits a request that the state machine handles without waiting for the disk.
+    /// Submits a request that the state machine answers without waiting for the disk. Returns `None` if the coordinator
+    /// has stopped, or the response is not ready at once.
     pub(crate) fn call_now(&self, request: Request) -> Option<MachineResponse> {
         self.request(request).try_recv().ok()
     }

@@ -17,7 +17,7 @@ use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 
 impl Groups {
     /// Adds timestamps and findings to reports whose lags are already measured. Only the partitions in a report are
-    /// examined, so the caller must remove hidden topics first.
+    /// examined, so the caller must first remove the topics that its client may not see.
     pub async fn diagnose(&self, reports: &mut [GroupReport]) {
         let outside_commits = join_all(reports.iter().map(|GroupReport { group, .. }| async {
             let seems_abandoned = group.members.is_empty()

@@ -196,7 +196,8 @@ impl Coordinator {
 }
 
 impl Groups {
-    /// Returns this node's activity records for a group's consumers. A duplicate name is encoded by listing it twice.
+    /// Returns this node's activity records for a group's consumers. A consumer name that two clients share is reported
+    /// by listing it more than once.
     pub(crate) fn activity_of(&self, group: &str) -> Vec<ActivityReport> {
         let mut visits = self.visits.of(group);
         let Ok(name) = group.parse() else {

@@ -1,5 +1,5 @@
-//! Stores a group's durable subscriptions, so that consumption-based retention keeps records for the group even in topics
-//! that it has not polled yet.
+//! Stores a group's durable subscriptions, so that consumption-based retention keeps records for the group even in
+//! topics that it has not polled yet.
 
 use broker_api::error::GroupError;
 use broker_remote::version::VERSION_OF_DURABLE_SUBSCRIPTIONS;
@@ -20,8 +20,9 @@ impl Groups {
         older.all(|node| node.is_edge())
     }
 
-    /// Stores durable subscriptions for a member's group: one for each pattern, and one for each name that no pattern covers
-    /// and whose topic is missing or uses consumption-based retention. Writes only the subscriptions that are new.
+    /// Stores durable subscriptions for a member's group: one for each pattern, and one for each name that no pattern
+    /// covers and whose topic is missing or uses consumption-based retention. Writes only the subscriptions that are
+    /// new.
     pub(super) async fn subscribe_durably(
         &self,
         coordinator: &Coordinator,

@@ -100,7 +100,8 @@ fn check_classic(edge: EdgeRights<'_>, request: &ClassicRequest) -> Verdict {
 fn check_queue(edge: EdgeRights<'_>, request: &QueueRequest) -> Verdict {
     match request {
         QueueRequest::Take(take, _) => edge.check_topic(&take.topic),
-        // An answer needs no check: its lease contains the queue's random id, which only the queue's workers know.
+        // An answer (such as an ack) needs no topic check: its lease contains the queue's random id, which only the
+        // queue's workers know.
         QueueRequest::Answer(_) => Ok(()),
         QueueRequest::Create(NewQueue {
             topic, settings, ..

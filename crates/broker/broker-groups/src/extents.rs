@@ -20,8 +20,9 @@ const TOPICS_PER_REQUEST_MAX: usize = 5_000;
 type ExtentReports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
 
 impl Groups {
-    /// Returns the offset ranges of the topics, in order. If there are many topics, they are batched into one request per
-    /// node. Partitions that the batched requests miss, because their leader has moved, are then queried topic by topic.
+    /// Returns the offset ranges of the topics, in order. If there are many topics, they are batched into one request
+    /// per node. Partitions that the batched requests miss, because their leader has moved, are then queried topic by
+    /// topic.
     pub(super) async fn extents_of(&self, topics: Vec<Arc<Topic>>) -> Vec<TopicExtents> {
         let mut by_node = SortedMap::<NodeId, Vec<TopicId>>::new();
         if topics.len() > CONCURRENT_TOPICS_MAX {
@@ -37,7 +38,8 @@ impl Groups {
         measured.run_in_order(CONCURRENT_TOPICS_MAX).collect().await
     }
 
-    /// Returns the partitions that this node serves, or the origin logs that it stores.
+    /// Returns the offset ranges of the topic's partitions that this node serves. For a gossip topic, returns those of
+    /// the origin logs that this node stores.
     pub(super) fn local_extents(&self, topic: &Arc<Topic>) -> Vec<LogExtent> {
         if let Some(topic) = topic.as_gossip() {
             return self.gossip.local_logs(&topic);

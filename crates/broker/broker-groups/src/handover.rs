@@ -1,4 +1,7 @@
 //! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
+//!
+//! A group's *ledger* is its [`GroupDeliveryState`], which tracks the records that consumers have received and not
+//! committed.
 
 use std::cell::OnceCell;
 use std::collections::HashSet;
@@ -26,9 +29,10 @@ pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<GroupDeliverySta
 pub(super) struct GroupDeliveryState {
     /// Locked before the coordinator's machine, never after it.
     deliveries: Mutex<DeliveryTracker>,
-    /// Orders commits, which are invisible to each other until they are stored. Partition owners take the lock in
-    /// shared mode, because they commit different partitions. Late commits and resets take it exclusively, so that no
-    /// commit undoes another.
+    /// Orders commits, because one commit cannot see another until that is stored.
+    ///
+    /// Partition owners take the lock in shared mode, because they commit different partitions. Late commits and resets
+    /// take it exclusively, so that no commit undoes another.
     pub(super) commits: RwLock<()>,
 }
 
@@ -37,10 +41,10 @@ pub(super) struct MemberBatch<'a> {
     pub(super) records: &'a [Delivered],
     /// The number of records in the whole response. It is used to measure the member's processing rate.
     pub(super) count: usize,
-    /// True if the member holds the records until it commits them.
+    /// True if the member will commit the records later. Until it does, no other member gets their partitions.
     pub(super) will_commit: bool,
-    /// True if any commit marks the batch as finished. This is for responses that have no single cursor whose commit
-    /// could do that.
+    /// True if the member's next commit marks the batch as finished, whatever its cursor. Set for a response with
+    /// several topics, which has no single cursor to compare the commit with.
     pub(super) ends_with_any_commit: bool,
 }
 
@@ -52,7 +56,7 @@ struct GroupView<'a> {
 }
 
 impl DeliveryStates {
-    /// Returns a group's ledger, or a temporary empty one if the group has none.
+    /// Returns a group's delivery state, or a temporary empty one if the group has none.
     pub(super) fn of(&self, group: &GroupName) -> Arc<GroupDeliveryState> {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
@@ -113,7 +117,8 @@ impl Coordinator {
         result
     }
 
-    /// Releases the records that a transaction has committed. The caller wakes the group's polls.
+    /// Marks the records that a transaction has committed as no longer held by their consumers. The caller wakes the
+    /// group's polls.
     pub(super) fn finish_deliveries(&self, group: &GroupName, positions: &[(PartitionId, Offset)]) {
         let ledger = self.ledgers.of(group);
         ledger
@@ -135,7 +140,8 @@ impl Coordinator {
         slot: &ConsumerSlot,
         claim: &DeliveryRequest<'_>,
     ) -> DeliveryAllowance {
-        // Hold a clone of the ledger, so that a new ledger is not pruned before it has its first consumer.
+        // Create the group's delivery state if necessary. Holding a clone keeps `prune` from removing it before it has
+        // its first consumer.
         let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
         let view = GroupView {
             coordinator: self,
@@ -151,8 +157,8 @@ impl Coordinator {
         grant
     }
 
-    /// Makes a classic member the reader of these partitions. Returns false while another member holds uncommitted
-    /// records in any of them.
+    /// Makes a classic or reconciling member the reader of these partitions. Returns false while another member holds
+    /// uncommitted records in any of them.
     pub(super) fn hand_over(
         &self,
         group: &GroupName,
@@ -171,8 +177,9 @@ impl Coordinator {
 
     /// Records the delivery of a batch. Returns false if the response must not be sent.
     ///
-    /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished their records.
-    /// Committing any later cursor therefore completes the handover of those partitions.
+    /// A member that polls again before it has finished its records may lose a partition in the meantime. That
+    /// partition stays in `cursor` until its records are committed, so committing any later cursor completes the
+    /// handover.
     pub(super) fn deliver(
         &self,
         slot: &ConsumerSlot,

@@ -1,9 +1,9 @@
-//! Tracks the users that own group members and leases. Keeps their names in memory and in the log, and releases the members
-//! and leases of deleted users.
+//! Tracks the users that own group members and leases. Keeps their names in memory and in the log, and releases the
+//! members and leases of deleted users.
 //!
 //! The `hark-holders` header of a record has one line for each member or lease in the record. The line is the user's
-//! [`stamp`], `*` if there is no user, or empty if the user is the same as in the previous line. Release 0.3.0 ignores the
-//! header.
+//! [`stamp`], `*` if there is no user, or empty if the user is the same as in the previous line. Release 0.3.0 ignores
+//! the header.
 
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ const NO_USER: &str = "*";
 pub(crate) struct HolderNames(Mutex<SortedSet<Arc<str>>>);
 
 impl Groups {
-    /// Returns the users that own a member or a lease at this node's coordinators. Uses reference counts instead of a scan.
+    /// Returns the users that own a member or a lease at this node's coordinators. Uses reference counts instead of a
+    /// scan.
     pub fn holders(&self) -> Vec<Arc<str>> {
         let mut names = self.queues.usage.holders.0.lock();
         names.retain(|it| Arc::strong_count(it) > 1);

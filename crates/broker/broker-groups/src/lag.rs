@@ -11,7 +11,8 @@ impl Groups {
         self.measure_lags(groups, false).await;
     }
 
-    /// Adds only the lags of existing commits. This is for a remote caller, which adds the other details itself.
+    /// Adds only the lags of existing commits. Used for a response to another node, which adds the end offsets and the
+    /// uncommitted partitions itself.
     pub async fn add_lags(&self, groups: &mut [GroupDescription]) {
         self.measure_lags(groups, true).await;
     }

@@ -7,11 +7,15 @@
 //! share their progress through the gossip topic `__progress` (`progress.rs`).
 //!
 //! # Polls
-//! The client's node matches the topics (`multi_topic.rs`), and the coordinator waits and reads (`poll/read.rs`). A
-//! group polls one topic as a list of one, and then waits in the read itself.
+//! A *consumer* is a member that gets its records by polling the coordinator.
+//!
+//! The client's node matches the consumer's topic patterns (`multi_topic.rs`), and the coordinator waits for records
+//! and reads them (`poll/read.rs`). A poll of one topic takes the same path, with a list of one topic. Kafka clients
+//! instead fetch from the partition leaders (`classic.rs`).
 //!
 //! # Queues
-//! The files are in `queues`. See `docs/decisions/2026-12-28-queues.md`.
+//! A worker leases messages with a *take*, and settles the leases with an *answer*: an ack, a nack, a rejection or an
+//! extension. The files are in `queues`. See `docs/decisions/2026-12-28-queues.md`.
 //!
 //! 1. `client.rs` sends a take or an answer to the coordinator, where `take.rs` receives it.
 //! 2. `host.rs` feeds it to the `queue` machine, and responds after one write to `__groups`.

@@ -25,7 +25,7 @@ use super::queues::{QueueLoaders, is_queue_record};
 pub(super) struct StateLoaders {
     pub(super) groups: CoordinatorLoader,
     pub(super) queues: QueueLoaders,
-    /// The tenant named in the last record of each group.
+    /// The tenant (the user whose quota the group counts against) that each group's last record names.
     pub(super) tenants: SortedMap<GroupName, Tenant>,
     /// The users of members, including departed ones.
     pub(super) users: SortedMap<(GroupName, MemberId), Arc<str>>,

@@ -25,8 +25,10 @@ use super::slot::{ConsumerSlot, Membership};
 use crate::message::GroupResponse;
 use crate::message::multi_topic::Patterns;
 
-/// A coordinator may remember one ended session for each this many bytes of the groups' memory budget. A session takes
-/// up to 5 KiB, and each of a node's 32 coordinators has this allowance.
+/// A coordinator keeps the [`ConsumerSlot`] of one ended session for every this many bytes of the groups' memory
+/// budget.
+///
+/// A slot takes about 5 KiB and a node has up to 32 coordinators, so together they use less than a third of the budget.
 const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
 const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 
@@ -148,7 +150,8 @@ impl Coordinator {
 
     pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
         let slot = &self.known_slot(group, consumer)?;
-        // Retire the slot first, so that earlier requests cannot rejoin, and later requests join as a new member.
+        // Mark the slot as left first, so that requests in progress cannot rejoin, and later requests join as a new
+        // member.
         self.retire(slot);
         let answer = self.call(leave_request(slot)).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
@@ -162,7 +165,7 @@ impl Coordinator {
         }
     }
 
-    /// Forgets a leaving consumer, and the records that it holds.
+    /// Marks a consumer as having left, and forgets its slot and its uncommitted records.
     pub(super) fn retire(&self, slot: &ConsumerSlot) {
         slot.leave();
         self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
@@ -236,7 +239,8 @@ impl Groups {
         Ok(GroupResponse::Assigned(self.assignment(&membership)))
     }
 
-    /// Returns a member's assignment by topic name, omitting deleted topics and closed logs.
+    /// Returns a member's assignment by topic name, omitting deleted topics and predecessors (logs from before a change
+    /// of mode or partitions).
     pub(super) fn assignment(&self, membership: &Membership) -> Assignment {
         Assignment {
             generation: membership.generation,

@@ -15,7 +15,8 @@ use super::coordinator::Coordinator;
 use super::slot::{ConsumerSlot, Membership};
 
 impl Groups {
-    /// Commits the `done` cursor of a poll. Never moves a committed offset back.
+    /// Commits a poll's `done` cursor, which marks the records that the consumer has finished. Never moves a committed
+    /// offset back.
     pub(super) async fn commit_done(
         &self,
         coordinator: &Coordinator,
@@ -34,9 +35,11 @@ impl Groups {
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
-    /// Handles an explicit commit request. It may move the offsets of owned partitions backwards. A late commit is
-    /// rejected if another member has already committed further. Marks the consumer's batch as finished if the batch
-    /// was delivered with `cursor`.
+    /// Handles an explicit commit request. Marks the consumer's batch as finished if it was delivered with `cursor`.
+    ///
+    /// The request may move the offsets of owned partitions backwards, unless another consumer may have committed
+    /// beyond this one. In other partitions it is a late commit. That is rejected if it advances no offset and another
+    /// member has taken over the consumer's records.
     pub(super) async fn commit_explicitly(
         &self,
         coordinator: &Coordinator,
@@ -131,8 +134,10 @@ impl Groups {
         Ok(Some(true))
     }
 
-    /// Releases the records that a commit covers. In a gossip topic, they are released even if the commit was refused,
-    /// because the consumer may have been a member on the other side of a network partition.
+    /// Marks the records that a commit covers as no longer held by the consumer.
+    ///
+    /// In a gossip topic, a commit that was refused because of the consumer's membership still succeeds, and advances
+    /// the gossiped progress. The consumer may have been a member on the other side of a network partition.
     fn finish_commit(
         &self,
         coordinator: &Coordinator,

@@ -28,7 +28,8 @@ use self::staged::TransactionRequest;
 /// The recent activity of one consumer on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ActivityReport {
-    /// The member id of a classic member. Empty for commits to a group without members.
+    /// The consumer's name, or the member id of a Kafka client. Empty for commits by a client that has not joined the
+    /// group.
     pub consumer: String,
     pub client: Option<String>,
     /// The time of the last request.
@@ -60,21 +61,23 @@ pub enum GroupRequest {
     /// A poll that continues after the given cursor instead of after the group's commits. The cursor applies only to
     /// the partitions that the member still owns.
     PollAfter(GroupPollRequest, Cursor),
-    /// A poll with options that the other two poll variants cannot carry. Supported from version 10 on.
+    /// A poll with options that the other two poll variants cannot carry. Supported from inter-node protocol version 10
+    /// on.
     PollWith(GroupPollRequest, MemberOptions),
-    /// This variant and the next are supported from version 14 on.
+    /// This variant and the next are supported from inter-node protocol version 14 on.
     PollTopics(Box<TopicsPollRequest>),
     CommitTopics(TopicsCommit),
-    /// Supported from version 13 on.
+    /// Supported from inter-node protocol version 13 on.
     Classic(Box<ClassicRequest>),
     Transaction(Box<TransactionRequest>),
-    /// Supported from version 14 on.
+    /// Supported from inter-node protocol version 14 on.
     Queue(Box<QueueRequest>),
-    /// A reset with options that `Reset` cannot carry. Supported from version 17 on.
+    /// A reset with options that `Reset` cannot carry. Supported from inter-node protocol version 17 on.
     ResetWith(Box<GroupReset>),
-    /// Supported from version 19 on.
+    /// Supported from inter-node protocol version 19 on.
     Share(Box<ShareRequest>),
-    /// Like `Subscribe`, but also subscribes to these patterns. This variant and the next are supported from version 21 on.
+    /// Like `Subscribe`, but also subscribes to these patterns. This variant and the next are supported from inter-node
+    /// protocol version 21 on.
     SubscribeToPatterns(GroupJoinRequest, Box<Patterns>),
     PollPatterns(Box<TopicsPollRequest>, Box<Patterns>),
 }
@@ -139,7 +142,7 @@ impl GroupRequest {
                 QueueRequest::Take(..) | QueueRequest::Create(_) | QueueRequest::Answer(_)
             ),
             Self::Share(request) => request.may_create_group(),
-            // A member's commit implies that the group exists.
+            // Only a commit by a non-member can create the group. If the group does not exist, it has no members.
             Self::Commit(commit) => commit.consumer.is_none(),
             Self::CommitTopics(commit) => commit.consumer.is_none(),
             Self::PollTopics(_) | Self::PollPatterns(..) | Self::SubscribeToPatterns(..) => true,

@@ -1,9 +1,9 @@
 //! Polls and commits of group members that follow several topics, on the node that the client connects to.
 //!
 //! This node matches the patterns, because it knows the client's rights, and sends the coordinator a list of topic
-//! names. When the set of matching topics changes, the waiting poll is cancelled and sent again. No records are lost by
-//! that, because the coordinator never commits the records that it returns. With `auto_commit`, this node commits them
-//! before it responds.
+//! names. When the set of matching topics changes, the waiting poll is cancelled and sent again. Cancelling loses no
+//! records, because the coordinator never commits the records that it returns. With `auto_commit`, this node commits
+//! them before it responds.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -248,7 +248,8 @@ fn response(
         ids,
         topics: read.topics,
         unavailable: read.unavailable,
-        // While the group is rebalancing, a member that reads ahead keeps its cursor.
+        // Generation 0 means that the group is still rebalancing and nothing was read. A member that sent a cursor in
+        // `after` then gets the same cursor back.
         cursor: after
             .filter(|_| read.assignment.generation == 0)
             .unwrap_or(cursor),

@@ -47,7 +47,7 @@ struct MemberPoll<'a> {
     options: &'a MemberOptions,
     max_records: usize,
     requested_session: Duration,
-    /// The session timeout in effect, which pacing may have extended.
+    /// The session timeout in effect. It exceeds `requested_session` if it was extended for a slow consumer.
     session: Duration,
     auto_commit: bool,
     deadline: Instant,
@@ -60,7 +60,8 @@ struct MemberPoll<'a> {
 struct MultiTopicPoll<'a> {
     request: &'a TopicsPollRequest,
     patterns: Option<&'a Patterns>,
-    /// The earliest moment at which one of the group's members subscribed or polled.
+    /// The earliest moment at which one of the group's members subscribed or polled. Topics that appeared later are
+    /// read from their first record.
     origin: Origin,
 }
 
@@ -74,7 +75,8 @@ enum PollOutcome {
 
 struct MemberRead {
     page: TopicsPage,
-    /// True if a cursor has advanced from the closed logs that were read to their successors.
+    /// True if the member has finished a topic's logs from before a change of mode or partitions, and its cursor has
+    /// moved on to the successor. Set only for a member that never commits.
     has_advanced: bool,
 }
 
@@ -150,7 +152,8 @@ impl Groups {
         Ok(GroupResponse::TopicsPolled(Box::new(answer?)))
     }
 
-    /// Returns the response, and whether its cursor has advanced from the closed logs that were read to their successors.
+    /// Returns the response, and whether its cursor has moved on from a finished predecessor of the topic to the
+    /// successor.
     async fn poll_topic(
         &self,
         coordinator: &Arc<Coordinator>,
@@ -187,7 +190,8 @@ impl Groups {
             has_advanced,
         }) = self.poll_as_member(&poll, memory).await?
         else {
-            // The group is still rebalancing. A member that reads ahead keeps its cursor.
+            // The group is still rebalancing, so return no records. A member that sent a cursor in `after` gets the
+            // same cursor back.
             let (topic, _) =
                 Box::pin(self.topic_of_member(&poll, &request.topic, None, request.start.clone()))
                     .await?;
@@ -231,7 +235,8 @@ impl Groups {
         ))
     }
 
-    /// Waits for the topic to exist, and commits the `done` cursor. Returns an empty response if the topic is not created in time.
+    /// Waits for the topic to exist, and commits the `done` cursor. Returns an empty response if the topic is not
+    /// created in time.
     async fn prepare_poll(
         &self,
         coordinator: &Arc<Coordinator>,

@@ -53,10 +53,12 @@ const LINGER: Duration = Duration::from_millis(100);
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A group's offset in one origin log. In a conflict, the greater value wins.
+/// A group's offset in one origin log (the log that one node writes in a gossip topic). In a conflict, the greater
+/// value wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct GroupOffset {
-    /// The number of rewinds and deletions. Compared first, so that a rewind beats a higher, older offset.
+    /// The number of times that the offset was moved back or deleted. It is compared first, so that a rewind wins over
+    /// a higher, older offset.
     resets: u32,
     offset: Option<Offset>,
 }
@@ -199,8 +201,8 @@ impl Progress {
         self.changed.notify_one();
     }
 
-    /// Merges the progress records of another node. If that node is a `confined` edge node, only the records for its
-    /// permitted topics are accepted.
+    /// Merges a batch of `__progress` records. If an edge node that is restricted to certain topics wrote it,
+    /// `confined` has that node's rights, and records about other topics are ignored.
     fn learn(&self, batch: &Batch, confined: Option<EdgeRights<'_>>) {
         let records = compress::records(batch)
             .into_iter()
@@ -295,8 +297,8 @@ impl ProgressExchange {
     /// that is cut off would forget its groups' commits at a restart.
     async fn prepare_to_work_alone(&self) {
         let catalog = self.node.catalog();
-        // `__subscriptions` is created with the first gossip topic. If gossip is the default mode, a gossip topic may appear
-        // later even without a majority.
+        // `__subscriptions` is created with the first gossip topic. If gossip is the default mode, a gossip topic may
+        // appear later even without a majority.
         let may_gossip = catalog.topic_by_id(SUBSCRIPTIONS_ID).is_some()
             || self.node.options.default_mode == Mode::Gossip;
         if may_gossip
@@ -376,8 +378,8 @@ impl ProgressExchange {
                 value: Some(record::encode(&logs.unwrap_or_default())),
                 ..Record::default()
             };
-            // Write the queue's definition first: a node that has only the offsets would mistake the queue for a consumer
-            // group.
+            // Write the queue's definition first: a node that has only the offsets would mistake the queue for a
+            // consumer group.
             let definition = self.progress.queue_record(group);
             let ranges = self.progress.ranges_record(group);
             for record in definition.iter().chain([&record]).chain(&ranges) {

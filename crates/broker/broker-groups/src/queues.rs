@@ -3,6 +3,9 @@
 //! A queue is a kind of group. It runs at the group's coordinator, and stores its state in the same partition of
 //! `__groups`. So all partitions of the queue's topic share one list of waiting workers.
 //!
+//! A *take* is a worker's request to lease messages, and an *answer* acks, nacks, rejects or extends leases. A message
+//! is *open* from the time when the queue reads it until it is done.
+//!
 //! ```text
 //! topic ─► reader ─► machine ─► take ─► records, from the cache or the log ─► worker
 //!                    │  ▲  └──► failed ─► failed topic
@@ -82,7 +85,8 @@ pub(super) struct QueueService {
     pub(super) usage: Arc<NodeUsage>,
     /// Limits the total bytes of the large record lookups that are in progress.
     pub(super) lookups: Semaphore,
-    /// Per-tenant queues in which readers take turns after a read that found no message for their queue.
+    /// Makes the readers of one tenant yield one at a time after a read that found no message for their queue, so that
+    /// they cannot crowd out other tasks.
     pub(super) idle_readers: TenantQueues,
 }
 

@@ -29,8 +29,10 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Groups {
-    /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
-    /// replaced, retries with the next coordinator. That is safe because group requests are idempotent.
+    /// Sends a request to the group's coordinator, which may be this node.
+    ///
+    /// If the coordinator fails and can be replaced, retries with the next coordinator. That is safe because group
+    /// requests are idempotent; [`GroupRequest::may_be_retried`] has the exception.
     pub fn call_group(
         &self,
         mut request: GroupRequest,

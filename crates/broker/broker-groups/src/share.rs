@@ -1,4 +1,5 @@
-//! Sends the requests of share groups to their coordinator, and dispatches them there. [`queues`](crate::queues) serves them.
+//! Sends the requests of share groups to their coordinator, and dispatches them there. [`queues`](crate::queues) serves
+//! them.
 
 use broker_api::error::GroupError;
 use broker_api::{

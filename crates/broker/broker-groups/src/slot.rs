@@ -18,10 +18,15 @@ use tokio::sync::Notify;
 
 use super::error::refused;
 
-/// The memory of a slot with few topics, including its deliveries. It is also the unit of a slot's *weight*: a slot
-/// weighs 1, plus 1 for each further `SLOT_BYTES` that its topics and partitions take.
+/// The memory of a [`ConsumerSlot`] with few topics, including the consumer's entry in the `DeliveryTracker`.
+///
+/// It is also the unit of a slot's *weight*: a slot weighs 1, plus 1 for each further `SLOT_BYTES` that its topics and
+/// partitions take.
 const SLOT_BYTES: usize = 5 << 10;
-/// A lower bound on the memory that the groups' budget charges for a member, per unit of its slot's weight.
+/// A lower bound on the memory that the groups' budget charges for a member, per unit of its slot's weight (see
+/// [`SLOT_BYTES`]).
+///
+/// It converts freed memory into the weight of the sessions that may have ended.
 const COUNTED_BYTES_PER_WEIGHT: usize = 1 << 10;
 /// The memory of a topic in a set, besides its name.
 const TOPIC_BYTES: usize = 56;
@@ -120,8 +125,8 @@ impl ConsumerSlots {
         }
     }
 
-    /// Returns the stored slot of a consumer, and creates it if necessary. `known` is the slot that the request began with.
-    /// If the consumer has left since, returns `known` instead, so that the request cannot rejoin.
+    /// Returns the stored slot of a consumer, and creates it if necessary. `known` is the slot that the request began
+    /// with. If the consumer has left since, returns `known` instead, so that the request cannot rejoin.
     pub(super) fn stored(&self, known: &Arc<ConsumerSlot>, now: Instant) -> Arc<ConsumerSlot> {
         let group = &known.group;
         let consumer = &known.consumer;
@@ -146,14 +151,18 @@ impl ConsumerSlots {
         self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
     }
 
-    /// Forces the next eviction scan. This is needed for sessions that end without freeing memory, because their groups
-    /// keep them for late commits.
+    /// Makes the next call of [`Self::evict`] scan the slots.
+    ///
+    /// [`Self::note_freed`] misses the sessions that end without freeing memory, because the group keeps the expired
+    /// member to accept its commits.
     pub(super) fn request_eviction(&self) {
         self.until_eviction.store(0, Relaxed);
     }
 
-    /// Reduces the countdown to the next eviction scan after the groups have freed memory. Freed memory means that
-    /// sessions may have ended, and the budget no longer bounds the slots of ended sessions.
+    /// Brings the next eviction scan closer after the groups have freed memory.
+    ///
+    /// Freed memory means that sessions may have ended. The memory budget no longer counts their slots, so only
+    /// eviction limits them.
     pub(super) fn note_freed(&self, bytes: usize) {
         if bytes >= COUNTED_BYTES_PER_WEIGHT {
             self.note_growth(bytes / COUNTED_BYTES_PER_WEIGHT);
@@ -320,7 +329,7 @@ impl ConsumerSlot {
         self.state.lock().subscribed_early.contains(topic)
     }
 
-    /// Retires the slot. A consumer that rejoins gets a new one.
+    /// Marks the consumer as having left. If it joins again, it gets a new slot.
     pub(super) fn leave(&self) {
         self.state.lock().has_left = true;
     }

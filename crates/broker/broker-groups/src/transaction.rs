@@ -25,8 +25,9 @@ use crate::member::name;
 use crate::message::GroupRequest;
 use crate::message::staged::TransactionRequest;
 
-/// The maximum number of superseded records that one continuity check skips. Each one needs a search of the topic for
-/// its key. Beyond this limit, the client gets a conflict and polls again.
+/// The maximum number of records that [`Groups::continues`] skips because compaction may remove them.
+///
+/// Each one needs a search of the topic for its key. Beyond this limit, the client gets a conflict and polls again.
 const SUPERSEDED_CHECKS_MAX: usize = 32;
 
 impl Groups {
@@ -99,8 +100,8 @@ impl Groups {
         }
     }
 
-    /// Stages `cursor` if the group's commits are at `from`. Checking membership would not be enough, because a member that
-    /// has lost its partitions may still commit the records that it has received.
+    /// Stages `cursor` if the group's commits are at `from`. Checking membership would not be enough, because a member
+    /// that has lost its partitions may still commit the records that it has received.
     async fn stage_cursor(
         &self,
         coordinator: &Coordinator,
@@ -151,14 +152,16 @@ impl Groups {
         stored: Option<Offset>,
         from: Offset,
     ) -> Result<bool, FetchError> {
-        // A cursor omits a partition that is read from its start.
+        // A missing commit, or a partition that the cursor omits, gives offset 0. Raise both offsets to the log's first
+        // offset before comparing them.
         let span = self.topics.span(topic, id.index);
         let stored = span.raise(stored.unwrap_or_default());
         if stored >= span.raise(from) {
             return Ok(stored == span.raise(from));
         }
 
-        // The two offsets may differ only by markers, and by aborted, deleted and superseded records.
+        // The commit is before `from`. That is acceptable only if all records between them are transaction markers, or
+        // are aborted, deleted or replaced by a newer record of their key.
         let mut next = stored;
         for _ in 0..SUPERSEDED_CHECKS_MAX {
             let positions = ReadPositions::Start {
@@ -192,8 +195,8 @@ impl Groups {
         Ok(false)
     }
 
-    /// Returns true if compaction may remove a record. The member may have read from a replica that has already removed it,
-    /// while another replica or a cache still has it.
+    /// Returns true if compaction may remove a record. The member may have read from a replica that has already removed
+    /// it, while another replica or a cache still has it.
     async fn is_superseded(&self, topic: &Topic, read: &Delivered) -> Result<bool, FetchError> {
         if !self.node.catalog().is_compacted(topic.id) || read.record.key.is_none() {
             return Ok(false);
@@ -239,8 +242,8 @@ impl Groups {
             Err(error) => return Err(not_stored(error)),
         }
 
-        // There is nothing to write, so confirm leadership explicitly. Otherwise a deposed coordinator would not notice
-        // that the new coordinator has the staged offsets.
+        // If nothing is staged here, there may have been no write that would reveal a lost leadership, so confirm it
+        // explicitly. Otherwise a deposed coordinator would report success while the new one still has staged offsets.
         if staged.is_empty() && !coordinator.log.is_confirmed().await {
             return Err(GroupError::CoordinatorUnavailable(Outage::EpochUnconfirmed));
         }

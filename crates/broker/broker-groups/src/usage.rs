@@ -1,4 +1,5 @@
-//! Adds up the groups and queues of all coordinators of a node, so that its limits hold however many coordinators it has.
+//! Adds up the groups and queues of all coordinators of a node, so that its limits hold however many coordinators it
+//! has.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -69,12 +70,12 @@ impl CoordinatorUsage {
         }
     }
 
-    /// Returns the memory for existing groups.
+    /// Returns the memory budget into which existing groups may grow. Unlike that for new groups, it is the whole pool.
     pub(crate) fn memory(&self) -> Budget {
         Budget::new(self.pool.capacity(), self.pool.used())
     }
 
-    /// Returns the room for one request.
+    /// Returns how many groups and bytes one request may add, within the node's limits and the tenant's quota.
     pub(crate) fn room(&self, tenant: &Tenant) -> GrowthAllowance {
         let memory = budget_of(&self.pool, self.pool.unreserved());
         let may_create = tenant.check_count(Quota::Groups, self.node.group_budget());

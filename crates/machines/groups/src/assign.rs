@@ -1,8 +1,8 @@
 //! The sticky assignor: assigns partitions to members, based on the previous assignment.
 //!
 //! *Balance.* The partition counts of members with equal subscriptions differ by at most one, per topic and in total.
-//! Across different subscriptions, a member never has two more partitions than another member that could take over a
-//! partition from the first member's class.
+//! Members with different subscriptions differ by more only if no partition can move between them, because the less
+//! loaded member subscribes to no topic in which the other's class (see below) has partitions.
 //!
 //! *Stickiness.* A partition moves only when its owner has left, has unsubscribed, or exceeds its quota for the topic.
 //! Larger quotas go first to members that already own enough partitions to fill them. Running the assignor again on its

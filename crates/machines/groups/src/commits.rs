@@ -169,7 +169,8 @@ impl Commits {
 
     pub(crate) fn confirm(&mut self, partition: PartitionId, mut value: Option<Commit>) {
         if let Some(commit) = value.as_mut().filter(|it| it.metadata.is_empty()) {
-            // Replace an empty string by the default one, which holds no allocation.
+            // An empty `Arc<str>` from a request has its own allocation. The default one does not, so store that
+            // instead.
             commit.metadata = Arc::default();
         }
         self.heap_bytes -= self.get(partition).map_or(0, Commit::heap_bytes);

@@ -1,7 +1,7 @@
 //! Kafka's consumer protocol: the subscriptions and assignments inside groups of the type `consumer`.
 //!
-//! These bytes are stored with each member, so they survive a restart of the coordinator. Numbers are big-endian and signed.
-//! A `list` has an `i32` count, `text` an `i16` length, and `bytes` an `i32` length or −1.
+//! These bytes are stored with each member, so they survive a restart of the coordinator. Numbers are big-endian and
+//! signed. A `list` has an `i32` count, `text` an `i16` length, and `bytes` an `i32` length or −1.
 //!
 //! ```text
 //! subscription  version: i16 · topics: list of text · user data: bytes · owned: partitions (from version 1) · …

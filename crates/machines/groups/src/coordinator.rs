@@ -370,7 +370,8 @@ impl Coordinator {
         }
     }
 
-    /// Runs `event` on a group, then updates the group's timer and drops the group if it has no state left.
+    /// Runs `event` on a group, then updates the group's timer and memory accounting. Drops the group if it has no
+    /// state left.
     fn with_group(&mut self, name: &GroupName, event: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let (groups, mut cx) = self.context();
         let Some(group) = groups.get_mut(name) else {

@@ -5,8 +5,11 @@
 //! - **Pace.** After a session timeout, batches shrink and sessions grow until a batch fits into a session.
 //! - **Late commits.** A known consumer may commit what it has processed, even after its membership has expired.
 //!
-//! None of this is persisted. After a failover, a member that reads ahead restores its holds (its ranges of delivered
-//! but uncommitted records) with its next poll.
+//! A member *reads ahead* if it polls again while it is still processing earlier records. Its poll then carries the
+//! cursor `after`, which marks the end of those records.
+//!
+//! None of this state is persisted. After a failover, the holds of a member that reads ahead are rebuilt from that
+//! cursor at its next poll.
 
 mod consumer;
 mod pace;
@@ -39,7 +42,7 @@ pub struct DeliveryTracker {
     /// For each partition, the lowest offset that was delivered but not committed, and the time since which it has been
     /// the lowest.
     first_uncommitted: SortedMap<PartitionId, (Offset, Instant)>,
-    /// The latest batch limit of any consumer, which new consumers inherit.
+    /// The batch limit and timings that were last adapted for any consumer. A new consumer starts with them.
     pace: Option<ConsumerPace>,
     has_released: bool,
 }
@@ -57,19 +60,21 @@ pub struct DeliveryRequest<'a> {
     pub topic: TopicId,
     /// The member's assigned partitions of the topic.
     pub assigned: &'a [PartitionId],
-    /// The end of the records that the member is still processing, if it reads ahead.
+    /// The end of the records that the member has received and is still processing. Set only if the member reads ahead,
+    /// which means that it polls again before it has finished them.
     pub after: Option<&'a Cursor>,
     pub max_records: usize,
     /// The member's limit on uncommitted records.
     pub max_uncommitted: Option<u32>,
     pub requested_session: Duration,
-    /// The session timeout in effect, which pacing may have extended.
+    /// The session timeout in effect. It exceeds `requested_session` if it was extended for a slow consumer.
     pub session: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeliveryAllowance {
-    /// The assigned partitions that no other member holds, in the order of the claim.
+    /// The assigned partitions in which no other member has uncommitted records, in the order of
+    /// [`DeliveryRequest::assigned`].
     pub partitions: Vec<PartitionId>,
     /// The maximum number of records to deliver. 0 while the member is at its limit of uncommitted records.
     pub max_records: usize,
@@ -80,13 +85,14 @@ pub struct DeliveryAllowance {
 #[derive(Debug)]
 pub struct Delivery<'a> {
     pub records: usize,
-    /// The delivered offsets per partition. Empty if no commit will follow.
+    /// The delivered offsets per partition. Empty if the member will not commit the records later.
     pub offsets: SortedMap<PartitionIndex, Range<Offset>>,
     pub cursor: &'a Cursor,
 }
 
 impl DeliveryTracker {
-    /// Records the arrival of a poll, which ends the previous batch. Returns the session timeout to join with.
+    /// Records the arrival of a poll, which shows that the consumer has finished its previous batch. Returns the
+    /// session timeout to join with.
     pub fn begin_poll(&mut self, now: Instant, name: &InstanceId, requested: Duration) -> Duration {
         let pace = match self.consumers.get_mut(name) {
             Some(consumer) => {
@@ -112,15 +118,20 @@ impl DeliveryTracker {
         }
     }
 
-    /// Releases a consumer's holds (its uncommitted records) in a topic, except those on records before `after`. A poll
-    /// calls this before it joins the group, so that the new owners find their partitions free when the rebalance ends.
+    /// Releases a consumer's holds (its uncommitted records) in a topic, except those on records before `after`.
+    ///
+    /// A poll calls this before it joins the group, so that the new owners find their partitions free when the
+    /// rebalance ends.
     pub fn give_up(&mut self, name: &InstanceId, topic: TopicId, after: Option<&Cursor>) {
         if let Some(consumer) = self.consumers.get_mut(name) {
             self.has_released |= consumer.keep_up_to(topic, after);
         }
     }
 
-    /// Returns the partitions and the number of records that a member may read now. A waiting poll repeats its claim.
+    /// Makes a member the reader of those assigned partitions that no other member holds. Returns them, with the number
+    /// of records that the member may read now.
+    ///
+    /// A poll that waits for a held partition calls this again to learn whether it has been released.
     pub fn claim(
         &mut self,
         now: Instant,
@@ -135,8 +146,8 @@ impl DeliveryTracker {
         consumer.last_seen = now;
         consumer.requested_session = claim.requested_session;
         consumer.session = claim.session;
-        // A member that reads ahead keeps its positions when it rejoins. They may be behind the commits of the member that
-        // displaced it.
+        // A member that reads ahead keeps its own positions when it rejoins. If another member has taken over its
+        // partitions in the meantime, those positions may be behind that member's commits, and must not rewind them.
         consumer.is_overtaken |= core::mem::take(&mut consumer.is_displaced);
         consumer.is_overtaken &= claim.after.is_some();
         consumer.will_commit |= claim.max_uncommitted.is_some();
@@ -183,7 +194,8 @@ impl DeliveryTracker {
         is_free
     }
 
-    /// Records a delivery. Returns false if it must not be sent, because another member has claimed a partition since.
+    /// Records a delivery. Returns false if the response must not be sent, because another member has claimed one of
+    /// the partitions in `grant` during the read.
     pub fn deliver(
         &mut self,
         now: Instant,
@@ -267,8 +279,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Marks the other consumers that read these partitions as overtaken, so that their commits do not undo the late
-    /// commit of `name`.
+    /// Prepares a late commit by the consumer `name`. Marks the other consumers that read these partitions as
+    /// overtaken, so that their commits cannot move the offsets back again.
     pub fn overtake(&mut self, name: &InstanceId, positions: &[(PartitionId, Offset)]) {
         let readers = positions.iter().filter_map(|(id, _)| self.readers.get(id));
         for reader in readers.filter(|reader| *reader != name) {
@@ -296,7 +308,8 @@ impl DeliveryTracker {
         self.consumers.get(name).is_some_and(|it| it.is_overtaken)
     }
 
-    /// Returns and clears the flag that tells waiting polls to repeat their claims.
+    /// Returns true if uncommitted records were released since the last call, so that waiting polls must call
+    /// [`Self::claim`] again.
     pub fn take_released(&mut self) -> bool {
         core::mem::take(&mut self.has_released)
     }
@@ -331,7 +344,8 @@ impl DeliveryTracker {
         !self.consumers.is_empty()
     }
 
-    /// Rebuilds holds from `claim.after`, for partitions that were last read through an earlier coordinator.
+    /// Rebuilds the consumer's holds after a failover. In each partition that has no known reader, it holds the records
+    /// from the group's commit up to `claim.after`.
     fn restore_holds(
         &mut self,
         claim: &DeliveryRequest<'_>,
@@ -354,7 +368,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Makes `consumer` the reader of a partition, unless a live member still holds it.
+    /// Makes `consumer` the reader of a partition. Returns false if it must wait, because another live member still has
+    /// uncommitted records there and its handover timeout has not passed.
     fn acquire(
         &mut self,
         now: Instant,

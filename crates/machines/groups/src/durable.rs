@@ -1,8 +1,9 @@
-//! Durable subscriptions: the topic names and patterns whose records are retained for a group, even while it has no member
-//! or commit.
+//! Durable subscriptions: the topic names and patterns whose records are retained for a group, even while it has no
+//! member or commit.
 //!
-//! Each is stored as a commit in [`DURABLE_SUBSCRIPTIONS`], so it shares the budget, expiry and backup of commits, and earlier
-//! releases ignore it. The metadata is `SELECTOR[,EXCLUDED...][ READER]`, and the partition is a hash of that text.
+//! Each is stored as a commit in [`DURABLE_SUBSCRIPTIONS`], so it shares the budget, expiry and backup of commits, and
+//! earlier releases ignore it. The metadata is `SELECTOR[,EXCLUDED...][ READER]`, and the partition is a hash of that
+//! text.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -40,8 +41,8 @@ impl DurableSubscription {
         matches(&self.selector) && !self.excluded.iter().any(matches)
     }
 
-    /// Returns the commit that stores the subscription. Exclusions that do not fit in the metadata are omitted, which can
-    /// only retain more records.
+    /// Returns the commit that stores the subscription. Exclusions that do not fit in the metadata are omitted, which
+    /// can only retain more records.
     pub fn to_commit(&self) -> (PartitionId, Commit) {
         let reader = self.reader.iter().flat_map(|it| [" ", it]);
         let reader = String::from_iter(reader);

@@ -24,8 +24,8 @@ pub enum Error {
     /// rejoin.
     #[error("the member's epoch is not the one that the group has for it")]
     FencedMemberEpoch,
-    /// A reconciling member sent a commit with an epoch from before it received the partition. The member may retry
-    /// with its current epoch.
+    /// A reconciling member sent a commit with an epoch that is not valid for the partition, such as one from before it
+    /// received the partition. The member may retry with its current epoch.
     #[error("the epoch of the commit is stale")]
     StaleMemberEpoch,
     #[error(

@@ -75,8 +75,8 @@ pub(crate) struct Group {
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
     stored: Slot<Arc<Membership>>,
-    /// The memory of the members at the time when the membership was last stored. That memory stays in use until the
-    /// next rebalance ends.
+    /// The memory of the members at the time when the membership was last stored. The stored copy keeps that memory in
+    /// use, even after members leave, until the next rebalance replaces it.
     stored_memory: usize,
     /// The memory that is reserved for assigned partitions. It stays reserved while they move between members.
     partition_memory: usize,
@@ -85,7 +85,7 @@ pub(crate) struct Group {
     unwritten: Option<WriteId>,
     /// The time to call [`Group::on_timer`]. May be early, but never late.
     wake: Option<Instant>,
-    /// This group's current entry in the coordinator's timer set.
+    /// The time under which this group is currently listed in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
     /// The memory that this group counts against the coordinator's total and against its creator's quota.
     pub(crate) holding: QuotaHolding,

@@ -53,17 +53,19 @@ pub enum Request {
         group: GroupName,
         fence: MemberFence,
     },
-    /// Returns [`GroupReply::Reconciled`](crate::GroupReply::Reconciled).
+    /// Handles the heartbeat of a reconciling member (KIP-848). Returns
+    /// [`GroupReply::Reconciled`](crate::GroupReply::Reconciled).
     Reconcile {
         heartbeat: Box<ReconcileRequest>,
         /// If set, the member may gain only these partitions. See
         /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
         handed_over: Option<SortedSet<PartitionId>>,
     },
-    /// Returns [`GroupReply::Rematched`](crate::GroupReply::Rematched).
+    /// Replaces the topics that match a reconciling member's pattern. Returns
+    /// [`GroupReply::Rematched`](crate::GroupReply::Rematched).
     Rematch(PatternUpdate),
-    /// Stores settings, and deletes those given as `None`. Creates the group if it does not exist. Returns
-    /// [`GroupReply::Configured`](crate::GroupReply::Configured).
+    /// Stores the group's session timeout or heartbeat interval, and deletes those given as `None`. Creates the group
+    /// if it does not exist. Returns [`GroupReply::Configured`](crate::GroupReply::Configured).
     SetTimings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
     /// Removes members. Returns [`GroupReply::Left`](crate::GroupReply::Left).
     Leave(LeaveRequest),
@@ -81,8 +83,8 @@ pub enum Request {
         group: GroupName,
         changes: Vec<(PartitionId, Option<Commit>)>,
     },
-    /// Stages offsets in a transaction. Unlike a commit, it needs no member, and is accepted during a rebalance. Returns
-    /// [`GroupReply::Committed`](crate::GroupReply::Committed).
+    /// Stages offsets in a transaction. Unlike a commit, it needs no member, and is accepted during a rebalance.
+    /// Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     Stage(Transaction, CommitRequest),
     /// Commits or drops staged offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed) with no
     /// per-partition results.
@@ -227,7 +229,7 @@ pub struct MemberFence {
     pub member: MemberId,
     /// Set by static members, so that a replaced process gets `FencedInstance`.
     pub instance: Option<InstanceId>,
-    /// The last generation that the member joined.
+    /// The last generation that the member joined. For a reconciling member, its member epoch.
     pub generation: u32,
 }
 
@@ -262,7 +264,8 @@ pub struct LeavingMember {
 pub struct CommitRequest {
     /// The group is created if a non-member commits.
     pub group: GroupName,
-    /// The committing member. `None` for a non-member, which is allowed only while the group is empty.
+    /// The committing member, or `None` for a non-member. [`Request::Commit`] accepts a non-member only while the group
+    /// is empty.
     pub fence: Option<MemberFence>,
     pub offsets: Vec<(PartitionId, Commit)>,
 }

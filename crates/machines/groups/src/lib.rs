@@ -1,7 +1,8 @@
 //! The consumer group coordinator, as a state machine without I/O.
 //!
 //! A *group* divides the partitions of its topics among its *members*, so that each partition has one reader at a time,
-//! and stores the offsets that they *commit*. One [`Coordinator`] holds all groups of a node, for all doors.
+//! and stores the offsets that they *commit*. One [`Coordinator`] holds many groups, whichever door (protocol front
+//! end) their members use. The *host* is the code that drives the coordinator and does its I/O.
 //!
 //! ```text
 //!   doors ──Request──►┌──────────────────────────────┐──Reply────►  doors
@@ -31,24 +32,29 @@
 //! rebalance. The third kind, a [`ReconcilingMember`], does not rejoin: a rebalance only changes its *target*
 //! assignment, to which it converges over its following heartbeats.
 //!
-//! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another generation
-//! are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the coordinator
-//! assigned the partitions, it also refuses a commit for a partition that the member does not own.
+//! **Fencing.** Every completed rebalance starts a new *generation*. Commits, syncs and heartbeats of another
+//! generation are refused, so a member that missed a rebalance cannot overwrite the new owner's commits. If the
+//! coordinator assigned the partitions, it also refuses a commit for a partition that the member does not own.
 //!
-//! **Deliveries.** For members that read through the coordinator, [`DeliveryTracker`] tracks the records
-//! that each has received and not committed. It delays handovers, paces slow members, and decides
-//! which late commits the host stores with [`Request::LateCommit`].
+//! **Deliveries.** A `ByServer` member that is not reconciling *reads through the coordinator*: it gets its records by
+//! polling the host, whereas a Kafka consumer fetches from the partition leaders. [`DeliveryTracker`] tracks the
+//! records that each such member has received and not committed. It delays the handover of their partitions, shrinks
+//! the batches of slow members, and decides which late commits the host stores with [`Request::LateCommit`].
+//!
+//! **Chains.** A change of mode or partition count can replace a topic by a successor with a new id. A topic and its
+//! predecessors form a *chain*, which clients see as one topic. Each topic in a chain is a *link*.
 //!
 //! **Durability.** The coordinator acknowledges a commit or announces a generation only after [`Input::Persisted`]. The
 //! host appends the records of each [`Output::Persist`] in order. After a restart, [`CoordinatorLoader`] replays them,
 //! and the members continue in the same generation.
 //!
-//! **Time.** All deadlines are monotonic. A group and its commits are deleted after [`Options::commit_retention`] without
-//! members or new commits. That timer restarts with the process: a monotonic clock does not survive a restart, and a
-//! wall clock that jumps ahead would delete commits early. Keeping commits too long is harmless; losing them is not.
+//! **Time.** All deadlines are monotonic. A group and its commits are deleted after [`Options::commit_retention`]
+//! without members or new commits. That timer restarts with the process: a monotonic clock does not survive a restart,
+//! and a wall clock that jumps ahead would delete commits early. Keeping commits too long is harmless; losing them is
+//! not.
 //!
-//! The crate has no sockets, files, clocks, tasks, logging or randomness, and no protocol-specific error names. It learns
-//! about partitions only through [`Input::PartitionsChanged`].
+//! The crate has no sockets, files, clocks, tasks, logging or randomness, and no protocol-specific error names. It
+//! learns about partitions only through [`Input::PartitionsChanged`].
 
 #![no_std]
 

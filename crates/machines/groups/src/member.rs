@@ -17,8 +17,8 @@ use crate::{
 
 /// The memory of a member apart from its subscription and assignment: its ids, and its entries in maps.
 pub(crate) const MEMBER_BYTES: usize = 1536;
-/// The memory of one partition of a reconciling member. It appears in the member's target, in its live and stored states,
-/// and in the table of holders.
+/// The memory of one partition of a reconciling member. The partition appears in the member's target, in its live and
+/// stored states, and in the holder counts of `MemberRecords`.
 pub(crate) const HELD_BYTES: usize = 160;
 
 #[derive(Debug)]
@@ -44,17 +44,17 @@ pub(crate) struct Member {
 #[derive(Debug)]
 pub(crate) struct Reconciliation {
     pub(crate) state: Arc<ReconcilingMember>,
-    /// The revision at which the member's pattern was matched against the topics.
+    /// The revision of the host's topics and rights at which the member's pattern was last matched.
     pub(crate) matched_at: u64,
     /// The time by which the member must have given up its revoked partitions.
     pub(crate) revoke_by: Option<Instant>,
 }
 
-/// The event that a member's parked request waits for. A waiting member cannot send heartbeats, so its session does not
-/// expire.
+/// The event that a member's pending join or sync waits for. A waiting member cannot send heartbeats, so its session
+/// does not expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AwaitedEvent {
-    /// No parked request, so the session timer runs.
+    /// No request is pending, so the session timer runs.
     No,
     /// The end of the join phase.
     Join(CallId),
@@ -65,7 +65,7 @@ pub(crate) enum AwaitedEvent {
 }
 
 impl AwaitedEvent {
-    /// Returns the token of a parked request that has no reply queued yet.
+    /// Returns the token of a pending join or sync that has no reply queued yet.
     pub(crate) const fn token(self) -> Option<CallId> {
         match self {
             Self::Join(token) | Self::Sync(token) => Some(token),

@@ -87,8 +87,9 @@ impl Members {
         self.by_client > 0 && self.iter().any(|it| !it.revoked.is_empty())
     }
 
-    /// Returns true if the coordinator assigns the partitions of each chain as a whole, instead of those of each topic
-    /// separately.
+    /// Returns true if partition *n* of a topic and of all its predecessors must go to the same member.
+    ///
+    /// That is the case if the coordinator assigns partitions to Kafka clients, which see them as one partition.
     pub(crate) fn shares_chains(&self) -> bool {
         self.is_mixed() || self.reconciling > 0
     }
@@ -265,8 +266,8 @@ impl Members {
         }
     }
 
-    /// Sets the event that a member waits for. Returns the token of the member's previous parked request, which this
-    /// replaces.
+    /// Sets the event that a member waits for. Returns the token of the member's earlier join or sync, if that was
+    /// still pending.
     pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: AwaitedEvent) -> Option<CallId> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());

@@ -57,8 +57,8 @@ name! {
 }
 
 name! {
-    /// A member id, issued by the coordinator: `NAME-HEX`, where `NAME` is the instance or client id, and `HEX` is 32
-    /// unique hex digits.
+    /// A member id. The coordinator issues `NAME-HEX`, where `NAME` is the instance or client id, and `HEX` is 32
+    /// unique hex digits. A reconciling member may choose its own id instead.
     MemberId
 }
 

@@ -26,7 +26,7 @@ pub enum Output {
     /// [`Input::Persisted`](crate::Input::Persisted) once they are on disk. Report each ticket once, in any order.
     Persist {
         ticket: WriteId,
-        /// The records are independent, so a long list may be split into batches.
+        /// A long list may be split into several batches, provided that the records stay in order.
         records: Vec<StateRecord>,
     },
 }
@@ -63,8 +63,8 @@ pub struct JoinReply {
     pub leader: MemberId,
     /// All members, in the response to the leader. Empty for followers.
     pub members: Vec<CandidateMember>,
-    /// True for a restarted static leader, which must keep the current assignment. For protocol versions without this
-    /// flag, the door must name another leader instead.
+    /// True for a restarted static leader, which must keep the current assignment. If the client's version of
+    /// `JoinGroup` lacks this flag, the response must name another member as the leader instead.
     pub skip_assignment: bool,
     /// The member's partitions, when the coordinator assigns.
     pub partitions: Option<Arc<[PartitionId]>>,

@@ -1,4 +1,5 @@
-//! The requests, replies and stored state of *reconciling* members, which use Kafka's consumer group protocol (KIP-848).
+//! The requests, replies and stored state of *reconciling* members, which use Kafka's consumer group protocol
+//! (KIP-848).
 //!
 //! Such a member reads partition *n* of a topic and of all its predecessors as one partition. All partitions here are
 //! identified by the oldest topic of their chain, whose id stays the same when the mode or the partition count changes.
@@ -25,13 +26,15 @@ pub struct ReconcileRequest {
     pub epoch: MemberEpoch,
     pub client: Arc<str>,
     pub host: Arc<str>,
-    /// The time that the member has to give up a partition. Here and below, `None` means unchanged.
+    /// The time within which the member must give up a revoked partition. In this field and the following ones, `None`
+    /// means unchanged since the last heartbeat.
     pub rebalance_timeout: Option<Duration>,
     /// For display only.
     pub rack: Option<Arc<str>>,
     pub assignor: Option<Assignor>,
     pub names: Option<SortedSet<TopicName>>,
-    /// An empty pattern removes the earlier one.
+    /// The regular expression to subscribe to, with the topics that match it. An empty one removes the member's
+    /// pattern.
     pub pattern: Option<PatternMatches>,
     /// The partitions that the member reads.
     pub owned: Option<SortedSet<PartitionId>>,
@@ -113,9 +116,9 @@ pub struct ReconcilingMember {
     pub epoch: u32,
     /// The epoch that the client still has if it missed the reply that carried `epoch`.
     pub previous_epoch: u32,
-    /// True after [`MemberEpoch::Restarting`].
+    /// True if this static member has announced a restart with [`MemberEpoch::Restarting`], and has not rejoined yet.
     pub is_away: bool,
-    /// Sorted by partition.
+    /// The partitions that the member owns, including revoked ones that it has not given up yet. Sorted by partition.
     pub held: Vec<HeldPartition>,
     /// The partitions that the member should have, sorted. A change of the target alone is not stored.
     pub target: Arc<[PartitionId]>,
@@ -143,7 +146,8 @@ pub struct HeldPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReconciliationState {
     Empty,
-    /// The new targets cannot be computed until the non-reconciling members have rejoined.
+    /// A rebalance is pending, so the new targets are not computed yet. Usually it waits for the non-reconciling
+    /// members to rejoin.
     Assigning,
     Reconciling,
     Stable,

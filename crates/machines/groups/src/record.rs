@@ -33,6 +33,9 @@
 //!             · target: list of share
 //! ```
 //!
+//! A *staged one* is a commit in an open transaction, and has the same value as a commit. A *reconciler* is a
+//! [`ReconcilingMember`].
+//!
 //! The first byte of a value is its version. Decoding rejects unknown versions and trailing bytes.
 
 mod codec;

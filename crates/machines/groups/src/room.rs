@@ -7,10 +7,10 @@ use crate::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GrowthAllowance {
     pub groups: usize,
-    /// The bytes for a group that does not exist yet.
+    /// The bytes that a request may add if it creates its group.
     pub new_group_bytes: usize,
-    /// The bytes for an existing group. This allowance is larger, so that a flood of new groups does not block the existing
-    /// ones.
+    /// The bytes that a request may add to an existing group. This is more than `new_group_bytes`, so that a flood of
+    /// new groups does not block the existing ones.
     pub bytes: usize,
 }
 

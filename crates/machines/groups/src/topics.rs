@@ -1,4 +1,5 @@
-//! Resolves subscribed topic names to ids and partition counts, and links each topic to its predecessors.
+//! Resolves subscribed topic names to ids and partition counts, and tracks each topic's *chain*: the topic together
+//! with its predecessors and successors.
 
 use core::iter::successors;
 use core::ops::RangeInclusive;
@@ -57,7 +58,8 @@ impl Topics {
         known.last().unwrap_or(topic)
     }
 
-    /// Returns the partition with the same index in the oldest topic of the chain. That topic may have no such partition.
+    /// Returns the partition with the same index in the oldest topic of the chain. That topic may have no such
+    /// partition.
     pub(crate) fn in_oldest(&self, partition: PartitionId) -> PartitionId {
         let previous = |id: &TopicId| self.predecessors.get(id).copied();
         let topic = successors(Some(partition.topic), previous).last();
@@ -87,7 +89,7 @@ impl Topics {
         self.chain(topic).map(|(_, count)| count).max().unwrap_or(0)
     }
 
-    /// Returns the partitions of the same index in the chain of `partition`.
+    /// Returns the partition with the same index in each topic of the chain that has one, newest first.
     pub(crate) fn links(&self, partition: PartitionId) -> impl Iterator<Item = PartitionId> {
         let PartitionId { topic, index } = partition;
         let links = self.chain(topic).filter(move |(_, count)| index.0 < *count);

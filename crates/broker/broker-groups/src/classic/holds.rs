@@ -16,7 +16,8 @@ use crate::error::stopping;
 const HOLD_METADATA: &str = "hark:hold";
 
 impl Groups {
-    /// Stores holds for those of the member's assigned topics in which the group has no commit yet.
+    /// Commits a hold (the start offset of each partition) in those of the member's assigned topics that use
+    /// consumption-based retention and in which the group has no commit yet.
     pub(super) async fn hold_records(
         &self,
         coordinator: &Coordinator,

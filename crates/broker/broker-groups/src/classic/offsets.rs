@@ -21,12 +21,13 @@ type Commits = SortedMap<PartitionId, Commit>;
 type Failures = PartitionMap<OffsetError>;
 pub(crate) type Changes = Vec<(PartitionId, Option<Commit>)>;
 
-/// A commit request, resolved to logs.
+/// A commit request, with each offset mapped to the log that contains it: a partition of the topic or of one of its
+/// predecessors.
 #[derive(Default)]
 pub(super) struct CommitPlan {
     pub(super) commits: Vec<(PartitionId, Commit)>,
     deletions: Changes,
-    /// Each topic's chain, with the log that receives the commit for each partition.
+    /// Each topic with its predecessors, and for each partition index the log that receives the commit.
     chains: Vec<(Chain, SortedMap<PartitionIndex, PartitionId>)>,
     pub(super) failures: Failures,
 }
@@ -46,8 +47,8 @@ impl Groups {
             return Ok(plan.failures);
         }
 
-        // A commit without a member is a reset. It runs exclusively of all other commits, and invalidates earlier
-        // deliveries.
+        // A commit without a member is a reset. No other commit may run at the same time, and afterwards consumers can
+        // no longer commit the records that they received before it.
         let ledger = coordinator.ledgers.of(group);
         let is_reset = fence.is_none();
         let _lock = if is_reset {
@@ -258,7 +259,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Refreshes the catalog once if a partition is unknown, because it may just have been created through another node.
+    /// Refreshes the catalog once if a partition is unknown, because it may just have been created through another
+    /// node.
     pub(super) async fn refresh_unless_known<T>(
         &self,
         all: &PartitionMap<T>,
@@ -293,7 +295,8 @@ impl CommitPlan {
         }
     }
 
-    /// Returns the requested deletions, and the changes that the stored commits imply in other logs.
+    /// Returns the changes to store after the commits: those from [`Coordinator::implied_commits`], and the deletions
+    /// that the request asked for.
     fn further_changes(
         &mut self,
         coordinator: &Coordinator,
@@ -309,8 +312,11 @@ impl CommitPlan {
 }
 
 impl Coordinator {
-    /// Returns the changes that commits in the logs named by `committed` imply for the chain's other logs. `staged`
-    /// holds commits that are not stored yet; they are treated as if they were stored.
+    /// Returns the changes that keep a partition's other logs consistent with a new commit in the log named by
+    /// `committed`.
+    ///
+    /// A partition has one log in each topic of its chain. The earlier logs are committed to their ends, and the later
+    /// logs lose their commits. `staged` holds commits that are not stored yet; they are treated as if they were.
     pub(super) fn implied_commits(
         &self,
         group: &GroupName,
@@ -361,7 +367,8 @@ fn offsets_of(commits: &Commits) -> SortedMap<PartitionId, Offset> {
     commits.iter().map(|(id, it)| (*id, it.offset)).collect()
 }
 
-/// Returns the changes that delete the commit in each log of a partition. Empty if there is no such partition.
+/// Returns the changes that delete a partition's commit in the topic and in all its predecessors. Empty if there is no
+/// such partition.
 fn deletions(chain: Option<&Chain>, index: PartitionIndex) -> Changes {
     let logs = chain.into_iter().flat_map(|it| it.log_ids_of(index));
     logs.map(|id| (id, None)).collect()

@@ -29,8 +29,8 @@ impl Groups {
         Ok(plan.failures)
     }
 
-    /// Returns the partitions whose commit an open transaction may change. They are identified by chain, as classic
-    /// members see them.
+    /// Returns the partitions whose commit an open transaction may change. They are identified by topic name, so a
+    /// predecessor's partition counts as a partition of the current topic.
     pub(super) fn unstable_partitions(
         &self,
         coordinator: &Coordinator,
@@ -45,7 +45,8 @@ impl Groups {
         unstable
     }
 
-    /// Returns the changes that these commits imply in the other logs of their topics.
+    /// Returns the changes that committing `staged` requires in the earlier and later logs of the same partitions. See
+    /// [`Coordinator::implied_commits`].
     pub(crate) fn implied_by_staged(
         &self,
         coordinator: &Coordinator,

@@ -33,7 +33,7 @@ pub(super) struct LaggingPartition<'a> {
     pub(super) oldest: Option<Timestamp>,
     /// True if the first uncommitted record is from before a change of mode or partitions.
     pub(super) is_predecessor: bool,
-    /// True if the partition has records from after the latest change.
+    /// True if the partition has records from after the topic's latest change of mode or partitions.
     pub(super) has_newer: bool,
     pub(super) is_gossip: bool,
 }
@@ -67,7 +67,8 @@ impl<'a> DiagnosisInput<'a> {
         findings.into_iter().flatten().collect()
     }
 
-    /// Drops the stalls whose record is not part of a reported lag.
+    /// Drops the stalls in partitions that the report does not list as lagging, and those whose record has since been
+    /// committed.
     fn drop_unmatched_stalls(&mut self) {
         let mut first = HashMap::new();
         for LaggingPartition { position: it, .. } in &self.lagging {
@@ -128,8 +129,8 @@ impl<'a> DiagnosisInput<'a> {
     fn member_silent(&self, owners: &Owners<'_>) -> Option<DiagnosticFinding> {
         let long_ago = self.now.before(GROUP_STALL_TIME);
 
-        // A member that is blocked in a long poll also sends no requests, so it must not count as silent. It may be waiting
-        // because its messages are new, or because another member still holds them.
+        // A member that is blocked in a long poll also sends no requests, so it must not count as silent. It may be
+        // waiting because its messages are new, or because another member still holds them.
         let awaited = self.stalls.iter().filter(|stall| {
             let owner = owners.get(&(&stall.topic, stall.partition));
             stall.is_awaited && owner.is_some_and(|owner| name(owner) != stall.consumer)

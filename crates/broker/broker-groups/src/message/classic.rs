@@ -1,4 +1,5 @@
-//! The requests of classic and reconciling group members, as forwarded to the coordinator. Supported from version 13 on.
+//! The requests of classic and reconciling group members, as forwarded to the coordinator. Supported from inter-node
+//! protocol version 13 on.
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ pub enum ClassicRequest {
         partitions: PartitionSet,
     },
     Describe(GroupName),
-    /// Like `FetchOffsets`, but also returns the partitions that have staged offsets. This variant and `Stage` are supported
-    /// from version 18 on.
+    /// Like `FetchOffsets`, but also returns the partitions that have staged offsets. This variant and `Stage` are
+    /// supported from inter-node protocol version 18 on.
     FetchStableOffsets {
         group: GroupName,
         partitions: Option<PartitionSet>,
@@ -48,7 +49,7 @@ pub enum ClassicRequest {
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
-    /// This variant and all that follow are supported from version 19 on.
+    /// This variant and all that follow are supported from inter-node protocol version 19 on.
     Reconcile(Box<ReconcileRequest>),
     Rematch(PatternUpdate),
     DescribeTargets(GroupName),

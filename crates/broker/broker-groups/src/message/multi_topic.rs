@@ -1,4 +1,4 @@
-//! The messages of group members that read several topics. Supported from version 14 on.
+//! The messages of group members that read several topics. Supported from inter-node protocol version 14 on.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ pub struct TopicsPollRequest {
     /// True if this poll is the retry after [`TopicsPollResponse::Outdated`]. The member then joins regardless of the
     /// catalog revision, and does not wait for records.
     pub is_repeated: bool,
-    /// The origin in the client's cursor.
+    /// The moment at which the client began to read, from its cursor. Topics that appeared later are read from their
+    /// first record. `None` in the client's first poll.
     pub origin: Option<Origin>,
     pub done: Vec<Cursor>,
     pub after: Vec<Cursor>,
@@ -38,7 +39,7 @@ pub struct TopicsPollRequest {
 pub struct Patterns {
     /// The patterns, as a set without plain topic names.
     pub set: TopicSet,
-    /// The user whose rights limit the patterns. `None` for a client with all rights.
+    /// The user whose read rights limit the topics that the patterns match. `None` for a client with all rights.
     pub reader: Option<String>,
 }
 
@@ -51,8 +52,8 @@ pub struct TopicsCommit {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum TopicsPollResponse {
-    /// The member must join, but the node that it is connected to must first match the patterns again at this catalog
-    /// revision. This lets all members pick up a new topic in the same rebalance.
+    /// The member must join, but its patterns were matched against an older catalog. The client's node must match them
+    /// again at this revision, so that all members pick up a new topic in the same rebalance.
     Outdated(u64),
     Read(TopicsPage),
 }

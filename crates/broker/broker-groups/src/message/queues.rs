@@ -24,11 +24,11 @@ pub enum QueueRequest {
     Discard {
         group: String,
     },
-    /// Supported from version 17 on.
+    /// Supported from inter-node protocol version 17 on.
     Purge {
         group: String,
     },
-    /// Supported from version 17 on.
+    /// Supported from inter-node protocol version 17 on.
     Dispose(DisposalRequest),
 }
 
@@ -45,11 +45,13 @@ pub struct DisposalRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DisposalOutcome {
     pub done: RedriveOutcome,
-    /// The request that continues the search.
+    /// The request that continues the search of the failed topic for the remaining messages. `None` if the search is
+    /// complete.
     pub rest: Option<DisposalRequest>,
 }
 
-/// Identifies a take across failovers, so that a retry gets the messages that were leased to an earlier attempt.
+/// Identifies a take (a worker's request for messages) across failovers, so that a retry gets the messages that were
+/// leased to an earlier attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TakeId {
     pub random: u64,

@@ -23,10 +23,11 @@ pub enum ShareRequest {
         group: String,
         member: String,
     },
-    /// The gateway is the sending node, or `None` if that has not registered yet.
+    /// Settles leases and takes new messages. The [`ShareGateway`] is the node that the client is connected to, or
+    /// `None` if that node is not in the catalog yet.
     Fetch(ShareFetch, TakeId, Option<ShareGateway>),
-    /// Like `Fetch`, plus `max_with_batch`, which is a separate field because the encoding of a fetch does not include
-    /// it.
+    /// Like `Fetch`, but the response may contain whole stored batches. The last field is
+    /// [`ShareFetch::max_with_batch`], which the encoding of a [`ShareFetch`] does not include.
     FetchBatches(ShareFetch, TakeId, Option<ShareGateway>, usize),
     Describe {
         group: String,
@@ -59,8 +60,8 @@ pub enum ShareResponse {
     Done,
     Assigned(Result<ShareAssignment, ShareMemberError>),
     Fetched(ShareFetchOutcome),
-    /// Like `Fetched`, plus the batches of each topic that has a queue. They are a separate field because the encoding
-    /// of an outcome does not include them.
+    /// Like `Fetched`, plus the whole stored batches of each topic that has a queue. They are a separate field because
+    /// the encoding of a [`ShareFetchOutcome`] does not include them.
     FetchedBatches(ShareFetchOutcome, Vec<Vec<LeasedBatch>>),
     Described(ShareGroupDescription),
     Progress(Vec<ShareProgress>),

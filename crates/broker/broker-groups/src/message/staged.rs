@@ -1,5 +1,5 @@
-//! The transaction requests for groups and queues that have no counterpart in Kafka's protocol. Supported from version 18
-//! on.
+//! The transaction requests for groups and queues that have no counterpart in Kafka's protocol. Supported from
+//! inter-node protocol version 18 on.
 
 use broker_api::TransactInput;
 use broker_remote::codec::RpcFormat;

@@ -26,7 +26,8 @@ pub enum SurveyRequest {
     },
     /// Returns the stalled partitions of these groups. Skips groups that the receiver does not coordinate.
     Stalls { groups: Vec<String> },
-    /// Returns the progress of the receiver's groups and queues in these topics. Supported from version 17 on.
+    /// Returns the progress of the receiver's groups and queues in these topics. Supported from inter-node protocol
+    /// version 17 on.
     Consumption { topics: Vec<TopicId> },
 }
 

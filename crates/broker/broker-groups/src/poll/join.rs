@@ -25,18 +25,18 @@ pub(super) enum JoinOutcome {
     Changed,
 }
 
-/// The logs that the member reads for one topic name.
+/// The topic that the member reads under one name: the current topic, or a predecessor that the group has not finished.
 pub(super) struct TopicSource {
     pub(super) topic: Arc<Topic>,
-    /// The start in partitions without a commit.
+    /// The position at which to start in partitions that have no commit.
     pub(super) start: ReadStart,
     /// The end of the records that the member is still processing.
     pub(super) after: Option<Cursor>,
 }
 
 impl Groups {
-    /// Joins the group if necessary, and plans the read. If a poll of several topics has to join, its patterns must have
-    /// been matched against the latest catalog. `is_current` skips that check.
+    /// Joins the group if necessary, and plans the read. If a poll of several topics has to join, its patterns must
+    /// have been matched against the latest catalog. `is_current` skips that check.
     pub(super) async fn join_and_plan(
         &self,
         poll: &MemberPoll<'_>,
@@ -51,8 +51,8 @@ impl Groups {
         };
         let topics = Vec::from_iter(current());
         if let ([name], [], None) = (poll.names, &*topics, poll.several) {
-            // The topic has not necessarily been deleted: its name is also briefly unbound during a change of mode or
-            // partitions.
+            // The only topic of the poll was not found. It has not necessarily been deleted: during a change of mode or
+            // partitions, its name briefly belongs to no topic.
             self.topics
                 .find_topic(name)
                 .await
@@ -105,7 +105,8 @@ impl Groups {
         }
     }
 
-    /// Finds the logs to read under each name, and releases the records that the member no longer processes.
+    /// Finds the topic or predecessor to read under each name. Also releases the member's uncommitted records, except
+    /// those that its `after` cursors show it is still processing.
     async fn sources(
         &self,
         poll: &MemberPoll<'_>,

@@ -1,8 +1,9 @@
 //! Remembers the time at which a group started at `latest` in a topic, for the partitions whose leaders were
 //! unreachable at that time.
 //!
-//! The [placeholder](wire::cursor::placeholder) for the end at that time is stored like a durable subscription without a
-//! selector. It therefore survives the members and the coordinator, and earlier releases ignore it.
+//! When such a leader returns, the group must start at the end that the partition had at that time. A
+//! [placeholder](wire::cursor::placeholder) offset stands for that end. It is stored as a commit in the pseudo topic
+//! [`DURABLE_SUBSCRIPTIONS`], so it survives the members and the coordinator, and earlier releases ignore it.
 
 use std::sync::Arc;
 

@@ -23,12 +23,13 @@ use crate::slot::Membership;
 /// The maximum time for which a slow leader of one topic may delay the other topics.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The topics that a member reads under one assignment. `lanes` holds the read positions for `topics`, in the same order.
+/// The topics that a member reads under one assignment. `lanes` holds the read positions for `topics`, in the same
+/// order.
 pub(super) struct ReadPlan {
     pub(super) membership: Arc<Membership>,
     pub(super) topics: Vec<MemberTopic>,
     pub(super) lanes: Vec<TopicPositions>,
-    /// The partitions whose start is unknown.
+    /// The partitions that cannot be read, because their start offsets could not be determined.
     pub(super) outages: UnavailablePartitions,
 }
 
@@ -37,9 +38,10 @@ pub(super) struct MemberTopic {
     pub(super) source: TopicSource,
     pub(super) assigned: Vec<PartitionId>,
     pub(super) grant: DeliveryAllowance,
-    /// The member's position in the topic, kept here while it may not read the topic. The topic's lane is then empty.
+    /// The member's cursor, while it may not read the topic because of an error or its limit on uncommitted records.
+    /// The topic's entry in [`ReadPlan::lanes`] then has no positions.
     pub(super) paused: Option<Cursor>,
-    /// The offsets at which the read begins, if the logs are closed.
+    /// The offsets at which the read begins. Set only if the topic is closed, because a successor has replaced it.
     pub(super) closed_from: Option<Vec<(PartitionIndex, Offset)>>,
 }
 
@@ -119,8 +121,10 @@ impl Groups {
     }
 
     /// Commits the initial offsets of all topics in one write, so that "latest" means the same for every member and
-    /// every later poll. Removes the topics whose initial offsets could not be resolved from `sources`, and returns
-    /// their partitions.
+    /// every later poll.
+    ///
+    /// Returns the partitions whose lookup failed. A topic is removed from `sources` if that affects all its
+    /// partitions.
     async fn commit_initial_offsets(
         &self,
         poll: &MemberPoll<'_>,
@@ -194,8 +198,9 @@ impl Groups {
         source: &TopicSource,
     ) -> Vec<PartitionIndex> {
         let topic = &source.topic;
-        // In a poll of several topics, a new topic starts at its first record. It still needs initial commits if the other
-        // topics need them, because `newest_begun` relies on those.
+        // In a poll of several topics, `source.start` is `Earliest` for a newly appeared topic, which would need no
+        // initial commits. Decide by the poll's own start instead, because `newest_begun` expects commits in every
+        // topic that the group has seen.
         let start = poll.several.map_or(&source.start, |_| poll.start);
         if poll.options.never_commits
             || *start == ReadStart::Earliest && !self.keeps_records_for_groups(topic)

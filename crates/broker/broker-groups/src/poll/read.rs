@@ -22,8 +22,9 @@ use crate::handover::MemberBatch;
 use crate::message::multi_topic::TopicsPage;
 use crate::slot::Membership;
 
-/// The longest wait while reading closed logs. It is short because the group moves on to their successors as soon as
-/// the other members finish.
+/// The longest wait for records in a closed topic (one that a successor has replaced).
+///
+/// It is short because the group moves on to the successor as soon as the other members have finished their partitions.
 const CLOSED_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The longest wait while the start of a partition is unknown. The next poll asks its leader again.
 const UNSTARTED_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -97,8 +98,8 @@ impl Groups {
         until: Instant,
         memory: &mut ResponseMemory,
     ) -> ReadResult {
-        // A limit on uncommitted records applies to each topic separately, whereas a pacing limit applies to the whole
-        // response.
+        // `grant.max_records` has two sources. The limit on uncommitted records applies to each topic separately. The
+        // batch limit for a slow consumer applies to the whole response, so take its minimum over all topics.
         let paced = topics
             .iter()
             .map(|it| it.grant.max_records)
@@ -158,7 +159,7 @@ impl Groups {
         }
     }
 
-    /// Reads one topic, and advances its lane.
+    /// Reads one topic from the positions in `lane`, and advances those positions.
     async fn read_lane(
         &self,
         poll: &MemberPoll<'_>,
@@ -197,8 +198,8 @@ impl Groups {
         Ok(read.into_polled(None))
     }
 
-    /// Marks the records that were found as held by the member, and builds the response. Returns `None` if another member
-    /// has claimed their partitions since.
+    /// Marks the records that were found as held by the member, and builds the response. Returns `None` if another
+    /// member has claimed their partitions since.
     async fn deliver(
         &self,
         poll: &MemberPoll<'_>,
@@ -271,8 +272,10 @@ impl Groups {
         Ok(Some(MemberRead { page, has_advanced }))
     }
 
-    /// Returns true if a record lies within its log's span and before the cursor. For an origin log the end of the span
-    /// is not checked, because the log may have been closed at an offset below the record since the read.
+    /// Returns true if a record lies before the cursor, and within the offset range that the catalog has for its log.
+    ///
+    /// For a gossip topic the end of that range is not checked, because the log may have been closed at an offset below
+    /// the record since the read.
     fn is_passed_in_span(&self, cursor: &Cursor, record: &Delivered) -> bool {
         let log = PartitionId {
             topic: cursor.topic(),
@@ -290,8 +293,8 @@ impl Groups {
     /// Returns the positions of an empty response that can be committed on the member's behalf, because no message lies
     /// between the group's commit and the position.
     ///
-    /// This is needed because a member does not have to commit an empty response, but the group moves on from closed
-    /// logs only once its commits have reached their end.
+    /// A member does not have to commit an empty response. But the group moves on from a closed topic to its successor
+    /// only once its commits have reached the end, so it could otherwise stay in the closed topic forever.
     async fn passed_without_messages(
         &self,
         poll: &MemberPoll<'_>,
@@ -308,7 +311,8 @@ impl Groups {
         let mut passed = Vec::new();
         for (id, to) in positions_of(&topic.source.topic, cursor) {
             let commit = commits.get(&id).copied();
-            // For a member that reads ahead, the read may have started after messages that the member has not finished.
+            // If the member sent an `after` cursor, the read may have started beyond messages that it has not finished.
+            // An empty read proves that no message is left only if it started at the commit.
             let has_read_all = commit.map_or_else(
                 || topic.source.after.is_none(),
                 |at| from.contains(&(id.index, at)),
@@ -334,7 +338,8 @@ impl MemberPoll<'_> {
     ) -> Result<(), GroupError> {
         let coordinator = self.coordinator;
         let slot = &self.slot;
-        // Records are withheld until a previous owner, or the member itself, commits.
+        // The member gets no records from a partition until its previous owner commits, and none at all while it is at
+        // its own limit of uncommitted records.
         let is_withheld = |it: &MemberTopic| {
             it.grant.partitions.len() < it.assigned.len() || it.grant.max_records == 0
         };

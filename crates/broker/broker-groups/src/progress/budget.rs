@@ -33,7 +33,8 @@ impl Progress {
         has_room
     }
 
-    /// Forgets the offsets in deleted topics, and recomputes the memory usage.
+    /// Forgets the offsets in deleted topics, and recomputes the memory usage. Does nothing while less than half of the
+    /// limit is used, or if the catalog has not changed since the last time.
     pub(super) fn prune(&self, catalog: &Catalog) {
         if self.bytes.load(Relaxed) < BYTES_MAX / 2
             || self.pruned_at.swap(catalog.revision(), Relaxed) == catalog.revision()

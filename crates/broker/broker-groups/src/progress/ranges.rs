@@ -1,5 +1,5 @@
-//! The ranges of messages that a queue has finished beyond its marks (its shared offsets). The key is the queue's name
-//! followed by the byte 1.
+//! The record in `__progress` that lists the ranges of messages that a queue has finished beyond its *marks*, which are
+//! its gossiped offsets. The key is the queue's name followed by the byte 1.
 //!
 //! The value is the byte 3 followed by a list of ranges, in the encoding of [`wire::codec`] with varints. Each range
 //! has its log, the number of times that the queue's mark in that log was reset, its first offset and its end offset.
@@ -17,8 +17,8 @@ use wire::codec::{Format, Reader, Writer};
 use super::{GroupOffsets, Progress};
 
 const VERSION: u8 = 3;
-/// The number of ranges kept for a queue. Beyond it, the shortest ranges are dropped, and their messages may be delivered
-/// again.
+/// The number of ranges kept for a queue. Beyond it, the shortest ranges are dropped, and their messages may be
+/// delivered again.
 const RANGES_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -47,8 +47,8 @@ impl QueueService {
         Box::pin(self.start_queue(coordinator, take)).await
     }
 
-    /// Returns true if the queue was evidently created with a mistyped topic name, so that this take may replace it. Such a
-    /// queue holds nothing but the name of a topic that has never existed.
+    /// Returns true if the queue was evidently created with a mistyped topic name, so that this take may replace it.
+    /// Such a queue holds nothing but the name of a topic that has never existed.
     fn was_mistyped(&self, host: &QueueHost, take: &LeaseRequest) -> bool {
         let exists = |topic: &TopicName| self.topics.by_name(topic).is_some();
         let state = host.state.lock();
@@ -118,7 +118,7 @@ impl QueueService {
         if !commits.is_empty() && self.progress.queue(group).is_none() {
             return Err(QueueError::NotQueue.into());
         }
-        // Allow only `Earliest`. A later start position would be gossiped as the queue's marks, which would make an
+        // Allow only `Earliest`. A later start position would be gossiped as the queue's progress, which would make an
         // existing queue of this name skip messages.
         match start {
             ReadStart::Earliest => Ok(()),
@@ -193,7 +193,7 @@ impl QueueService {
 
         if self.progress.queue(&group).is_none() {
             // Discard any offsets that an expired consumer group of this name has left, so that they are not mistaken
-            // for this queue's marks.
+            // for this queue's gossiped progress.
             self.progress.forget(&group);
         }
         let queue = Queue::new(queues.log.clock.now(), queues.new_id(), settings);
@@ -287,8 +287,8 @@ impl QueueHost {
         self.call_all(requests).await
     }
 
-    /// Submits a request that may rewind the queue. Forgets the gossiped marks, which would otherwise move the queue
-    /// forward again.
+    /// Submits a request that may rewind the queue. Forgets the queue's gossiped offsets (its marks), which would
+    /// otherwise move it forward again.
     pub(super) fn submit_move(&self, state: &mut HostState, request: Request) -> PendingReply {
         self.services.progress.forget(&self.name);
         state.marks.clear();
@@ -308,8 +308,10 @@ impl QueueHost {
         Ok(())
     }
 
-    /// Returns a cursor's positions as offsets. A queue that has entered a successor has finished all its predecessors,
-    /// even in the partitions that it has not read in the successor yet.
+    /// Returns the offset that a cursor has reached in each partition.
+    ///
+    /// A cursor in a successor topic implies that all predecessors are finished. So a partition that the cursor omits
+    /// is at the offset at which the successor begins.
     pub(super) fn resolved_positions(&self, cursor: &Cursor) -> SortedMap<PartitionIndex, Offset> {
         let known = cursor
             .positions()

@@ -32,8 +32,8 @@ impl RecordCache {
         record.size() + OVERHEAD_BYTES <= BYTES_MAX
     }
 
-    /// Adds an entry, and evicts the oldest entries if the cache is full. The oldest go first because a queue reads
-    /// that far ahead only if their messages are blocked.
+    /// Adds an entry, and evicts the oldest entries if the cache is full. A queue reads that far ahead only if its
+    /// oldest messages are blocked, so those are the least likely to be delivered soon.
     pub(super) fn insert(&mut self, number: MessageNumber, cached: CacheEntry) {
         self.bytes += cached.cost();
         self.entries.insert(number, cached);
@@ -65,7 +65,8 @@ impl CacheEntry {
     }
 }
 
-/// Returns true if `grants` begins with one lease for each record of `batch`, in order and all with the same attempt number.
+/// Returns true if `grants` begins with one lease for each record of `batch`, in order and all with the same attempt
+/// number.
 pub(super) fn is_granted(batch: &Batch, grants: &[GrantedLease]) -> bool {
     let Some(own @ [first, ..]) = grants.get(..batch.header().record_count as usize) else {
         return false;

@@ -18,8 +18,8 @@ use crate::message::queues::{DisposalOutcome, DisposalRequest};
 type Positions = SortedSet<(PartitionIndex, Offset)>;
 
 impl QueueHost {
-    /// Redrives or discards the chosen messages. Looks among the open messages first, then searches the failed topic for a
-    /// few seconds.
+    /// Redrives or discards the chosen messages. Looks among the open messages first, then searches the failed topic
+    /// for a few seconds.
     pub(super) async fn dispose(
         &self,
         mut choice: DisposalRequest,
@@ -81,8 +81,10 @@ impl QueueHost {
         Ok(count_of(&self.call(request).await?))
     }
 
-    /// Advances the queue's cursor in the failed topic to the oldest remaining copy. The queue can then forget the
-    /// copies before it that were chosen for a redrive or discard.
+    /// Advances the queue's cursor in the failed topic to the oldest copy that is neither redriven nor discarded.
+    ///
+    /// The queue remembers each redriven or discarded copy after that cursor, and can then forget those that it has
+    /// passed.
     async fn pass_chosen_copies(&self) -> Result<(), GroupError> {
         let mut cursor = self.state.lock().queue.failed_cursor().clone();
         let mut max = TAKE_RECORDS_MAX;
@@ -119,8 +121,8 @@ impl QueueHost {
             numbers.len() == before
         });
 
-        // A copy that was redriven earlier is an open message under its position in the failed topic. Its original
-        // position is stored only in its record, so the record must be read.
+        // A message that was redriven from the failed topic is open under the position of its copy there. Its original
+        // position is stored only in the copy's headers, so the record must be read.
         let is_copy = |it: &Message| !chain.contains(it.partition.topic);
         let mut first = MessageNumber::default();
         while !wanted.is_empty() {

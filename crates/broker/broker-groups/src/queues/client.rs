@@ -45,9 +45,9 @@ impl QueueClient {
         }
     }
 
-    /// Applies a worker's verdict to its leases. If the queue is on a gossip topic and its coordinator stays unavailable,
-    /// reports the leases as lost. Otherwise the worker would keep retrying, instead of taking messages from the fallback
-    /// coordinator.
+    /// Applies a worker's verdict to its leases. If the queue is on a gossip topic and its coordinator stays
+    /// unavailable, reports the leases as lost. Otherwise the worker would keep retrying, instead of taking messages
+    /// from the fallback coordinator.
     pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, GroupError> {
         let group = answer.group.clone();
         let count = answer.leases.len();

@@ -35,7 +35,7 @@ impl QueueTable {
 }
 
 impl QueueHost {
-    /// Returns true if the queue uses one of the topics.
+    /// Adds the queue's progress to `found`. Returns true if the queue's topic or its failed topic is among `chains`.
     fn add_consumption(
         &self,
         chains: &SortedMap<TopicId, Chain>,

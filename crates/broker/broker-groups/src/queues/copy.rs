@@ -7,8 +7,8 @@ use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use queue::OpenMessage;
 
-/// Returns the copy of a failed message. The copy's message id is the message's last lease, so a copy that is published
-/// again after a failover is deduplicated.
+/// Returns the record to publish to the failed topic for a failed message. Its message id is the message's last lease,
+/// so it is deduplicated if it is published again after a failover.
 pub(super) fn copy(
     queue: &str,
     topic: &TopicName,

@@ -1,8 +1,8 @@
 //! Keeps a queue from filling up with the messages of one partition, such as messages that are blocked behind that
 //! partition's busy keys.
 //!
-//! The last quarter of the queue's capacity is reserved for the partitions that have few open messages. The other partitions
-//! are *crowded*, and are not read until there is more room.
+//! The last quarter of the queue's capacity is reserved for the partitions that have few open messages. The other
+//! partitions are *crowded*, and are not read until there is more room.
 
 use model::PartitionIndex;
 
@@ -56,7 +56,8 @@ impl QueueHost {
         let elsewhere =
             state.queue.open_count() - counts.iter().map(|(_, open)| open).sum::<usize>();
 
-        // Guarantee a minimum, because other queues may have used up the node's memory.
+        // The partitions that are not crowded may always have `OPEN_MESSAGES_MIN` open messages, even if other queues
+        // have used up the node's memory.
         let guaranteed = OPEN_MESSAGES_MIN
             .saturating_sub(elsewhere)
             .min(state.queue.room());

@@ -163,8 +163,8 @@ impl QueueHost {
         }
         let next = Some(MessageNumber(last.lease.number.0 + 1));
 
-        // Submit an empty answer to wait until the failures are on disk. Otherwise a failover could deliver a copied message
-        // again.
+        // Wait until the failures are on disk: the reply to an empty ack comes only after the pending writes. Otherwise
+        // a failover could deliver a message again that already has a copy in the failed topic.
         if let Err(error) = self.answer(&[], Verdict::Ack).await {
             return (None, Err(error.to_string()));
         }
@@ -213,8 +213,8 @@ impl QueueHost {
 
     async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
         let topics = &self.services.topics;
-        // The failed topic may have been deleted since the queue's user created it. If so, create it again on that user's
-        // behalf.
+        // The failed topic may have been deleted since the queue's user created it. If so, create it again on that
+        // user's behalf.
         let tenant = self.state.lock().tenant().clone();
         let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node));
         let failed = on_behalf_of(tenant, failed).await?;

@@ -69,7 +69,7 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
 
 impl QueueService {
     /// Returns the cursor at which a fallback coordinator starts an existing queue. The regular coordinator remains
-    /// responsible for the earlier links of the topic.
+    /// responsible for any predecessors of the topic that lie before this cursor.
     pub(super) fn start_at_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
         let marks = self.shared_marks(name);
         let has_reached = |link| marks.keys().any(|log| log.topic == link);
@@ -78,8 +78,9 @@ impl QueueService {
 
     /// Returns the start cursor for a queue that has so far run only on fallback coordinators.
     ///
-    /// Such a queue began at the earliest message, so only the marks in the topic's oldest link count. A mark in a later
-    /// link says nothing about the earlier links, because a second fallback coordinator skips those.
+    /// Such a queue began at the earliest message, so it resumes at its marks in the topic's oldest predecessor. A mark
+    /// in a later topic of the chain does not prove that the earlier ones are finished, because a fallback coordinator
+    /// may have skipped them.
     pub(super) fn start_after_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {
         cursor_at(self.read.oldest_link(topic), self.shared_marks(name))
     }
@@ -97,8 +98,8 @@ fn cursor_at(link: TopicId, marks: Marks) -> Cursor {
 }
 
 impl QueueHost {
-    /// Adopts the marks of other coordinators, and shares this queue's marks. Returns false if the queue's topic is not
-    /// a gossip topic.
+    /// Adopts the marks (gossiped offsets) of other coordinators, and shares this queue's own. Returns false if the
+    /// queue's topic is not a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
         let topics = &self.services.topics;
         let progress = &self.services.progress;
@@ -108,7 +109,8 @@ impl QueueHost {
         };
 
         let is_fallback = self.log.is_discarding();
-        // A fallback coordinator must not replace settings that were changed on the other side of the network partition.
+        // A fallback coordinator must not replace settings that were changed on the other side of the network
+        // partition.
         if !is_fallback || progress.queue(&self.name).is_none() {
             progress.define_queue(&self.name, Some((topic, state.queue.settings())));
         }
@@ -151,8 +153,8 @@ impl QueueHost {
         self.skip_shared_ranges(state);
     }
 
-    /// Skips the messages before the marks. The cursor is moved only by the marks in the link that it currently points
-    /// to.
+    /// Skips the messages before the marks (the gossiped offsets). Only the marks in the cursor's current topic move
+    /// the cursor; those in a predecessor or successor do not.
     pub(super) fn skip_to_marks(&self, state: &mut HostState) {
         let done = state.marks.clone().into_iter().collect();
         self.handle(state, Input::DoneBefore(done));

@@ -77,10 +77,12 @@ pub(super) struct HostState {
     pub(super) cache: RecordCache,
     /// The marks (offsets in a gossip topic) that this queue has shared with other nodes or adopted from them.
     pub(super) marks: SortedMap<PartitionId, Offset>,
-    /// The totals at the time when the queue last shared its finished ranges.
+    /// The queue's counters at the time when it last gossiped its ranges of finished messages. The ranges are gossiped
+    /// again only if the counters have changed.
     pub(super) shared_totals: Totals,
     pub(super) copy_error: Option<String>,
-    /// For each partition that takes currently skip, its first unreadable message.
+    /// The first unreadable message of each unavailable partition. Workers get no message of that partition from there
+    /// on, until it can be read again.
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
@@ -217,8 +219,8 @@ impl QueueHost {
         let tenant = state.tenant();
         let records = records.map(|it| {
             let record = with_tenant(stored::encode(&self.name, it), tenant.name());
-            // Record the users of the leases only if the queue has a named tenant. Any queue that a user has used has
-            // one, so otherwise no lease has a user.
+            // Store the user of each lease only if the queue belongs to a user. A queue gets an owner as soon as any
+            // user sends it a request, so in a queue without one no lease has a user.
             match it.filter(|_| tenant.name().is_some()) {
                 Some(it) => with_holders(record, it.lease_users(), &node.catalog()),
                 None => record,
@@ -284,7 +286,8 @@ impl HostState {
     }
 }
 
-/// Waits for a reply that is ready, at the latest, once the write in flight and the next write have finished.
+/// Waits for a reply that the queue sends once its state is on disk, which takes at most two writes. Fails with
+/// `NotStored` after [`WRITE_TIMEOUT`].
 pub(super) async fn stored_reply(reply: &mut PendingReply) -> Result<QueueReply, GroupError> {
     let received = timeout(WRITE_TIMEOUT, reply).await;
     converted(received.map_err(|_| QueueError::NotStored)?)

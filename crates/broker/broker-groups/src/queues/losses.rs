@@ -14,7 +14,8 @@ use super::host::HostState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const GAPS_MAX: usize = 100;
-/// A gap of at least this many offsets contains a jump to a later epoch, so not all of its offsets were records.
+/// The size from which a gap is assumed to contain a jump: offsets that were skipped, as after a restore, and never
+/// belonged to records.
 const JUMP_MIN: u64 = 1 << 27;
 
 impl QueueHost {
@@ -33,7 +34,8 @@ impl QueueHost {
         }
         self.update(|state| {
             for mut gap in gaps {
-                // Report only the part of the gap that the queue has opened. The reader reports the rest.
+                // Report only the part of the gap that the queue had already read. The reader reports the rest when it
+                // gets there.
                 let last = state.queue.last_open_before(id, gap.to);
                 if gap.reason == GapReason::Deleted {
                     self.handle(state, Input::Trimmed(id, gap.to));
@@ -46,8 +48,8 @@ impl QueueHost {
         });
     }
 
-    /// Periodically checks whether retention has deleted open messages. Without this, a queue that has no workers, or cannot
-    /// deliver, would not count its losses until it delivers again.
+    /// Periodically checks whether retention has deleted open messages. Without this, a queue that has no workers, or
+    /// cannot deliver, would not count its losses until it delivers again.
     pub(super) async fn check_for_losses(&self) {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -79,8 +81,8 @@ impl QueueHost {
         }
     }
 
-    /// Finds the gaps after a partition was trimmed. It does so by reading as a take would: first the partition's first
-    /// unleased message, and then at the cursor.
+    /// Finds the messages that retention has deleted from a partition. Reads the first unleased message, which reveals
+    /// lost open messages, and then reads at the cursor, which reveals lost unread ones.
     async fn on_trimmed(&self, id: PartitionId) {
         let first = self.state.lock().queue.first_unleased(id);
         self.look_up(first.as_slice()).await;
@@ -96,8 +98,8 @@ impl QueueHost {
         }
     }
 
-    /// Removes and returns the gaps that no worker has received yet. Drops the gaps of a deleted topic, whose offsets would
-    /// refer to other messages in a new topic of the same name.
+    /// Removes and returns the gaps that no worker has received yet. Drops the gaps of a deleted topic, whose offsets
+    /// would refer to other messages in a new topic of the same name.
     pub(super) fn take_gaps(&self, state: &mut HostState) -> Vec<Gap> {
         let gaps = state.reader.gaps.drain(..);
         let current = gaps.filter(|(topic, _)| !self.services.node.catalog().is_deleted(*topic));
@@ -105,8 +107,8 @@ impl QueueHost {
     }
 }
 
-/// Returns the number of records in a gap. If the offsets jump within the gap, only the records after the jump can be
-/// counted.
+/// Returns the number of records in a gap. If the gap includes skipped offsets (see [`JUMP_MIN`]), only the records
+/// after them can be counted.
 fn records_in(gap: &Gap) -> u64 {
     match gap.to.since(gap.from) {
         size if size < JUMP_MIN => size,

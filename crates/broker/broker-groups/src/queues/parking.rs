@@ -19,7 +19,7 @@ use super::cache::CacheEntry;
 use super::host::HostState;
 use super::reader::message;
 
-/// A key is parked once it blocks this fraction (1/n) of the messages that the queue may open.
+/// A key's messages are parked once the blocked ones make up 1/`BUSY_SHARE` of the messages that the queue may open.
 const BUSY_SHARE: usize = 16;
 const BLOCKED_MIN: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,7 +41,8 @@ impl QueueHost {
         })
     }
 
-    /// Returns true if the queue may store parked ranges. The first use raises the cluster's version.
+    /// Returns true if the queue may store parked ranges. Older releases cannot read them, so the first use raises the
+    /// cluster's version.
     pub(super) async fn may_park(&self) -> bool {
         self.log.is_discarding()
             || Box::pin(self.services.require_version(VERSION_OF_PARKING))
@@ -60,7 +61,7 @@ impl QueueHost {
         }
     }
 
-    /// Waits until the parked messages that are next in line are available to a take.
+    /// Reads the parked ranges that are due, until the queue has a message to deliver or the reads make no progress.
     pub(super) async fn unpark_for_take(&self) {
         while self.state.lock().queue.deliverable() == 0 && Box::pin(self.unpark_due()).await {}
     }

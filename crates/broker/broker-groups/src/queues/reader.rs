@@ -1,7 +1,8 @@
 //! Reads a queue's topic ahead of its workers, and opens the messages.
 //!
-//! At the end of the topic, the reader waits in a long poll. A non-waiting take first asks the reader to *catch up*
-//! with non-waiting reads, so that the take finds every record that was acknowledged before it.
+//! At the end of the topic, the reader waits in a long poll. A take (a worker's request for messages) with little or no
+//! wait first asks the reader to *catch up* with non-waiting reads, so that it finds every record that was acknowledged
+//! before it.
 
 use std::time::Duration;
 
@@ -48,22 +49,26 @@ pub(super) struct ReaderSignals {
 pub(super) struct ReaderState {
     /// True while the reader waits until the queue wants more messages.
     is_idle: bool,
-    /// The number of crowded partitions that the current read leaves out.
+    /// The number of partitions that the current read leaves out, because they have too many open messages
+    /// (`crowding.rs`).
     left_out: usize,
-    /// The partitions to which the current read is limited, because takes wait for them. Sorted.
+    /// The partitions to which the current read is limited, because share consumers are waiting for exactly these.
+    /// Sorted, and empty if there are none.
     starved: Vec<PartitionIndex>,
     catch_ups: u64,
     /// The time at which the latest read ended, if that read hit the record limit.
     last_full_read: Option<Instant>,
     pub(super) running_takes: usize,
-    /// The record count of the largest stored batch that the latest take would accept whole.
+    /// The record count of the largest stored batch that the latest share fetch would accept whole. 0 after a take by a
+    /// plain worker.
     pub(super) max_with_batch: usize,
     /// The time at which a take last began or ended, or at which the queue was loaded.
     pub(super) last_take: Instant,
     pub(super) has_had_take: bool,
-    /// Gaps that no worker has received yet, each with the id that the topic had then.
+    /// The ranges of lost messages that no worker has been informed of yet, each with the id that the topic had when it
+    /// was found.
     pub(super) gaps: Vec<(TopicId, Gap)>,
-    /// The outcome of the latest read.
+    /// The partitions that the latest read could not reach, or the error if the whole read failed.
     pub(super) unavailable: Result<Vec<PartitionOutage>, FetchError>,
 }
 
@@ -71,11 +76,11 @@ struct PlannedRead {
     tenant: Tenant,
     topic: TopicName,
     cursor: Cursor,
-    /// `None` for all.
+    /// The partitions to read, or `None` for all.
     partitions: Option<Vec<PartitionIndex>>,
     max_records: usize,
     batch_records_max: usize,
-    /// The catch-up requests that this read serves, if any.
+    /// The number of the latest catch-up request, if this read serves one. It also serves all earlier requests.
     catch_up: Option<u64>,
     parking: Option<ParkingPolicy>,
 }
@@ -83,7 +88,8 @@ struct PlannedRead {
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
 struct PreparedRead {
     messages: Vec<Message>,
-    /// Copies of the messages' records for the cache, unless they are too large, memory is short, or they are in `batches`.
+    /// Copies of the messages' records for the cache, unless they are too large, memory is short, or they are in
+    /// `batches`.
     records: Vec<Option<Record>>,
     /// Copies of whole stored batches for the cache.
     batches: Vec<(PartitionId, Box<Batch>)>,
@@ -109,8 +115,8 @@ impl ReaderState {
         }
     }
 
-    /// Returns true if workers take messages so fast that each read can stay in one partition without delaying the other
-    /// partitions for long. Long runs of offsets are cheaper to read, store and send.
+    /// Returns true if workers take messages so fast that each read can stay in one partition without delaying the
+    /// other partitions for long. Consecutive offsets are cheaper to read, store and send.
     pub(super) fn is_draining(&self, now: Instant) -> bool {
         self.last_full_read
             .is_some_and(|at| now.since(at) < DRAINING_INTERVAL)
@@ -172,8 +178,9 @@ impl QueueHost {
             if must_pause {
                 drop(timeout(RETRY_INTERVAL, self.signals.reader.wake.notified()).await);
             } else if has_passed_over {
-                // Each shared subscription has to read and skip the messages of all the others. The readers of one user
-                // take turns at this, so that other tasks do not have to wait behind all of them.
+                // The queue of a shared MQTT subscription has to read and skip every message that does not match its
+                // filter. The readers of one user yield one at a time, so that other tasks do not have to wait behind
+                // all of them.
                 let _first = self.services.idle_readers.enter(&tenant).await;
                 yield_now().await;
             } else {
@@ -315,7 +322,7 @@ impl QueueHost {
 
     fn prepare(&self, mut polled: PollResponse, whole: Vec<WholeBatch>) -> PreparedRead {
         if let Some(filter) = key_filter(self.name.as_str()) {
-            // The filter comes first, because it rejects most keys by their first bytes.
+            // Apply the filter before `check_name`, because the filter rejects most keys by their first bytes.
             let matches = |key: &[u8]| {
                 str::from_utf8(key).is_ok_and(|it| filter.matches(it) && check_name(it).is_ok())
             };

@@ -33,7 +33,7 @@ pub(super) enum RecordLookup {
 /// One read of a queue's topic.
 #[derive(Debug)]
 pub(super) struct QueueRead {
-    /// `None` for all.
+    /// The partitions to read, or `None` for all.
     pub(super) partitions: Option<Vec<PartitionIndex>>,
     pub(super) max_records: usize,
     /// The record count of the largest stored batch to [read whole](broker_read::ReadService::poll_with_batches).
@@ -80,8 +80,8 @@ impl QueueHost {
             duplicates,
             // With key order, a mix of partitions gives the workers more distinct keys to process.
             prefers_runs: is_draining && !key_order,
-            // A read of only some partitions must not advance to the next link, because the other partitions may have
-            // unread records.
+            // A read of only some partitions must not move on to the topic's successor, because the other partitions
+            // may have unread records.
             stays_in_link: is_partial,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
@@ -90,7 +90,8 @@ impl QueueHost {
         read.poll_with_batches(request, batch_records_max).await
     }
 
-    /// Reads one log without waiting. Also returns the offset that the read has reached.
+    /// Reads one log without waiting. Also returns the offset that the read has reached, which is `Offset::MAX` if the
+    /// log is closed and has no more records.
     pub(super) async fn poll_partition(
         &self,
         name: &TopicName,
@@ -118,14 +119,15 @@ impl QueueHost {
         Ok((polled, next))
     }
 
-    /// Returns true if partitions were added to the topic in place. Some keys have then moved to the new partitions, while
-    /// their older records remain in the old ones.
+    /// Returns true if partitions were added to the topic in place. Some keys have then moved to the new partitions,
+    /// while their older records remain in the old ones.
     pub(super) fn has_grown(&self, topic: TopicId) -> bool {
         let catalog = self.services.node.catalog();
         catalog.initial_partitions(topic).is_some()
     }
 
-    /// Returns the record of each message, in order. A redriven copy is returned as its original.
+    /// Returns the record of each message, in order. For a message that was redriven from the failed topic, restores
+    /// the original position and headers.
     pub(super) async fn look_up(&self, messages: &[Message]) -> Vec<RecordLookup> {
         let bytes: usize = messages.iter().map(|it| it.bytes as usize).sum();
         let permits = bytes
@@ -184,8 +186,8 @@ impl QueueHost {
                 .range(first..first.saturating_add(TAKE_RECORDS_MAX as u64))
                 .next_back();
             let count = near.map_or(0, |(last, _)| last.since(first)) as usize + 1;
-            // Read all copies, because an open message stays open even if its primary copy arrives later in another
-            // origin log.
+            // Include duplicates. In a gossip topic, a retried batch can be stored in several origin logs, and a
+            // message stays open here even if the batch later turns out to be a duplicate of one in another log.
             let read = self.poll_partition(&name, id, first, count, DuplicatePolicy::All);
             let (polled, end) = read.await?;
             next = end;

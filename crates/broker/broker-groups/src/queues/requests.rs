@@ -75,7 +75,7 @@ impl QueueService {
 }
 
 impl Coordinator {
-    /// Returns a queue that must exist.
+    /// Returns the queue with this name. Fails if there is none, or if the name is that of a consumer group.
     pub(crate) fn queue(&self, group: &str) -> Result<Arc<QueueHost>, GroupError> {
         let name = name(group)?;
         if let Some(host) = self.queues.get(&name) {

@@ -27,8 +27,8 @@ use crate::GROUPS;
 use crate::coordinator::Coordinator;
 use crate::member::{name, new_name};
 
-/// The highest `N` to try in a queue's name. One number in 32 hashes to the right coordinator, so this suffices for all the
-/// queues that a node may have.
+/// The highest `N` to try in a queue's name. One number in 32 hashes to the right coordinator, so this suffices for all
+/// the queues that a node may have.
 const NAME_NUMBERS_MAX: u32 = 99_999;
 /// The part of `GROUP.TOPIC` that fits before `.N`.
 const NAME_STEM_BYTES_MAX: usize = GROUP_NAME_BYTES_MAX - ".99999".len();
@@ -83,7 +83,7 @@ impl QueueService {
             return Ok(());
         }
 
-        // A refused change must not create the group.
+        // Validate before `main_queue` creates the group, so that a refused change leaves no group behind.
         self.check_failed_topic(change.queues.failed_topic.clone().flatten().as_ref())?;
         self.require_version(VERSION_OF_SHARE_GROUPS).await?;
 
@@ -112,7 +112,7 @@ impl QueueService {
     }
 
     /// Turns a queue that plain workers have created into the main queue of a share group. From then on, the queue
-    /// stores the node on which each member's session runs.
+    /// stores with each member's leases the node that the member is connected to.
     async fn adopt(&self, main: &QueueHost) -> Result<(), GroupError> {
         if main.state.lock().queue.sharing().is_some() {
             return Ok(());
@@ -123,7 +123,7 @@ impl QueueService {
         main.call(Request::Share(sharing)).await.map(drop)
     }
 
-    /// Deletes a queue, and the further queues of its share group.
+    /// Deletes a queue. If it is the main queue of a share group, also deletes the queues of the group's other topics.
     pub(crate) async fn delete_group(
         &self,
         coordinator: &Coordinator,
@@ -195,7 +195,7 @@ impl QueueService {
         host.bind(topic.clone(), start).await.map(|()| host)
     }
 
-    /// Creates the queue for a further topic, with the settings of the main one.
+    /// Creates the queue for an additional topic of a share group, with the settings of the group's main queue.
     async fn further_queue(
         &self,
         coordinator: &Coordinator,
@@ -227,8 +227,8 @@ impl QueueService {
         host.configure(change).await.map(|()| host)
     }
 
-    /// Returns the name for the queue of a further topic. The name is unused, or belongs to a queue that an earlier attempt
-    /// created but did not bind to its topic.
+    /// Returns the name for the queue of a further topic. The name is unused, or belongs to a queue that an earlier
+    /// attempt created but did not bind to its topic.
     fn free_name(
         &self,
         coordinator: &Coordinator,

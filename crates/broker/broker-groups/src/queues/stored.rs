@@ -1,5 +1,5 @@
-//! The records of queues in `__groups`. The key is the byte 3, then the queue's name. The value is a [`queue::Record`], or
-//! absent if the queue was deleted.
+//! The records of queues in `__groups`. The key is the byte 3, then the queue's name. The value is a [`queue::Record`],
+//! or absent if the queue was deleted.
 
 use std::sync::Arc;
 use std::time::Duration;

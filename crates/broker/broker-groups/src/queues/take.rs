@@ -1,4 +1,4 @@
-//! Serves takes and answers at the coordinator.
+//! Serves takes (a worker's requests to lease messages) and answers (such as acks and nacks) at the coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,8 @@ use super::records::RecordLookup;
 use crate::message::queues::TakeId;
 use crate::message::wrong_response;
 
-/// A take whose wait is shorter than this first lets the reader catch up.
+/// A take whose wait is shorter than this first lets the reader catch up with the topic, so that it does not miss a
+/// recently published message.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 const RECORD_OVERHEAD_BYTES: usize = 128;
 
@@ -33,7 +34,7 @@ pub(super) struct RunningTake<'a> {
     pub(super) grants: Vec<GrantedLease>,
 }
 
-/// An answer that waits for its write.
+/// An ack or other answer that was submitted to the queue, and whose reply waits for the disk.
 struct PendingSettlement {
     /// One result per lease, in request order. It holds the error for a lease that did not parse.
     parsed: Vec<LeaseResult>,
@@ -265,8 +266,8 @@ impl RunningTake<'_> {
         (records, batches)
     }
 
-    /// Takes this take's records from the cache. Returns the grants that are not part of a whole batch, each with its
-    /// record if that is cached, and the whole batches.
+    /// Removes the leased records from the cache. Returns the leases that are not part of a whole batch, each with its
+    /// record if that was cached, and the whole batches.
     fn take_cached(
         &self,
         selection: Option<&PartitionSelection>,

@@ -58,8 +58,8 @@ impl QueueHost {
         }
     }
 
-    /// Stops the queue before the deletion is confirmed, so that its writes never mix with those of a new queue of the same
-    /// name.
+    /// Completes a deletion that is on disk. Stops the queue before replying, so that its writes never mix with those
+    /// of a new queue of the same name.
     fn end_deletion(&self) {
         let mut state = self.state.lock();
         let _ = self.signals.stopped.set(());
@@ -92,8 +92,8 @@ impl QueueHost {
         }
     }
 
-    /// Frees the cache of an idle queue, removes silent members, releases abandoned leases, shares progress, and lets the
-    /// reader use memory that other queues have freed.
+    /// Frees the cache of an idle queue, removes silent members, releases abandoned leases, shares progress, and lets
+    /// the reader use memory that other queues have freed.
     async fn keep_up(&self) {
         loop {
             let is_gossip = self.update(|state| {

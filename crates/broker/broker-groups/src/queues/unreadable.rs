@@ -1,4 +1,4 @@
-//! Makes takes skip the messages of an unavailable partition, so that they do not delay the messages of other
+//! Withholds the messages of an unavailable partition from workers, so that they do not delay the messages of other
 //! partitions.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::records::RecordLookup;
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl QueueHost {
-    /// Makes takes skip these messages, and all later messages of their partitions.
+    /// Withholds these messages from workers, along with all later messages of their partitions.
     pub(super) fn pass_over(&self, state: &mut HostState, messages: impl Iterator<Item = Message>) {
         for message in messages {
             let first = state.unreadable.get(&message.partition);

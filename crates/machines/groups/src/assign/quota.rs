@@ -43,7 +43,7 @@ struct TopicDemand {
     topic: TopicId,
     base: u32,
     extras: usize,
-    /// The members that own more than the base quota. An extra lets them keep a partition.
+    /// The members that already own more than `base` partitions. An extra lets such a member keep one more of them.
     preferred: SortedSet<usize>,
 }
 
@@ -81,7 +81,7 @@ fn demands(
 struct ExtraPartitions {
     /// For each topic, the members that get an extra partition.
     of_topic: Vec<SortedSet<usize>>,
-    /// Pairs of (number of extras, member), fewest first.
+    /// Pairs of (number of extras over all topics, member index), fewest extras first.
     ranking: SortedSet<(usize, usize)>,
     counts: SortedMap<usize, usize>,
 }

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 use model::{PartitionId, PartitionIndex, TopicId};
 use sorted::{SortedMap, SortedSet};
 
-/// Divides each topic into consecutive ranges, one for each of its subscribers in the order of `members`. So topics with
-/// equal partition counts and subscribers have partition *n* on the same member. Returns one sorted list per member.
+/// Divides each topic into consecutive ranges, one for each of its subscribers in the order of `members`. So topics
+/// with equal partition counts and subscribers have partition *n* on the same member. Returns one sorted list per
+/// member.
 pub fn assign_ranges(
     topics: &SortedMap<TopicId, u32>,
     members: &[&SortedSet<TopicId>],

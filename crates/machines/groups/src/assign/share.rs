@@ -1,4 +1,4 @@
-//! Step 1: decides how many partitions of each topic go to each class.
+//! Step 1: decides how many partitions of each topic go to each class (the members with equal subscriptions).
 
 use alloc::vec::Vec;
 
@@ -46,7 +46,7 @@ pub(super) fn share(
     shares
 }
 
-/// A class's partition count. Its members' counts differ by at most one.
+/// The number of partitions that a class has over all topics. The counts of its members differ by at most one.
 struct Load {
     partitions: usize,
     members: usize,

@@ -59,8 +59,9 @@ impl Coordinator {
             .unwrap_or_default()
     }
 
-    /// Returns the partitions that a reconciling member is waiting to receive. Each is paired with the partitions that
-    /// have the same index in all topics of its chain.
+    /// Returns the partitions in a reconciling member's target that it does not hold yet.
+    ///
+    /// Each is paired with the partitions of the same index in the topic and all its predecessors.
     pub fn pending_partitions(
         &self,
         group: &GroupName,
@@ -77,7 +78,7 @@ impl Coordinator {
         self.groups.get(group)?.targets(&self.topics)
     }
 
-    /// Returns the settings that a group has stored.
+    /// Returns the session timeout and heartbeat interval that are stored for a group. Omits those that are not set.
     pub fn timings(&self, group: &GroupName) -> Vec<(TimingSetting, Duration)> {
         self.groups
             .get(group)

@@ -11,8 +11,9 @@ use super::Coordinator;
 use crate::{GroupName, LeaveRequest, MemberId, Request};
 
 impl Coordinator {
-    /// Sets the sender of the next request, and returns the tenant whose quota limits that request. This is the group's
-    /// tenant if the request may grow an existing group, and otherwise the sender.
+    /// Sets the sender of the next request, and returns the tenant whose quota limits that request.
+    ///
+    /// If the request may add state to an existing group, the group's owner pays for it. Otherwise the sender does.
     pub fn set_sender(&mut self, request: &Request, sender: Tenant) -> Tenant {
         let grown = request.grown_group();
         let tenant = grown.and_then(|name| self.adopt(name, &sender));

@@ -28,8 +28,8 @@ pub(super) struct Consumer {
     pub(super) will_commit: bool,
     /// True if another member has taken over this consumer's uncommitted records since its last poll.
     pub(super) is_displaced: bool,
-    /// True if another consumer may have committed beyond this consumer's positions: late, or after displacing this one. The
-    /// commits of this consumer then cannot rewind the group.
+    /// True if another consumer may have committed beyond this consumer's positions, either with a late commit or after
+    /// taking over its records. This consumer's commits may then only move offsets forward.
     pub(super) is_overtaken: bool,
     /// True if the consumer's poll is blocked by its limit on uncommitted records.
     pub(super) is_throttled: bool,
@@ -44,7 +44,8 @@ pub(super) struct UncommittedRange {
 }
 
 impl Consumer {
-    /// Measures the time since the last request, if a batch was in progress. Returns the new pace.
+    /// Adapts the pace to the time that the consumer took for its batch, counted from its last request. Returns the new
+    /// pace, or `None` if the consumer has no batch or needs no pacing.
     pub(super) fn measure(&mut self, now: Instant) -> Option<ConsumerPace> {
         let took = now.since(core::mem::replace(&mut self.last_seen, now));
         let batch = self.batch.as_ref()?.0;
@@ -58,8 +59,8 @@ impl Consumer {
         self.pace
     }
 
-    /// Shortens the holds in a topic to end at `after`. Returns true if this ends a hold that another member is waiting
-    /// for.
+    /// Shortens the consumer's uncommitted ranges in a topic to end at `after`, and removes those that `after` does not
+    /// cover. Returns true if another member was waiting for a removed range.
     pub(super) fn keep_up_to(&mut self, topic: TopicId, after: Option<&Cursor>) -> bool {
         let mut is_awaited = false;
         let ended = self.holds.extract_if(partitions_of(topic), |id, hold| {

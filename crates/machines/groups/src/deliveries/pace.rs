@@ -1,8 +1,8 @@
 //! The adaptive batch size and session timeout of a consumer that has been too slow for its session timeout.
 //!
-//! Smaller batches help when the processing time grows with the number of records. They do not help when a single record
-//! takes longer than the session, or when the consumer pauses between polls. So the time of the fastest paced batch counts
-//! as the fixed cost of a batch, and the session timeout grows to cover it.
+//! Smaller batches help when the processing time grows with the number of records. They do not help when a single
+//! record takes longer than the session, or when the consumer pauses between polls. So the time of the fastest paced
+//! batch counts as the fixed cost of a batch, and the session timeout grows to cover it.
 
 use core::time::Duration;
 
@@ -13,20 +13,20 @@ use model::limits::{POLL_RECORDS_MAX, SESSION_TIMEOUT_MAX};
 const TAKEOVER_RECORDS: usize = 16;
 /// The maximum factor by which the batch limit grows from one batch to the next.
 const GROWTH_MAX: usize = 8;
-/// An extended session timeout stays in effect for this multiple of its own duration.
+/// An extended session timeout stays in effect for this many times its own length: 60 seconds stay for 10 minutes.
 const EXTENSION_LIFETIME: u32 = 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batch {
     pub(super) records: usize,
-    /// True if pacing limited the batch's size.
+    /// True if the adaptive limit [`ConsumerPace::records_max`] was in effect for this batch.
     pub(super) is_paced: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ConsumerPace {
     pub(super) records_max: usize,
-    /// The shortest time that a paced batch took.
+    /// The shortest time that a batch took under the adaptive limit. It estimates the fixed cost of a batch.
     fastest: Duration,
     /// The expected processing time of the next batch.
     expected: Duration,
@@ -52,7 +52,8 @@ impl ConsumerPace {
         if needed <= requested {
             return requested;
         }
-        // Round up to whole seconds, so that jitter does not change the membership at every poll.
+        // Round up to whole seconds. A changed session timeout makes the member send a new join, which jitter would
+        // otherwise cause at every poll.
         Duration::from_secs(needed.as_secs() + 1).min(SESSION_TIMEOUT_MAX)
     }
 

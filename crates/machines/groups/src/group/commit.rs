@@ -175,8 +175,8 @@ impl Group {
         }
     }
 
-    /// Checks the sender of a commit. A reconciling member may send an old epoch, which is checked separately for each
-    /// partition.
+    /// Checks the sender of a commit. A reconciling member may send an old epoch; `check_holder` then decides for each
+    /// partition whether that epoch is recent enough.
     pub(super) fn check_commit_fence(&self, fence: &MemberFence) -> Result<(), Error> {
         let Some(state) = self.members.state_of(&fence.member) else {
             return self.check(fence);
@@ -217,8 +217,9 @@ impl Group {
         if owned.is_none_or(|owned| owned.binary_search(&partition).is_ok()) {
             return true;
         }
-        // A `ByClient` member keeps reading when a topic is replaced, so it may commit in a successor that is newer than its
-        // assignment.
+        // A `ByClient` member does not notice when a topic is replaced by a successor, so accept the same partition
+        // index in any topic of the chain. Also accept a revoked partition, which the member commits before giving it
+        // up.
         let links = || cx.topics.links(partition);
         let is_revoked = |link| member.revoked.binary_search(&link).is_ok();
         !member.subscription.is_by_server()

@@ -144,7 +144,8 @@ impl Group {
             self.leader = Some(new.clone());
         }
 
-        // If the old process still had revoked partitions, a rebalance is needed, because nothing else reassigns them.
+        // Partitions that the old process had yet to give up (`revoked`) are assigned to no member. Only a rebalance
+        // assigns them, so in that case the new process cannot simply keep the old assignment.
         let keeps_assignment = same_subscription && before.revoked.is_empty();
         if self.state == State::Stable && keeps_assignment && self.vote() == self.protocol {
             let answer = self.joined(&new, led);
@@ -228,7 +229,8 @@ impl Group {
         cx.out.reply_after(self.unwritten, (token, answer));
     }
 
-    /// Parks a member's request. Its earlier parked request, if any, fails with `RebalanceInProgress`.
+    /// Sets the event that a member's pending join or sync waits for. If the member has an earlier request pending,
+    /// that one fails with `RebalanceInProgress`.
     pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: AwaitedEvent) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);

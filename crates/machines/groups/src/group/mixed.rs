@@ -1,7 +1,8 @@
-//! Assigns partitions in a *mixed* group, which has several kinds of member, and in every group with reconciling members.
+//! Assigns partitions in a *mixed* group, which has several kinds of member, and in every group with reconciling
+//! members.
 //!
-//! A `ByClient` or reconciling member reads partition *n* of a topic and of all its predecessors as one partition. So the unit of
-//! assignment is partition *n* of the whole *chain*, and is named after the chain's newest topic.
+//! A `ByClient` or reconciling member reads partition *n* of a topic and of all its predecessors as one partition. So
+//! the unit of assignment is partition *n* of the whole *chain*, and is named after the chain's newest topic.
 //!
 //! A cooperative member (KIP-429) keeps reading its partitions until it sees an assignment without them. Such a revoked
 //! partition stays unassigned in this generation. The member commits its offset and rejoins, and the next rebalance
@@ -45,9 +46,10 @@ impl Group {
         shares.eq(self.plan_shares(topics))
     }
 
-    /// Returns the assignor that most reconciling members request. If none requests one, the group keeps the range
-    /// assignor if its `ByClient` members use it. That fallback does not apply if any member reads through the
-    /// coordinator, because such members expect an even share of all topics.
+    /// Returns the assignor that most reconciling members request.
+    ///
+    /// If none requests one, the group keeps the range assignor if its `ByClient` members use it. That does not apply
+    /// if the group has a non-reconciling `ByServer` member, which expects an even share of all topics.
     pub(super) fn assignor(&self) -> Assignor {
         let asked = || {
             self.members
@@ -81,7 +83,8 @@ impl Group {
         }
     }
 
-    /// Returns true if the assigned and revoked partitions are not exactly those of the subscribed chains.
+    /// Returns true if a rebalance is needed, because the members together do not have exactly the partitions of the
+    /// subscribed topics and their predecessors.
     pub(super) fn is_mixed_assignment_stale(&self, topics: &Topics) -> bool {
         let members = || self.members.iter();
         let wanted: SortedSet<TopicId> = members().flat_map(|it| chains(it, topics)).insert_all();
@@ -124,7 +127,8 @@ impl Group {
         counts != expected
     }
 
-    /// Returns each member's next assignment or target, without the partitions that it cannot have in this generation.
+    /// Returns each member's next assignment or target. Leaves out the partitions that need a second rebalance, because
+    /// their previous owner has not given them up yet.
     fn plan_shares(&self, topics: &Topics) -> Vec<SortedSet<PartitionId>> {
         let owned: Vec<_> = self
             .members
@@ -158,7 +162,8 @@ impl Group {
         shares.map(available).collect()
     }
 
-    /// Divides the subscribed chains among the members.
+    /// Runs the assignor on the subscribed topics, each of which stands for its whole chain. Returns one list of
+    /// partitions per member.
     fn divide(&self, topics: &Topics, owned: &[SortedSet<PartitionId>]) -> Vec<Vec<PartitionId>> {
         let wanted: Vec<_> = self.members.iter().map(|it| chains(it, topics)).collect();
         let all: SortedSet<&TopicId> = wanted.iter().flatten().insert_all();
@@ -186,7 +191,8 @@ impl Group {
         assign(&counts, &subscribers.collect::<Vec<_>>())
     }
 
-    /// Returns the chain partitions that a cooperative member was reading when it joined.
+    /// Returns the partitions that a cooperative member (KIP-429) reported as owned when it joined. Each is identified
+    /// by the newest topic of its chain.
     fn owned_by(&self, member: &Member, topics: &Topics) -> SortedSet<PartitionId> {
         let mut all = SortedSet::new();
         if self.protocol.as_deref() != Some(COOPERATIVE_ASSIGNOR) {
@@ -211,7 +217,8 @@ fn chains(member: &Member, topics: &Topics) -> SortedSet<TopicId> {
     found.map(|(id, _)| topics.newest(id)).insert_all()
 }
 
-/// Returns a member's assignment, or its target.
+/// Returns the target of a reconciling member, or the assignment of any other member. Each partition is identified by
+/// the newest topic of its chain.
 fn assigned_chains(member: &Member, topics: &Topics) -> SortedSet<PartitionId> {
     let target = member.state().map(|it| &it.target);
     let assigned = target

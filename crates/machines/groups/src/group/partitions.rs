@@ -1,7 +1,7 @@
 //! Keeps the memory for the partitions that the coordinator assigns within the budget.
 //!
-//! A join that would add too many partitions is refused. Topics can also appear or grow without any request from the group.
-//! If that exceeds the budget, all members are removed, and their next join is refused.
+//! A join that would add too many partitions is refused. Topics can also appear or grow without any request from the
+//! group. If that exceeds the budget, all members are removed, and their next join is refused.
 
 use model::{PartitionId, TopicId};
 use quota::Quota;
@@ -46,8 +46,8 @@ impl Group {
         Ok(())
     }
 
-    /// Reserves memory for the partitions of the next generation, or removes all members if the quota of the group's user
-    /// has no room for them.
+    /// Reserves memory for the partitions of the next generation, or removes all members if the quota of the group's
+    /// user has no room for them.
     pub(super) fn fit_partitions(&mut self, cx: &mut Context<'_>) {
         let wanted = self.wanted_partition_memory(cx.topics);
         let room = self.holding.tenant().byte_room(Quota::Groups, cx.memory);
@@ -71,8 +71,8 @@ impl Group {
     }
 }
 
-/// Returns the memory needed for all subscribed partitions. If the group has a reconciling member, any of the
-/// partitions may be assigned to it.
+/// Returns the memory needed to assign all subscribed partitions. A partition costs more at a reconciling member, so if
+/// the group has one, every partition is counted at that cost.
 fn memory_of<'a>(
     topics: &Topics,
     subscriptions: impl Iterator<Item = &'a MemberSubscription>,

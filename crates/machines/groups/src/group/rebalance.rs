@@ -21,15 +21,16 @@ use crate::{Assignment, MemberId};
 /// The wire protocol encodes a generation as a signed 32-bit integer.
 const GENERATION_MAX: u32 = i32::MAX as u32;
 
-/// The pause after a failed write before reconciling members get new targets. Unlike other members they do not rejoin, so
-/// nothing else would slow down the retries.
+/// The pause after a failed write before reconciling members get new targets. Unlike other members they do not rejoin,
+/// so nothing else would slow down the retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay of a rebalance per hundred reconciling members, so that one assignment computation covers a burst of
 /// changes.
 const BATCHING_DELAY: Duration = Duration::from_millis(10);
 
 impl Group {
-    /// Starts a rebalance. It ends at once in a small group with only reconciling members.
+    /// Starts a rebalance. It ends at once if the group has only reconciling members, and fewer than 100 of them (see
+    /// [`BATCHING_DELAY`]).
     pub(super) fn rebalance(&mut self, cx: &mut Context<'_>) {
         self.prepare(cx);
         self.complete_if_joined(cx);

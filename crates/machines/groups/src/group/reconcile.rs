@@ -62,8 +62,8 @@ impl Group {
         }
     }
 
-    /// Returns the partitions that a member is waiting to receive. Each is paired with the partitions that have the
-    /// same index in all topics of its chain.
+    /// Returns the partitions in a member's target that it does not hold yet. Each is paired with the partitions of the
+    /// same index in the topic and all its predecessors.
     pub(crate) fn pending(
         &self,
         topics: &Topics,
@@ -120,7 +120,8 @@ impl Group {
             self.store_member(cx, id, Vec::new());
         }
         self.renew_session(id, cx.now);
-        // Non-reconciling members receive partitions only in a rebalance.
+        // This member may have freed a partition that is meant for a non-reconciling member. Such members receive
+        // partitions only in a rebalance, so check whether one is needed.
         if (*is_changed || kept < before.held.len()) && self.members.rejoining() > 0 {
             self.on_topics_changed(cx);
         }
@@ -164,9 +165,11 @@ impl Group {
         is_current && (self.unwritten.is_none() || !stores_others)
     }
 
-    /// Returns true if the member holds exactly its target, and no new target is expected soon. A member with a
-    /// non-empty target counts as settled even during a pending rebalance, provided that the group has only reconciling
-    /// members. So in a large group that changes often, only members without a target wait for the rebalance.
+    /// Returns true if the member holds exactly its target, and no new target is expected soon.
+    ///
+    /// If the group has only reconciling members, a member with a non-empty target counts as settled even while a
+    /// rebalance is pending. So in a large group that changes often, only the members without a target send heartbeats
+    /// at the short [`WAITING_INTERVAL`].
     fn is_settled(&self, state: &ReconcilingMember) -> bool {
         let can_wait = self.members.rejoining() == 0 && !state.target.is_empty();
         (self.state == State::Stable || can_wait)

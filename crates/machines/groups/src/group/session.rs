@@ -68,7 +68,7 @@ impl Group {
         Ok(())
     }
 
-    /// Removes a member, and fails its parked request.
+    /// Removes a member, and fails its pending join or sync.
     pub(super) fn remove(&mut self, cx: &mut Context<'_>, id: &MemberId) {
         self.take_out(cx, id);
     }
@@ -94,8 +94,8 @@ impl Group {
         let members_before = self.members.len();
         self.reserved.retain(|_, until| *until > cx.now);
         for id in self.members.ids_where(|member| member.is_expired(cx.now)) {
-            // Remember an expired member only if it reads through the coordinator. Clients of the classic protocol rely
-            // on a refused commit to learn that they have lost their partitions.
+            // Keep an expired member, so that its commits are still accepted, only if it polls through the coordinator.
+            // Kafka clients rely on a refused commit to learn that they have lost their partitions.
             let member = self.take_out(cx, &id);
             if let Some(member) = member.filter(Member::reads_through_coordinator) {
                 self.expired.add(self.generation, member);

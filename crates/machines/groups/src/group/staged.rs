@@ -1,7 +1,8 @@
 //! Keeps the offsets that transactions have staged, and commits or drops them when a transaction ends.
 //!
-//! Membership is checked when offsets are staged, not when the transaction ends, because by then its records are
-//! already committed. A non-transactional commit between staging and the end replaces the staged offset.
+//! Membership is checked when offsets are staged, not when the transaction ends, because by then the transaction's
+//! records are already committed, and its offsets can no longer be refused. A non-transactional commit between staging
+//! and the end replaces the staged offset.
 
 use alloc::vec::Vec;
 
@@ -68,8 +69,8 @@ impl Group {
         request: CommitRequest,
     ) {
         let fence = request.fence.as_ref();
-        // Staging does not renew the session. The request comes from a producer, whose consumer may still be connected to a
-        // deposed coordinator. Keeping that member alive would hold up every rebalance.
+        // Staging does not renew the session. The request comes from a producer, whose consumer may still be connected
+        // to a deposed coordinator. Keeping that member alive would hold up every rebalance.
         if let Some(Err(error)) = fence.map(|it| self.check_commit_fence(it)) {
             return cx.out.refuse(token, error);
         }
@@ -93,8 +94,8 @@ impl Group {
         token: CallId,
         end: EndTransaction,
     ) {
-        // A write in flight may be a non-transactional commit that replaces a staged offset. Refuse the transaction
-        // marker, which will be retried.
+        // A write to the staged offsets is in flight, such as a non-transactional commit that replaces one of them. So
+        // it is not yet known which offsets to commit. Refuse the transaction marker; its sender retries it.
         if self
             .staged
             .0

@@ -58,8 +58,8 @@ impl Group {
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        // The new assignments replace the earlier ones, whose size is at most `replaced`, so reserve only the
-        // difference.
+        // Reserve only the growth. The new assignments replace the earlier ones, and `replaced` is an upper bound on
+        // the size of those.
         let entries = self.members.iter().map(|it| it.subscription.entry_memory());
         let replaced = self.members.memory() - self.members.bytes() - entries.sum::<usize>();
         cx.room.take(bytes.saturating_sub(replaced))?;

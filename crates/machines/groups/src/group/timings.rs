@@ -1,4 +1,5 @@
-//! Keeps a group's settings for its reconciling members. They are deleted with the group.
+//! Keeps the session timeout and heartbeat interval that a group sets for its reconciling members. They are deleted
+//! with the group.
 
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -37,9 +37,10 @@ struct QueueFetch<'a> {
     place: usize,
     host: &'a QueueHost,
     answers: Vec<(Verdict, Vec<Lease>)>,
-    /// The answers that wait for their write.
+    /// The acks and other answers that were submitted to the queue, and whose replies wait for the disk.
     submitted: Vec<(Vec<Lease>, PendingReply)>,
-    /// The take for this queue; `None` if the fetch only answers for leases in this queue.
+    /// The request for new messages, with the queue's topic and its predecessors. `None` if the fetch only settles
+    /// leases in this queue.
     take: Option<(queue::TakeRequest, Chain)>,
     running: Option<RunningTake<'a>>,
 }
@@ -166,7 +167,7 @@ impl QueueService {
         }
     }
 
-    /// Waits until one part has records. Returns the records, and the index of that part's topic in the request.
+    /// Waits until one of the queues delivers records. Returns them, with the index of their topic in the request.
     async fn first_records(
         &self,
         parts: &mut [QueueFetch<'_>],
@@ -182,7 +183,8 @@ impl QueueService {
         loop {
             let winner = first_leased(parts, until).await?;
 
-            // End the takes of the other parts before reading the records, so that they give back any leases that they got.
+            // End the takes in the other queues before reading the records, so that they give back any leases that they
+            // got.
             let ended = parts
                 .iter_mut()
                 .filter_map(|it| Some((it.running.take()?, &*it)));
@@ -217,7 +219,7 @@ impl QueueService {
 
 /// Submits the answers and the take. The take goes to one queue that has messages, or to all queues if none has any.
 fn submit(parts: &mut [QueueFetch<'_>], id: TakeId) {
-    // A retry must reach the queue that has leased messages to an earlier attempt.
+    // A retry goes to all queues, so that it reaches the one that has leased messages to an earlier attempt.
     let has_choice = parts.len() > 1 && id.retries == 0;
     let ready = parts.iter().filter(|it| has_choice && it.has_ready());
     let ready = Vec::from_iter(ready.map(|it| it.place));
@@ -229,7 +231,8 @@ fn submit(parts: &mut [QueueFetch<'_>], id: TakeId) {
     }
 }
 
-/// Returns the index in the request of the first part that gets leases, or `None` if none does.
+/// Waits for the first queue that grants leases, and returns the index of its topic in the request. Returns `None` if
+/// none does.
 async fn first_leased(
     parts: &mut [QueueFetch<'_>],
     until: Instant,
@@ -287,7 +290,7 @@ impl QueueFetch<'_> {
         }
     }
 
-    /// Waits until the answers are on disk.
+    /// Waits until the answers are on disk, and adds the leases whose answers failed to `refused`.
     async fn add_refused(&mut self, refused: &mut SortedSet<Lease>) -> Result<(), GroupError> {
         for (leases, mut reply) in std::mem::take(&mut self.submitted) {
             let QueueReply::Answered(results) = stored_reply(&mut reply).await? else {
@@ -299,7 +302,7 @@ impl QueueFetch<'_> {
         Ok(())
     }
 
-    /// Waits for leases. If this part's take gets any, returns the part's index in the request.
+    /// Waits for leases. If this queue grants any, returns the index of its topic in the request.
     async fn receive(&mut self, until: Instant) -> Result<Option<usize>, GroupError> {
         let Some(running) = &mut self.running else {
             return Ok(None);
@@ -308,8 +311,10 @@ impl QueueFetch<'_> {
         Ok((!running.grants.is_empty()).then_some(self.place))
     }
 
-    /// Returns the records of the selected partitions, and gives the leases of the other records back. Those are
-    /// redriven copies, which can be leased by mistake because only the record itself reveals its original partition.
+    /// Returns the records of the partitions that the fetch asked for, and gives the leases of the other records back.
+    ///
+    /// The others were redriven from the failed topic. They can be leased by mistake, because only the record itself
+    /// reveals its original partition.
     fn selected(&self, mut records: Vec<LeasedRecord>) -> Vec<LeasedRecord> {
         let Some(selection) = self.selection() else {
             return records;
@@ -344,7 +349,8 @@ impl QueueFetch<'_> {
 }
 
 impl QueueHost {
-    /// Returns true if the topic has no such partition. Checks the current topic, which may have grown while a take waited.
+    /// Returns true if the topic has no such partition. Checks the current topic, which may have grown while a take
+    /// waited.
     fn lacks_partition(&self, index: PartitionIndex) -> bool {
         self.chain().is_some_and(|it| index.0 >= it.partitions())
     }

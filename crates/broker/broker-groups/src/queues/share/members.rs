@@ -25,7 +25,8 @@ use crate::queues::{QueueHost, QueueService, QueueTable};
 const INCOMPLETE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that one heartbeat spends creating queues. The remaining queues are created by the next heartbeat.
 const CREATION_TIME_MAX: Duration = Duration::from_secs(2);
-/// The time for which a member keeps its records after leaving, because its last acknowledgements may still be on their way.
+/// The time for which a member keeps its leases after leaving, because its last acknowledgements may still be on their
+/// way.
 const LEAVING_GRACE: Duration = Duration::from_secs(2);
 /// The memory that a group's members may use even when the node's budget is exhausted.
 const MEMBERS_BYTES_MIN: usize = 16 << 10;

@@ -89,7 +89,8 @@ impl QueueHost {
         group.commits = unread.into_iter().map(commit).collect();
         let mut open = OpenByPartition::new();
         for (id, (offset, count)) in state.queue.unfinished_by_partition() {
-            // Messages from outside the topic's chain are redriven copies.
+            // Skip the messages that are in neither the topic nor a predecessor. They were redriven from the failed
+            // topic.
             if chain.contains(id.topic) {
                 let (first, sum) = open.entry(id.index).or_insert((offset, 0));
                 *first = offset.min(*first);
@@ -102,7 +103,8 @@ impl QueueHost {
     /// Returns the offset from which the queue will open messages, in each partition that has a position.
     fn unread_positions(&self, state: &HostState) -> SortedMap<PartitionIndex, Offset> {
         let mut positions = self.resolved_positions(state.queue.cursor());
-        // Ignore the floors of a deleted topic. They do not apply to a new topic of the same name.
+        // A floor is the offset at which the queue will start in a partition of a successor topic. Ignore those of a
+        // deleted topic, which do not apply to a new topic of the same name.
         let is_current =
             |(id, _): &(PartitionId, _)| self.services.topics.by_id(id.topic).is_some();
         for (id, floor) in state.queue.floors().filter(is_current) {

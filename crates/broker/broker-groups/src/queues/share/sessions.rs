@@ -1,4 +1,4 @@
-//! Releases the records of share sessions whose node or member is gone, and which therefore cannot release the records
+//! Releases the leases of share sessions whose node or member is gone, and which therefore cannot release the leases
 //! themselves.
 //!
 //! Each lease's holder is persisted together with the holder's node, so this also works after a restart or a failover

@@ -151,8 +151,10 @@ impl Group {
         }
     }
 
-    /// Returns the member that a joining member replaces. A static member that is not reconciling cannot announce its
-    /// restart, so it is always replaced.
+    /// Returns the member that a joining member replaces.
+    ///
+    /// A static reconciling member is replaced under a new member id only after it has announced its restart. Other
+    /// static members cannot announce one, so they are always replaced.
     fn replaced_by(
         &self,
         id: &MemberId,
@@ -182,8 +184,8 @@ impl Group {
         Ok((id.clone(), state.clone()))
     }
 
-    /// Replaces a member's state in memory, and computes new targets if its topic selection has changed. Returns true if any
-    /// part of the state has changed.
+    /// Replaces a member's state in memory, and computes new targets if its topic selection has changed. Returns true
+    /// if any part of the state has changed.
     fn update(
         &mut self,
         cx: &mut Context<'_>,

@@ -33,8 +33,8 @@ impl Group {
         }
     }
 
-    /// Rebalances a restored group if its stored records are inconsistent with each other. Targets may have changed
-    /// since they were stored, and any of the last writes may be missing.
+    /// Rebalances a restored group if its stored records contradict each other. That can happen because a change of
+    /// only a member's target is not stored, and because a crash may lose the last writes.
     pub(crate) fn rebalance_if_torn(&mut self, cx: &mut Context<'_>) {
         let epochs = self.members.iter().filter_map(|it| Some(it.state()?.epoch));
         let latest = epochs.max().unwrap_or(0);
