@@ -34,23 +34,24 @@ pub struct AppliedCatalog {
 #[derive(Debug, Default)]
 pub struct StoreInventory {
     pub rows: SortedMap<TopicId, TopicRow>,
-    /// The closed partitions that this node stores for a gossip topic, without being one of their replicas.
+    /// The partitions of leader-mode predecessors of gossip topics that this node has copied, although the catalog does
+    /// not list it as one of their replicas.
     pub copies: SortedSet<PartitionId>,
     /// The producer snapshots of partitions that are not open yet.
     pub saved_producers: HashMap<PartitionId, SavedProducers>,
-    /// The saved windows of message ids, for partitions that are not open yet.
+    /// The offsets from which message ids are replayed for deduplication, for partitions that are not open yet.
     pub id_windows: HashMap<PartitionId, Offset>,
-    /// True while topics from this node's standalone time have yet to be imported into the catalog.
+    /// True while `hark.db` has topics from before this node was in a cluster that the catalog has yet to import.
     pub is_import_due: bool,
     /// Deleted topics whose local data remains, because updating `hark.db` failed.
     pub undropped: SortedSet<TopicId>,
-    /// The number of origin logs that gossip topics have partitions for.
+    /// The number of origin logs (one per node slot) for which the open gossip topics have partitions.
     pub slots: u32,
 }
 
 impl Topics {
-    /// Drops replicas that the catalog has moved to other nodes. Call it only once this boot is registered, because a
-    /// stale catalog may miss assignments to this node.
+    /// Drops replicas that the catalog has moved to other nodes. Call it only after this process has registered with
+    /// the cluster. Until then, its catalog may be stale and lack assignments to this node.
     pub async fn drop_moved(&self) {
         let StoreInventory { rows, copies, .. } = &mut *self.applied.inventory.lock().await;
         let catalog = self.node.catalog();

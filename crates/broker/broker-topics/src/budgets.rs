@@ -1,7 +1,7 @@
 //! Keeps topics within the memory of the hubs, and within their creator's quota and fair share.
 //!
-//! The proposing node checks these limits, not the catalog, because a command must have the same effect on all nodes and in
-//! all releases. So these limits never stop a node from starting, or from taking over partitions.
+//! The proposing node checks these limits, not the catalog, because a command must have the same effect on all nodes
+//! and in all releases. So these limits never stop a node from starting, or from taking over partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +30,12 @@ const REPLICA_BYTES: usize = 4096 - PARTITION_BYTES;
 const DELETED_LINK_BYTES: usize = 96;
 /// The time for which a proposal still counts against the limits if its request is cancelled.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The prefix of a holder name that refers to a topic instead of a user. No user name starts with it.
+/// The prefix that marks a name from [`Topics::holder_of`] as that of a topic instead of a user. No user name starts
+/// with it.
 const TOPIC_HOLDER_PREFIX: char = '*';
 
-/// A command that this node has admitted, and that the catalog may not have yet.
+/// A command that has passed this node's limit checks. It counts against the limits until it is settled, because the
+/// catalog may not include it yet.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     name: TopicName,
@@ -143,7 +145,8 @@ impl Topics {
         for limit in LIMITS.iter().filter(|it| is_user || it.capacity.is_none()) {
             let budget = self.budget(&catalog, limit, pending);
             let fits = |held| (limit.amount)(&growth) <= tenant.room(budget, held);
-            // The first test is cheap, and saves most requests the scan of all topics that `held` needs.
+            // `held` scans all topics. So first test whether the command would fit even if the user held the whole
+            // capacity, which is true for most requests.
             if !fits(budget.capacity) && !fits((limit.amount)(&held())) {
                 return Err(limit.refusal(budget, &growth));
             }
@@ -159,7 +162,7 @@ impl Topics {
         Ok(Some(proposal))
     }
 
-    /// Like [`Self::admit`], for a command that is only validated.
+    /// Like [`Self::admit`], but reserves nothing. Used when a request is only validated.
     pub(crate) fn check_room(
         &self,
         name: &TopicName,
@@ -226,8 +229,8 @@ impl Topics {
         all
     }
 
-    /// Returns the budget of the hub with the least room. A hub that has not announced its memory is assumed to have as much as
-    /// this node.
+    /// Returns the budget of the hub with the least room. A hub that has not announced its memory is assumed to have as
+    /// much as this node.
     fn budget(&self, catalog: &Catalog, limit: &SharedTopicLimit, pending: TopicTotals) -> Budget {
         let each = catalog.hubs().map(|hub| {
             let memory = hub

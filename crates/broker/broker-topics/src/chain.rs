@@ -1,7 +1,8 @@
 //! A topic together with its predecessors, for clients that address records by partition and offset only.
 //!
-//! Each of these topics is a *link* of the chain. Partition *n* of a chain is partition *n* of each link, oldest first.
-//! A successor continues the offsets of its predecessors, so a partition and an offset identify a link.
+//! A predecessor is a topic from before a change of mode or partition count. Each of these topics is a *link* of the
+//! *chain*, and one partition of one link is a *log*. Partition *n* of a chain is partition *n* of each link, oldest
+//! first. A successor continues the offsets of its predecessors, so a partition and an offset identify a link.
 
 mod commits;
 
@@ -27,21 +28,22 @@ pub struct Chain {
     is_whole: bool,
 }
 
-/// One partition of one link, with the offsets that belong to it.
+/// One partition of a topic or of one of its predecessors, with the offsets that belong to it.
 #[derive(Debug, Clone)]
 pub struct ChainLog {
     pub topic: Arc<Topic>,
     pub index: PartitionIndex,
-    /// Open or closed.
+    /// The log's offset range. It is always [`LogSpan::Open`] or [`LogSpan::Closed`].
     pub span: LogSpan,
-    /// The start of the span.
+    /// The first offset of `span`.
     pub first: Offset,
 }
 
-/// One partition of one link. Unlike in a [`ChainLog`], its start offset may still be unknown.
+/// One partition of a topic or of one of its predecessors. Unlike in a [`ChainLog`], its start offset may still be
+/// unknown.
 #[derive(Debug, Clone, Copy)]
 struct LinkLog<'a> {
-    /// The link's index in its chain.
+    /// The index of `link` in `Chain::links`.
     place: usize,
     link: &'a Arc<Topic>,
     span: LogSpan,
@@ -69,17 +71,18 @@ impl Topics {
 }
 
 impl Chain {
-    /// Returns the id of the first link. This id is stable across changes of mode and partition count.
+    /// Returns the id of the oldest predecessor, or of the topic itself if it has none. This id is stable across
+    /// changes of mode and partition count.
     pub fn id(&self) -> TopicId {
         self.links().first().unwrap_or(&self.current).id
     }
 
-    /// Returns true if the topic stores records under this id.
+    /// Returns true if `id` is that of the topic or of one of its predecessors.
     pub fn contains(&self, id: TopicId) -> bool {
         self.links.iter().any(|link| link.id == id)
     }
 
-    /// Returns the ids of all its logs.
+    /// Returns the ids of all partitions of the topic and its predecessors.
     pub fn log_ids(&self) -> Vec<PartitionId> {
         let mut ids = Vec::new();
         for link in &self.links {
@@ -96,13 +99,13 @@ impl Chain {
             .collect()
     }
 
-    /// Returns this node's replicas of all its logs.
+    /// Returns this node's replicas of the topic and its predecessors.
     pub fn replicas(&self) -> impl Iterator<Item = Arc<Replica>> {
         self.links.iter().flat_map(|link| link.replicas())
     }
 
-    /// Returns true if this node has all records of the link `first` and of all later predecessors, so that it can read
-    /// them without other nodes.
+    /// Returns true if this node has all records of the predecessors from `first` on, so that it can read them without
+    /// other nodes. The current topic is not checked.
     pub fn is_local_from(&self, first: TopicId) -> bool {
         let links = self.links.iter().skip_while(|it| it.id != first);
         let mut predecessors = links.filter(|it| it.id != self.current.id);
@@ -122,18 +125,18 @@ impl Chain {
             })
     }
 
-    /// Returns the implied offset of each partition, which applies if a cursor in the current link omits that
-    /// partition.
+    /// Returns the offset of each partition for a cursor in the current topic that has no position for that partition.
+    /// Returns nothing if the topic has no predecessors.
     pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let indexes = (0..self.partitions()).map(PartitionIndex);
         indexes.filter(|_| self.links.len() > 1).map(|index| {
             let last = self.logs_in(index).next_back().and_then(|log| {
                 if log.link.id == self.current.id {
-                    // The cursor's link may have been closed since.
+                    // The cursor is at the partition's start. Use the start even if the topic has been superseded
+                    // since.
                     log.span.first()
                 } else {
-                    // The cursor's link does not have this partition, so the reader has already finished the
-                    // partition's last log.
+                    // Only predecessors have this partition, and a cursor in the current topic has finished them.
                     log.span.end()
                 }
             });
@@ -145,15 +148,16 @@ impl Chain {
         &self.current
     }
 
-    /// Returns the largest partition count of any link.
+    /// Returns the largest partition count among the topic and its predecessors.
     pub fn partitions(&self) -> u32 {
         let counts = self.links.iter().map(|link| self.partitions_in(link));
         counts.max().unwrap_or_default()
     }
 
-    /// Returns the link in which a reader at `offset` continues: the first link that has the partition and does not end
-    /// at or before `offset`. If there is no such link, returns the current topic, even if that does not have the
-    /// partition.
+    /// Returns the topic or predecessor in which a reader at `offset` continues: the oldest one that has the partition
+    /// and does not end at or before `offset`.
+    ///
+    /// If there is none, returns the current topic, even if that does not have the partition.
     pub fn link_at(&self, partition: PartitionIndex, offset: Offset) -> &Arc<Topic> {
         let continues = |log: &LinkLog<'_>| log.span.end().is_none_or(|end| offset < end);
         let found = self.logs_in(partition).find(continues);
@@ -170,7 +174,8 @@ impl Chain {
             .logs_in(index)
             .filter_map(|LinkLog { link, span, .. }| {
                 let span = match span {
-                    // An origin log that was written to before its start offset was known begins at the link's jump offset.
+                    // A node may write to its origin log before the predecessor's final offset is known. The log then
+                    // begins at the topic's jump offset, which is above all earlier offsets.
                     LogSpan::Pending { limit } if link.known_end(index) > Some(Offset::ZERO) => {
                         let first = link.agreed().jump_offset();
                         LogSpan::Open { first, limit }
@@ -199,7 +204,7 @@ impl Chain {
         Ok(logs)
     }
 
-    /// Returns a partition's logs in the links that have it, oldest first.
+    /// Returns partition `index` of the topic and of each predecessor that has it, oldest first.
     fn logs_in(&self, index: PartitionIndex) -> impl DoubleEndedIterator<Item = LinkLog<'_>> {
         let ids = self.links.iter().map(|link| link.id);
         let spans = self.catalog.spans_in(ids, index);

@@ -77,7 +77,8 @@ impl Topics {
         })
     }
 
-    /// Raises the cluster version for a name that starts with two underscores. Earlier releases treat such a topic as internal.
+    /// Raises the cluster version for a name that starts with two underscores. Earlier releases treat such a topic as
+    /// internal.
     async fn require_version_for(&self, name: &TopicName) -> Result<(), TopicError> {
         if name.as_str().starts_with("__") {
             self.remote.require_version(VERSION_OF_UNDERSCORES).await?;
@@ -85,8 +86,10 @@ impl Topics {
         Ok(())
     }
 
-    /// Raises the cluster version for a claim of MQTT names. Validates the claim first, so that an invalid one does not prevent
-    /// a rollback to the previous release. The catalog decides between concurrent claims.
+    /// Validates the MQTT filter of a new topic, and raises the cluster version to one that supports such filters.
+    ///
+    /// Validation comes first, because a raised version prevents a downgrade to the previous release. If concurrent
+    /// requests have overlapping filters, the catalog refuses all but the first.
     async fn prepare_claim(&self, name: &TopicName, filter: &str) -> Result<(), TopicError> {
         self.refresh().await?;
         let catalog = self.node.catalog();
@@ -118,7 +121,7 @@ impl Topics {
         let created = self.create_with(id, new, Properties::new(), &[], permit);
         let created = created.await;
         if is_signed && created.is_err() {
-            // Best effort: a leftover flag for an unused id is harmless.
+            // Clear the signing flag again. A failure is harmless, because no topic has this id.
             let _ = self.agree(&name, sign(false), Permit::Node).await;
         }
         created
@@ -206,7 +209,8 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
-    /// Deletes a topic. If `chain` is given, the call fails when the name now belongs to a topic with another id.
+    /// Deletes a topic. If `chain` is given, the call fails unless it is the topic's stable id (`Chain::id`), so that a
+    /// newer topic of the same name is not deleted.
     pub async fn delete_topic(
         &self,
         name: &TopicName,
@@ -265,8 +269,8 @@ impl Topics {
         let id = topic.id;
         let catalog = self.node.catalog();
         let is_requested = catalog.properties_of(id).contains_key(REQUESTED_MIN_ISR);
-        // Remove a minimum ISR size that a Kafka client requested earlier. It would otherwise take effect again at the next
-        // change of mode or partitions.
+        // Remove a minimum ISR size that a Kafka client requested earlier. It would otherwise take effect again at the
+        // next change of mode or partitions.
         let command = if is_requested && changes.in_sync_min.is_some() {
             requesting_in_sync_min(id, None, changes)
         } else {

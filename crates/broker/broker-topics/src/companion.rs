@@ -26,7 +26,7 @@ impl Topics {
         Ok(self.companion_by_name(name))
     }
 
-    /// Fails if the topic is deleted first.
+    /// Creates `new` as the companion of `topic`. Fails if `topic` has been deleted in the meantime.
     pub async fn create_companion(&self, topic: &Topic, new: NewTopic) -> Result<(), TopicError> {
         let catalog = self.node.catalog();
         if catalog.is_deleted(topic.id) {
@@ -37,8 +37,8 @@ impl Topics {
         created.await.map(drop)
     }
 
-    /// Converts an ordinary topic that has a companion's name into a companion. An earlier release, or a node without a majority,
-    /// may have created such a topic.
+    /// Converts an ordinary topic that has a companion's name into a companion. An earlier release, or a node without a
+    /// majority, may have created such a topic.
     pub async fn repair_companion(&self, companion: &Topic) -> Result<(), TopicError> {
         if self.node.catalog().is_compacted(companion.id) {
             return Ok(());
@@ -67,8 +67,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Refuses an MQTT claim if an ordinary topic already has the name that the companion would get, because compaction
-    /// would delete the messages of that ordinary topic.
+    /// Refuses to give the topic `name` an MQTT filter if an uncompacted topic already has the name of its companion.
+    /// That topic would become the companion, and compaction would delete its messages.
     pub(super) fn check_companion_name(&self, name: &TopicName) -> Result<(), TopicError> {
         let ordinary = self.companion_by_name(name);
         match ordinary.filter(|it| !self.node.catalog().is_compacted(it.id)) {
@@ -145,8 +145,8 @@ impl Topics {
             return self.agree(name, both, permit).await.map(drop);
         }
 
-        // Delete the companion first. Otherwise a failure between the two steps would leave its retained messages to the next
-        // topic of this name.
+        // Delete the companion first. Otherwise a failure between the two steps would leave its retained messages to
+        // the next topic of this name.
         self.remote
             .require_version(VERSION_OF_PROVISIONAL_TOPICS)
             .await?;

@@ -100,7 +100,8 @@ impl Topics {
         Ok(expected)
     }
 
-    /// Validates a definition, without checking that its name is free. Returns the request, and the topic that it would create.
+    /// Validates a definition, without checking that its name is free. Returns the request, and the topic that it would
+    /// create.
     fn check_definition(
         &self,
         id: TopicId,
@@ -201,7 +202,8 @@ impl Topics {
         self.applied.failure(id).map_or(Ok(()), Err)
     }
 
-    /// Plans a change of the retention policy and of compaction, together with the settings whose meaning depends on them.
+    /// Plans a change of the retention policy and of compaction, together with the settings whose meaning depends on
+    /// them.
     pub async fn plan_cleanup(
         &self,
         name: &TopicName,
@@ -238,8 +240,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Records that a failed topic receives copies of the messages of `source`, so that the deny rules of `source` apply to
-    /// it too.
+    /// Records that the dead-letter topic `failed` receives copies of the messages of `source`, so that the deny rules
+    /// of `source` apply to it too.
     ///
     /// Does nothing on a node that cannot change the catalog, because an isolated site must keep working. The call is
     /// repeated when the next message is copied to the failed topic.
@@ -303,14 +305,15 @@ impl Topics {
         self.applied.failure(id).map_or(Ok(()), Err)
     }
 
-    /// Returns true if the partition was added in place, so that it is newer than some of the topic's readers.
+    /// Returns true if [`Self::add_partitions`] added the partition after the topic was created, so that it may be
+    /// newer than some of the topic's readers.
     pub fn is_added(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let initial = self.node.catalog().initial_partitions(topic.id);
         initial.is_some_and(|count| index.0 >= count)
     }
 
-    /// Returns true if all records of each key are in one partition. That no longer holds once partitions are added in
-    /// place, because some keys then move.
+    /// Returns true if all records of each key are in one partition. That no longer holds after
+    /// [`Self::add_partitions`], because some keys then map to other partitions.
     pub fn keeps_keys_together(&self, topic: &Topic) -> bool {
         topic.places_keys() && self.node.catalog().initial_partitions(topic.id).is_none()
     }
@@ -342,7 +345,8 @@ impl Topics {
     }
 }
 
-/// Returns an update of only the settings that differ, so that it does not overwrite concurrent changes of other settings.
+/// Returns an update of only the settings that differ, so that it does not overwrite concurrent changes of other
+/// settings.
 fn difference(id: TopicId, before: &TopicConfiguration, after: &TopicConfiguration) -> TopicUpdate {
     let old = &before.settings;
     let new = &after.settings;

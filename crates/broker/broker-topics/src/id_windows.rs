@@ -1,5 +1,8 @@
-//! Saves the offset at which each partition's message id window starts, and rebuilds the ids from that offset after a
-//! restart. Also saves the ids of messages that are deleted while still within their deduplication window.
+//! Keeps the message ids for deduplication across restarts.
+//!
+//! A partition's *id window* is the range of offsets whose message ids it still remembers. This module saves the offset
+//! at which the window starts, and a restart rebuilds the ids from that offset on. It also saves the ids of messages
+//! that are deleted while they are still in the window.
 
 use std::sync::Arc;
 
@@ -34,8 +37,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Saves the ids of the messages before `end`, which are about to be deleted. A failure is only logged, because the deletion
-    /// must proceed anyway: it may be what frees the disk.
+    /// Saves the ids of the messages before `end`, which are about to be deleted. A failure is only logged, because the
+    /// deletion must proceed anyway: it may be what frees the disk.
     pub async fn save_ids_before(&self, replica: &Arc<Replica>, end: Offset) {
         if !replica.has_unsaved_ids(end) || self.node.health() == Health::Full {
             return;
@@ -84,8 +87,8 @@ impl Topics {
         }
     }
 
-    /// Finds the messages of newly opened origin logs that are duplicated in other logs, and records the pairs again,
-    /// because a crash may have lost the pairs.
+    /// Finds the messages of newly opened origin logs whose ids also occur in another origin log, and records them as
+    /// duplicates of each other again. A crash may have lost that information.
     pub(super) async fn pair_remembered_ids(&self, topic: &Arc<Topic>, opened: &[PartitionIndex]) {
         let logs = opened.iter().filter_map(|index| topic.replica(*index));
         let logs = Vec::from_iter(logs.filter(|log| log.oldest_id().is_some()));
@@ -101,7 +104,7 @@ impl Topics {
         let _ = paired.await;
     }
 
-    /// Expires old ids, and saves the windows that have moved.
+    /// Expires old message ids, and saves the new start offset of each id window that has moved.
     pub(super) async fn advance_id_windows(&self) {
         let replicas = self.snapshots.with_ids.live();
         // Retry saving the ids that could not be saved before a deletion because the disk was full.
@@ -128,7 +131,8 @@ impl Topics {
     }
 }
 
-/// Adds the ids from `start` on to `table`. Their deduplication window restarts, because the log has no trustworthy times.
+/// Adds the message ids from offset `start` on to `table`. Their expiry counts from now, because the timestamps in the
+/// log come from publishers and cannot be trusted.
 pub(super) fn replay_ids(
     store: &dyn Store,
     id: PartitionId,

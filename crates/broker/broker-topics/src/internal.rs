@@ -1,4 +1,4 @@
-//! Creates Hark's internal gossip topics, and defines the settings of all internal topics.
+//! Creates Hark's internal gossip topics, and defines the default settings of all internal topics.
 
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, TopicError, TopicRef};
@@ -11,7 +11,7 @@ use model::{Mode, TopicId, TopicName};
 
 use super::Topics;
 
-/// Retention is small, because only the last record of each log matters.
+/// The settings of `__subscriptions`. Its retention is small, because only the last record of each log matters.
 const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
     retention: None,
     retention_bytes: Some(4 << 20),

@@ -1,4 +1,4 @@
-//! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
+//! The topics of this node: finds, creates and configures them, changes their mode, and opens their replicas.
 //!
 //! `placement.rs` places replicas. Without a majority, the first message to a gossip topic creates a provisional topic
 //! (`provisional.rs`), which `broker-partitions/node/provisional.rs` adds to this node's view of the catalog. See
@@ -67,7 +67,8 @@ use self::snapshots::Snapshots;
 
 /// The timeout for refreshing the catalog when a topic is not known locally.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
-/// Added to that timeout on an edge node, whose idle connection to the controller may have to be opened again.
+/// The number of round trips that an edge node adds to [`REFRESH_TIMEOUT`], because it may have to reopen its idle
+/// connection to the controller.
 const EDGE_ROUND_TRIPS: u32 = 8;
 
 /// The service that holds this node's open topics, by name and by id. Clients see only user topics.
@@ -76,7 +77,8 @@ pub struct Topics {
     node: Arc<Node>,
     remote: RpcClient,
     maps: RwLock<TopicMaps>,
-    /// Advanced when a topic is opened. A provisional topic does not change the catalog's revision.
+    /// Advanced when a topic is opened. The catalog's revision is not enough to detect new topics, because creating a
+    /// provisional topic does not change it.
     inserted: RevisionCounter,
     /// Topics that do not exist yet, but have waiting readers.
     pub expected: AwaitedTopics,
@@ -95,7 +97,7 @@ struct TopicMaps {
     gossip: SortedMap<TopicId, GossipTopic>,
     /// Topics in which this node holds a replica of a replicated partition.
     replicated: SortedMap<TopicId, Arc<Topic>>,
-    /// The subset of those in which this node leads such a partition.
+    /// The topics of `replicated` in which this node leads a replicated partition.
     led: SortedMap<TopicId, Arc<Topic>>,
 }
 
@@ -294,16 +296,20 @@ impl Topics {
         described
     }
 
-    /// Returns false if a topic that is being opened will never stamp its records or be provisional.
+    /// Returns false if publishes to a newly opened topic can always skip the handling of the publisher header.
+    ///
+    /// That header is set in a topic that stamps its records with their publisher, and removed in a provisional topic.
     pub fn may_stamp(&self, topic: &Topic) -> bool {
-        // The topic that a companion belongs to may be created later.
+        // A topic of retained MQTT messages stamps if its main topic does, and the main topic may be created later.
         topic.name.as_str().ends_with(wire::mqtt::RETAINED_SUFFIX)
             || self.node.provisional.contains(topic.id)
             || self.stamps_publisher(topic)
     }
 
-    /// Returns true if a topic stamps its records with their publisher. The companion of such a topic stamps too, because a late
-    /// will can make the node republish one of its retained MQTT messages.
+    /// Returns true if a topic stamps its records, that is, adds a header with the verified name of their publisher.
+    ///
+    /// The topic with its retained MQTT messages stamps too, because the node may republish a retained message after an
+    /// MQTT will that was published late.
     pub fn stamps_publisher(&self, topic: &Topic) -> bool {
         if !topic.may_stamp {
             return false;
@@ -326,7 +332,8 @@ impl Topics {
             || self.node.catalog().deletes_consumed(topic.id)
     }
 
-    /// Returns the number of partitions that groups assign. A gossip topic has one for every node that ever joined.
+    /// Returns the number of partitions that a consumer group divides among its members. A gossip topic has one for
+    /// every node that ever joined.
     pub fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
         match topic.mode {
             Mode::Gossip => self.node.catalog().slots(),

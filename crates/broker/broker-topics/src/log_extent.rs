@@ -14,7 +14,8 @@ use model::{Offset, PartitionIndex};
 pub struct LogExtent {
     pub index: PartitionIndex,
     pub extent: PartitionExtent,
-    /// Half-open ranges of offsets that have no message. An empty one marks the last stable offset, if that is below the end.
+    /// Half-open ranges of offsets that have no message. If the last stable offset is below the log's end, it is
+    /// encoded here too, as an empty range at that offset.
     pub skipped: Vec<(Offset, Offset)>,
 }
 
@@ -41,7 +42,8 @@ impl LogExtent {
             .map(|(at, _)| *at)
     }
 
-    /// Returns false if [`Self::records`] needs an [exact description](crate::Topics::exact_extent) to count from an offset.
+    /// Returns true if [`Self::records`] counts exactly from the offset `at`. Otherwise the caller needs a description
+    /// from [`Topics::exact_extent`](crate::Topics::exact_extent).
     pub fn is_exact_from(&self, at: Offset) -> bool {
         let later = self
             .skipped

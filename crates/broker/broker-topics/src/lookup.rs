@@ -26,7 +26,7 @@ impl TopicLookup {
         topics.topic(name)
     }
 
-    /// Later calls return the result of the first.
+    /// Refreshes the catalog on the first call. Later calls return the result of the first.
     pub async fn refresh(&mut self, topics: &Topics) -> Result<(), TopicError> {
         match &self.refreshed {
             Some(result) => result.clone(),

@@ -1,4 +1,5 @@
-//! Finds the topics that names and patterns select, and distinguishes new topics from those that existed when a reader began.
+//! Finds the topics that names and patterns select, and distinguishes new topics from those that existed when a reader
+//! began.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -76,10 +77,11 @@ impl Topics {
         (prefix == (*id).into() && !topic.name.is_internal()).then(|| Arc::clone(topic))
     }
 
-    /// Returns the `Origin` of a reader that begins now, which later distinguishes new topics from existing ones.
+    /// Returns the current catalog revision and time, as the starting point of a reader. [`Self::existed_at`] later
+    /// uses it to distinguish new topics from existing ones.
     pub fn origin(&self) -> Origin {
         Origin {
-            // At shutdown, the applied revision is infinite.
+            // Shutdown sets the applied revision to `u64::MAX`, so cap it at the catalog's revision.
             revision: self.applied.revision().min(self.node.catalog().revision()),
             time: self.node.time(),
         }

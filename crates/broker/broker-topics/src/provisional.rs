@@ -1,8 +1,8 @@
 //! Creates a gossip topic on its first publish, with or without a majority.
 //!
 //! The id is derived from the name. Nodes that cannot reach each other therefore create the same topic, and their
-//! origin logs converge as in any gossip topic. Without a majority the topic is provisional until `adoption` has
-//! resolved it.
+//! origin logs converge as in any gossip topic. Without a majority the topic is *provisional*: it is not in the
+//! committed catalog until `broker-publish/adoption.rs` adds it, or merges it into another topic of that name.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +98,8 @@ impl Topics {
         Box::pin(async move {
             self.node.registration.check_not_replaced()?;
 
-            // Serializes creations, and keeps the reconciler out.
+            // This lock serializes creations, and keeps the task that applies catalog changes from running
+            // concurrently.
             let _inventory = self.applied.inventory.lock().await;
             let view = self.node.catalog();
             let is_unavailable =
@@ -107,7 +108,8 @@ impl Topics {
                 return Ok(false);
             }
 
-            // Provisional topics have no creator, so a user is charged for all those that it may write to.
+            // Provisional topics have no recorded creator. So for the fair share of their limit, a user counts as the
+            // owner of every provisional topic that it may write to.
             let entries = self.node.provisional.entries();
             let is_held = |it: &&ProvisionalEntry| permit.may_write(&it.topic.name);
             let budget = Budget::new(PROVISIONAL_TOPICS_MAX, entries.len());
@@ -163,7 +165,8 @@ impl Topics {
     }
 }
 
-/// Returns the id of the next generation of a name. Generations are used in order, so a binary search finds it.
+/// Returns the id for the next topic of this name. Each topic that reuses a name has the next *generation* number, so a
+/// binary search finds the first unused one.
 fn first_unused_id(catalog: &Catalog, name: &TopicName) -> TopicId {
     let mut low = 0;
     let mut high = u32::MAX;
@@ -178,8 +181,11 @@ fn first_unused_id(catalog: &Catalog, name: &TopicName) -> TopicId {
     id_of(catalog, name, low)
 }
 
-/// Returns the first 16 bytes of SHA-256 over the cluster id, the time of its last rollback, the generation and the name.
-/// A node that has missed the rollback may still have other records under an earlier id.
+/// Returns the first 16 bytes of SHA-256 over the cluster id, the time of its last rollback, the generation and the
+/// name.
+///
+/// The rollback time is included so that an id is not reused after the cluster was restored from copies of its data
+/// directories. A node that missed that restore may still have other records under the earlier id.
 fn id_of(catalog: &Catalog, name: &TopicName, generation: u32) -> TopicId {
     let mut hash = Context::new(&SHA256);
     if let Some(cluster) = catalog.cluster() {

@@ -91,7 +91,7 @@ struct OpenPlan {
 }
 
 impl Topics {
-    /// Creates and opens the replicas `mine`, and passes changed settings to the store.
+    /// Creates and opens this node's replicas of the partitions `mine`, and passes changed settings to the store.
     pub fn open_replicas<'a>(
         &'a self,
         topic: &'a Arc<Topic>,
@@ -211,21 +211,23 @@ impl Topics {
         if self.may_have_jumped(topic) {
             by_age.max(by_clock)
         } else if first > Offset::ZERO {
-            // A later successor may jump to the offset that derives from the clock (`by_clock`), so this log must not
-            // start beyond that offset.
+            // After a later change of mode or partitions, the successor may start at an offset derived from the time of
+            // that change. This log must stay below it, so it starts no higher than `by_clock`.
             by_age.min(by_clock).max(first)
         } else {
             by_age
         }
     }
 
-    /// Returns true if a restore may have given the topic higher offsets than its age allows for.
+    /// Returns true if a restore may have moved the topic's offsets beyond [`restart_offset`], the bound that follows
+    /// from the topic's age.
     fn may_have_jumped(&self, topic: &Topic) -> bool {
         let catalog = self.node.catalog();
         catalog.restored_at(topic.id).is_some() || catalog.rolled_back_at() > Some(topic.created)
     }
 
-    /// Returns the time since which this cluster has had the topic. A restored topic keeps its original creation time.
+    /// Returns the time since which this cluster has had the topic. For a restored topic that is the time of the
+    /// restore, because its `created` field keeps the original creation time.
     pub fn existing_since(&self, topic: &Topic) -> Timestamp {
         let restored = self.node.catalog().restored_at(topic.id);
         restored.map_or(topic.created, |it| it.max(topic.created))
@@ -375,8 +377,8 @@ impl OpenPlan {
 
 /// Returns an upper bound on the number of offsets that a partition can have assigned.
 ///
-/// A partition that has lost all its records restarts at this offset, so a returning reader sees a gap and misses no new record.
-/// The bound allows for four million records a second, and stays exact in a JSON number for sixty years.
+/// A partition that has lost all its records restarts at this offset, so a returning reader sees a gap and misses no
+/// new record. The bound allows for four million records a second, and stays exact in a JSON number for sixty years.
 fn restart_offset(created: Timestamp, now: Timestamp) -> Offset {
     let age = now.as_millis().saturating_sub(created.as_millis());
     let minutes = u64::try_from(age / 60_000).unwrap_or(0) + 1;
@@ -396,7 +398,8 @@ fn find(
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
     let producers = saved.map(|it| replay(store, bounds, &it)).transpose()?;
 
-    // An id window that starts beyond the log's end was saved for a different log, so ignore it.
+    // The saved offset from which to replay message ids cannot be beyond the end of the log that it was saved for. If
+    // it is, the log has been replaced, so ignore it.
     let id_window_start = id_window_start.filter(|start| *start <= bounds.end);
     if let Some(start) = id_window_start {
         let deleted = metadata.read_deleted_ids(id, bounds.start, |it| ids.restore(it));

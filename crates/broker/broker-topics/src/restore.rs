@@ -1,8 +1,8 @@
 //! Creates the topics of a backup, which stay hidden until they are complete.
 //!
-//! Each link of the saved topic becomes a link in leader mode, with the same partitions and offsets. The origin logs of a
-//! gossip link become partitions too, because their nodes need not exist in this cluster. A topic in gossip mode then gets
-//! an empty successor in that mode.
+//! The saved topic and each of its predecessors (its *links*) are recreated in leader mode, with the same partitions
+//! and offsets. The origin logs of a gossip link become partitions too, because their nodes need not exist in this
+//! cluster. A topic in gossip mode then gets an empty successor in that mode.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ impl Topics {
         catalog.restoring(id).map(|_| id)
     }
 
-    /// Describes a topic's configuration and links. Their logs are left empty.
+    /// Describes a topic's configuration and its predecessors for a backup. The descriptions of the logs are left
+    /// empty, for the caller to fill in.
     pub fn to_saved(&self, topic: &Arc<Topic>) -> SavedTopic {
         let catalog = self.node.catalog();
         let chain = self.chain(topic);
@@ -69,9 +70,10 @@ impl Topics {
         }
     }
 
-    /// Creates the hidden links of a topic. If a restore of the same backup has already begun the topic, creates only
-    /// the missing links. Returns the links' ids, and the replication settings, which are lowered to what this cluster
-    /// can hold.
+    /// Creates a saved topic and its predecessors, hidden from clients. If an earlier restore from the same backup was
+    /// interrupted, creates only the missing ones.
+    ///
+    /// Returns their ids, oldest first, and the replication settings, which are lowered to what this cluster can hold.
     pub async fn begin_restore(
         &self,
         saved: &SavedTopic,
@@ -148,8 +150,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns the next command that restores the topic, given the `links` that already exist. Returns `None` once it is
-    /// complete.
+    /// Returns the next command that restores the topic, or `None` once it is complete. `links` has the ids of the
+    /// topics that this restore has created so far, oldest first.
     fn next_step(
         &self,
         catalog: &Catalog,
@@ -242,8 +244,8 @@ impl Topics {
     }
 }
 
-/// Returns a command that closes partitions of the newest link's predecessor at their saved ends, so that the link knows
-/// its start offsets before it is filled.
+/// Returns a command that closes partitions of the second newest topic in `links` at their saved end offsets. The
+/// newest topic then knows its start offsets before its records are restored.
 fn close_predecessor(catalog: &Catalog, saved: &SavedTopic, links: &[TopicId]) -> Option<Command> {
     let position = links.len().checked_sub(2)?;
     let topic = catalog.topic_by_id(*links.get(position)?)?;
@@ -275,8 +277,10 @@ pub(crate) fn public_properties(catalog: &Catalog, topic: TopicId) -> Properties
     properties
 }
 
-/// Returns the partition count with which a link is created. A gossip link is created with one partition and then grown,
-/// because a key may be in any of its logs.
+/// Returns the partition count with which a saved topic or predecessor is created.
+///
+/// One that was in gossip mode is created with one partition and then grown. The catalog then records that a key may be
+/// in any of its partitions, as it may be in any origin log.
 fn initial_partitions(link: &SavedChainLink) -> u32 {
     let count = link.logs.len() as u32;
     match link.mode {
@@ -287,8 +291,8 @@ fn initial_partitions(link: &SavedChainLink) -> u32 {
     }
 }
 
-/// Returns `at`, moved forward if necessary so that a successor created at that time starts after the link's offsets.
-/// This matters if this cluster's clock is behind.
+/// Returns `at`, moved forward if necessary so that the jump offset of a successor created at that time is not below
+/// the end offsets of `link`. This matters if this cluster's clock is behind.
 fn later_than_offsets(link: &SavedChainLink, at: Timestamp) -> Timestamp {
     let ends = link.logs.iter().map(|log| log.end);
     let end = ends.max().unwrap_or_default();

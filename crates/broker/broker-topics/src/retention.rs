@@ -1,4 +1,7 @@
 //! Enforces retention by age and size, and compacts topics.
+//!
+//! The age of records comes from *age marks*. Each pass samples a log's end offset together with the node's running
+//! time, so a mark says that all records before an offset were stored by that time.
 
 pub(crate) mod compaction;
 pub mod rpc;
@@ -29,7 +32,7 @@ use crate::Topics;
 const SEGMENT_AGE_DIVISOR: u32 = 4;
 /// The age at which a compacted topic's segment is rolled by default, so that a quiet topic is compacted too.
 pub const COMPACTED_SEGMENT_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The minimum interval between passes, even if a compacted topic's deadline calls for a shorter one.
+/// The shortest interval between retention passes that a topic's compaction deadline or segment age can cause.
 const DEADLINE_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// The interval between saves of the node's accumulated running time while no age marks change.
@@ -51,7 +54,7 @@ pub struct Retention {
 struct AgeScan {
     ages: SortedMap<PartitionId, RetentionCutoff>,
     unsaved: Vec<(PartitionId, Vec<u8>)>,
-    /// Logs whose age marks must be fetched, by the node from which they were replicated.
+    /// The logs whose age marks must be fetched from another node, grouped by the node that they were replicated from.
     sources: SortedMap<NodeId, Vec<Arc<Replica>>>,
     /// Logs that have had message ids, each with the offset before which the pass may delete.
     with_ids: Vec<(Arc<Replica>, Offset)>,
@@ -147,7 +150,9 @@ impl Retention {
                 let Some(log) = partition.replica() else {
                     continue;
                 };
-                // Each node counts as the leader of its own replicas of a gossip topic, and of its copies of the predecessors.
+                // Only a leader expires records by age. A log that the catalog does not assign to this node has no
+                // leader to follow, so this node acts as its leader. That applies to the origin logs of a gossip topic,
+                // and to local copies of its predecessors.
                 let is_leader = partition.with_agreed(|it| it.is_led_by(me) || !it.is_held_by(me));
                 let start = log.start();
                 let end = log.synced_end();
@@ -252,8 +257,8 @@ impl Retention {
         }
     }
 
-    /// Waits until the next pass is due, given the time at which the last one `began`. A compacted topic with a short deadline
-    /// shortens the interval.
+    /// Waits until the next retention pass is due, given the time at which the last one `began`. The interval is
+    /// shortened to the smallest [`segment_age`] of any compacted topic.
     pub async fn until_next_pass(&self, began: tokio::time::Instant) {
         let interval = self.node.options.retention_interval;
         let mut next = began;

@@ -1,4 +1,5 @@
-//! Chooses the node that a client should use for each partition of a chain.
+//! Chooses the node that a client should use for each partition of a topic, including the partitions that only its
+//! predecessors have.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -147,8 +148,10 @@ impl Router<'_> {
         indexes.iter().filter_map(nearest).collect()
     }
 
-    /// Routes an origin log. Prefers its origin, then an assigned replica, then this node. Unhealthy nodes come after the other
-    /// live ones.
+    /// Returns the route of an origin log of a gossip topic. As its leader, prefers the node that writes the log, then
+    /// an assigned replica, then this node.
+    ///
+    /// A writer or assigned replica with an unhealthy disk is chosen only if no healthy one is up.
     fn origin_log(&self, assigned: &[NodeId], index: PartitionIndex) -> PartitionRoute {
         let origin = origin_of(&self.catalog, index);
         let candidates = origin.iter().chain(assigned).copied();
@@ -169,8 +172,10 @@ impl Router<'_> {
         }
     }
 
-    /// Returns true if this node's clients may be sent to `node`. Clients of an edge node stay there, because it may lose its
-    /// uplink. Clients of a hub cannot reach an edge node.
+    /// Returns true if this node's clients may be sent to `node`.
+    ///
+    /// An edge node sends its clients nowhere else, because it may lose its uplink. A hub does not send them to an edge
+    /// node, because they cannot reach it.
     fn has_door(&self, node: NodeId) -> bool {
         node == self.me() || !self.topics.node.is_edge_link(node)
     }

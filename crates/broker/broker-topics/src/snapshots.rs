@@ -21,7 +21,7 @@ use wire::Batch;
 use super::Topics;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
-/// The size at which a write of snapshots is split, so that they are never all in memory.
+/// The size at which the snapshots collected so far are written, so that they are never all in memory at once.
 const WRITE_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Topics {
     }
 
     /// Prepares for a batch of an idempotent producer. Ensures that the partition has a snapshot to replay from, and
-    /// triggers a new one at the replay limit.
+    /// triggers new snapshots once a restart would have to replay `PRODUCER_REPLAY_BYTES_MAX`.
     pub async fn note_producer(
         &self,
         replica: &Arc<Replica>,

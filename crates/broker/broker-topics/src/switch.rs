@@ -1,5 +1,5 @@
-//! Changes a topic's mode or partition count by creating a successor that takes over its name. `switching` closes the
-//! predecessor.
+//! Changes a topic's mode or partition count by creating a successor that takes over its name.
+//! `broker-publish/switching.rs` then closes the old topic, its predecessor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,8 +108,10 @@ impl Topics {
     }
 
     /// Gives a successor the minimum ISR size that a Kafka client has requested, or that of its predecessor, provided
-    /// that the successor has enough replicas. A gossip topic only stores the size as a requested value. This takes a
-    /// second command, because `SwitchMode` must have the same effect in all releases.
+    /// that the successor has enough replicas.
+    ///
+    /// A gossip topic has no ISR, so it only stores the size for a later change to leader mode. This is a separate
+    /// command, because `SwitchMode` must have the same effect in all releases.
     async fn inherit_in_sync_min(&self, topic: &Topic) -> Result<(), TopicError> {
         let catalog = self.node.catalog();
         let requested = catalog.properties_of(topic.id).get(REQUESTED_MIN_ISR);
@@ -146,7 +148,7 @@ impl Topics {
     /// Applies the final offsets from the catalog to the closed partitions of a topic in leader mode.
     pub fn apply_offsets(&self, topic: &Topic) {
         let catalog = self.node.catalog();
-        // A restore closes its predecessors before it fills them.
+        // A restore records the final offsets before it writes the records, so its partitions must not be closed yet.
         let is_final = topic.needs_leaders() && catalog.restoring(topic.id).is_none();
         if let Some(succession) = catalog.succession(topic.id).filter(|_| is_final) {
             for (index, end) in &succession.ends {
@@ -155,9 +157,10 @@ impl Topics {
         }
     }
 
-    /// Waits until the topic's predecessor is closed on all nodes, and this node has merged its provisional topic of
-    /// the same name. New records then come after all acknowledged records, and readers see them in that order. Gives
-    /// up after [`OPEN_TIMEOUT`].
+    /// Waits until all logs of the topic's predecessor have their final offsets, and this node has merged its
+    /// provisional topic of the same name, if any. Gives up after [`OPEN_TIMEOUT`].
+    ///
+    /// New records then come after all acknowledged records, and readers see them in that order.
     pub async fn until_open(&self, topic: &Topic) {
         let until = Instant::now() + OPEN_TIMEOUT;
         while !topic.is_open() {
@@ -222,7 +225,10 @@ impl TopicLinks for Topics {
     }
 }
 
-/// Returns the minimum ISR size of a topic's predecessor. Earlier releases did not carry it over at a change to gossip mode.
+/// Returns the minimum ISR size of a topic's direct predecessor in leader mode.
+///
+/// Looks past predecessors in gossip mode only if an earlier release made the change to gossip mode, because those
+/// releases did not store the size in the gossip topic.
 fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
     let is_led = |id: &TopicId| {
         catalog
@@ -238,8 +244,10 @@ fn earlier_in_sync_min(catalog: &Catalog, topic: TopicId) -> Option<u16> {
         .filter(|_| is_current)
 }
 
-/// Returns a creation time for a successor. The time is late enough that the successor's jump offset exceeds the
-/// offsets of any origin log that jumps at `now`.
+/// Returns the creation time for the successor of a topic that was created at `before`.
+///
+/// The successor's jump offset is derived from this time. It is at least a second after `now`, so that this offset
+/// exceeds those of an origin log that starts at an offset derived from `now`.
 pub(crate) fn later_than_all(before: Timestamp, now: Timestamp) -> Timestamp {
     catalog::successor_time(before, now.after(Duration::from_secs(1)))
 }

@@ -32,7 +32,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns true for a batch or marker of a transaction, and for a gap that a restore has put in their place.
+    /// Returns true for a batch or marker of a transaction. Also returns true for a gap batch in a restored topic,
+    /// because a restore writes gaps in place of markers and aborted batches.
     fn needs_transactions(&self, replica: &Replica, batch: &Batch) -> bool {
         let is_restored = || self.node.catalog().restored_at(replica.id.topic).is_some();
         batch.header().transactional_producer().is_some()
@@ -40,7 +41,8 @@ impl Topics {
             || CompactedRange::read(batch).is_some() && is_restored()
     }
 
-    /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this partition.
+    /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this
+    /// partition.
     pub async fn note_transactions(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
         if replica.has_transactions() {
             return Ok(());
@@ -74,7 +76,8 @@ impl Topics {
         self.snapshots.transactional.live()
     }
 
-    /// Describes a replica so that counts of records are exact from each of `offsets`, its start and its last stable offset.
+    /// Describes a replica in enough detail that [`LogExtent::records`] counts exactly from each of `offsets`, from the
+    /// log's start, and from its last stable offset.
     pub async fn exact_extent(&self, replica: &Replica, mut offsets: Vec<Offset>) -> LogExtent {
         let mut log = LogExtent::of(replica);
         let start = log.extent.start;
@@ -92,7 +95,7 @@ impl Topics {
         log
     }
 
-    /// Corrects the count of a log's records after its start has moved.
+    /// Recounts the offsets without a message (markers, aborted records and gaps) after a log's start offset has moved.
     pub async fn recount_hidden(&self, replica: &Replica) {
         let start = replica.start();
         let saved = replica.saved_hidden();

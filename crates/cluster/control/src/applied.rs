@@ -28,7 +28,7 @@ pub(crate) struct AppliedState {
     revisions: VecDeque<u64>,
 }
 
-/// The reason why the leader cannot determine which data a node may receive.
+/// The reason why the leader cannot determine which entries or snapshot an edge node may receive.
 #[derive(Debug, Error)]
 pub(crate) enum RedactionError {
     #[error("the leader has not applied the entries or the node's registration yet")]
@@ -38,8 +38,8 @@ pub(crate) enum RedactionError {
 }
 
 impl AppliedState {
-    /// Records newly applied entries. `revisions` has the catalog's revision after each of them, or is `None` if a snapshot
-    /// has replaced the log.
+    /// Records newly applied entries. `revisions` has the catalog's revision after each of them, or is `None` if a
+    /// snapshot has replaced the log.
     pub(crate) fn advance(
         &mut self,
         catalog: Arc<Catalog>,
@@ -132,8 +132,8 @@ impl AppliedState {
         } else {
             let command = Command::decode(&proposal.command).ok()?;
             Payload::Normal(Proposal {
-                // Use a unique id, so that the node never deduplicates the proposal. The hubs have already decided whether
-                // it is a retry.
+                // Use a unique id, so that the edge node never skips the proposal as a retry. The entry changed the
+                // leader's catalog, so it must take effect there too.
                 id: u128::from(index).to_be_bytes(),
                 command: confinement.redact_command(&command).encode().into(),
             })

@@ -55,7 +55,8 @@ pub struct ControlOptions {
     pub timings: Timings,
     /// The number of log entries between snapshots, or `None` for the default.
     pub snapshot_after: Option<u64>,
-    /// The encryption of this node's records. It is encoded in the node's boot id, which announces it to the cluster.
+    /// The encryption of this node's records. It is encoded in the id that the node generates at each start (its boot
+    /// id), which announces it to the cluster.
     pub encryption: catalog::Encryption,
     /// True for an edge node. This is encoded in the boot id too.
     pub is_edge: bool,
@@ -83,7 +84,7 @@ pub(crate) struct Inner {
     snapshot_after: Option<u64>,
     pub(crate) writer: Writer,
     pub(crate) log: LogStore,
-    /// Used only to close the store. The writer task owns it.
+    /// The store, for closing it at shutdown. The reference is weak, because the writer task owns the store.
     store: Weak<dyn Store>,
     /// The state machine, until Raft starts and takes it.
     machine: Mutex<Option<StateMachine>>,
@@ -217,7 +218,7 @@ impl Inner {
         *self.leader_contact.lock() = tokio::time::Instant::now();
     }
 
-    /// Returns whether the last contact with a leader was within `timeout` plus the failure grace.
+    /// Returns whether the last contact with a leader was within `timeout` plus [`Timings::failure_grace`].
     pub(crate) fn has_leader_contact(&self, timeout: Duration) -> bool {
         self.leader_contact.lock().elapsed() < timeout + self.base.failure_grace
     }
@@ -233,7 +234,7 @@ impl Inner {
         base + round_trip.unwrap_or_default() * 2
     }
 
-    /// Adapts the time scale to the longest round-trip times to voters and learners.
+    /// Rescales Raft's timeouts to the longest round-trip times to voters and learners.
     pub(crate) fn update_time_scale(
         &self,
         voters: &SortedSet<RaftId>,

@@ -1,10 +1,12 @@
 //! The controller's policy, as a pure function from cluster state to actions.
 //!
 //! - Every registered node is at least a Raft learner. Removed nodes and replaced disks leave the group.
-//! - There are one, three or five voters, depending on the number of healthy nodes. A voter that is removed, draining
-//!   or down is replaced by a learner. Without a spare learner, only a removal shrinks the voter set.
+//! - There are one, three or five voters, depending on the number of healthy nodes and on their racks. A voter that is
+//!   removed, draining or down is replaced by a learner. Without a spare learner, a draining or down voter stays, and a
+//!   removed one shrinks the voter set.
 //! - A node that gossip reports as down is fenced after a delay, and unfenced when it is back.
-//! - An edge node never votes. It is not fenced either, so its absence does not change the catalog.
+//! - An edge node never votes. Unless it still has replicas, it is not fenced either, so its absence does not change
+//!   the catalog.
 //! - Leadership moves to the live voter with the highest id once that voter has been caught up for 30 s, at most once a
 //!   minute. In a two-node cluster, the single vote moves in the same way.
 //! - A leader without a quorum periodically stops sending, so that its followers can elect another leader.
@@ -63,7 +65,7 @@ pub struct LeaderProgress {
 pub struct NodeFacts {
     pub id: NodeId,
     pub raft_id: RaftId,
-    /// The incarnation of the node's latest registered boot.
+    /// The number of times that the node has registered, which it does once at each start.
     pub incarnation: Incarnation,
     pub rack: Option<String>,
     pub state: NodeState,
@@ -148,8 +150,8 @@ pub fn decide(
         actions.push(change);
     } else if let Some(step) = evaluation.hand_over() {
         memory.last_transfer = Some(facts.now);
-        // Record when the transfer started. openraft rejects proposals during a leadership transfer, so if the transfer
-        // gets stuck, the leader stops sending heartbeats.
+        // Record when the transfer started. openraft rejects proposals during a transfer, so if it takes too long,
+        // `must_be_silent` stops this leader's heartbeats to force an election.
         memory.transfer_started = matches!(step, Action::Transfer(_)).then_some(facts.now);
         actions.push(step);
     }

@@ -1,9 +1,12 @@
 //! Detects a second process that runs on a copy of a live node's data directory.
 //!
-//! Such a process presents the same boot history as the node would after a restart. Raft cannot ignore a process until
-//! it has registered, because a cluster that restarts as a whole needs Raft in order to register any node. So when a
-//! Raft message comes from an unregistered boot, the receiver checks whether the registered boot still responds at its
-//! address. Normally such messages arrive only briefly, between a restart and its registration.
+//! Each start of a process (a *boot*) has a new id, which the process registers in the catalog. A process on a copied
+//! directory has the same boot history as the node would have after a restart.
+//!
+//! Raft cannot simply ignore unregistered boots: after a restart of the whole cluster, no node can register until Raft
+//! has elected a leader. So when a Raft message comes from an unregistered boot, the receiver checks whether the
+//! registered boot still responds at its address. Normally such messages arrive only briefly, between a restart and its
+//! registration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +22,8 @@ use crate::BoxFuture;
 use crate::control::Inner;
 use crate::rpc::{Request, Response};
 
-/// The base timeout for the registered boot to respond. Shorter than a candidate's vote timeout.
+/// The time that a node's registered process has to respond, before round trips are added. Shorter than a candidate's
+/// vote timeout.
 const BOOT_CHECK_TIMEOUT: Duration = Duration::from_millis(300);
 /// The time for which a check's result is cached. Longer than an election, so that an accepted candidate can win.
 const RESULT_TTL: Duration = Duration::from_secs(2);
@@ -28,7 +32,7 @@ const RESULT_TTL: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct DuplicateChecks(Mutex<SortedMap<RaftId, BootCheck>>);
 
-/// A pending or cached check of whether the `registered` boot is still running.
+/// A pending or cached check of whether the process with the boot id `registered` is still running.
 #[derive(Debug)]
 struct BootCheck {
     sender_boot: BootId,
@@ -38,8 +42,11 @@ struct BootCheck {
 }
 
 impl Inner {
-    /// Returns whether `sender_boot` is an unregistered boot of `node` while the registered boot still runs. Returns
-    /// immediately for the registered boot, and otherwise within [`BOOT_CHECK_TIMEOUT`] plus two round trips.
+    /// Returns whether the process with the id `sender_boot` acts as `node` while that node's registered process still
+    /// runs.
+    ///
+    /// Returns immediately for the registered process, and otherwise within [`BOOT_CHECK_TIMEOUT`] plus two round
+    /// trips.
     pub(crate) async fn is_duplicate(self: &Arc<Self>, node: RaftId, sender_boot: BootId) -> bool {
         let registered = {
             let catalog = self.views.catalog.borrow();
@@ -81,8 +88,8 @@ impl Inner {
         outcome
     }
 
-    /// Checks whether the `registered` boot responds. The check runs in its own task, so that a caller that times out
-    /// finds the result when it retries.
+    /// Checks whether the process with the boot id `registered` responds. The check runs in its own task, so that a
+    /// caller that times out finds the result when it retries.
     fn runs(
         self: &Arc<Self>,
         node: RaftId,

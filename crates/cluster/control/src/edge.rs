@@ -60,8 +60,8 @@ impl Inner {
         Some(response)
     }
 
-    /// Refuses to confine a former hub to certain users while it is still a voter, because a voter needs the whole,
-    /// unredacted log.
+    /// Refuses to confine an edge node to certain users while it is still a voter from its time as a hub, because a
+    /// voter needs the whole, unredacted log.
     pub(crate) fn check_confinement(&self, command: &Command) -> Option<Refusal> {
         let Command::ConfineNode { id, changes } = command.unguarded() else {
             return None;
@@ -76,7 +76,7 @@ impl Inner {
     }
 
     /// If this node is confined to certain users, erases the remains of purged log entries and replaced snapshots from
-    /// the store's files.
+    /// the store's files. They may contain credentials that the node must no longer have.
     ///
     /// `erased` is the position up to which the log had been purged at the last erasure. It is `None` after startup, so
     /// the node always erases once, in case the previous process exited before it could.

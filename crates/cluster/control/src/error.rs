@@ -14,7 +14,7 @@ pub enum OpenError {
     Engine(String),
 }
 
-/// A failure to found a cluster, join one, or register a boot.
+/// A failure to found a cluster, to join one, or to register with it after a restart.
 #[derive(Debug, Error)]
 pub enum ControlError {
     #[error("this data directory already belongs to a node of a cluster")]

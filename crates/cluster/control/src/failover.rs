@@ -55,10 +55,11 @@ impl Control {
 }
 
 impl Inner {
-    /// Returns whether to refuse the pre-vote of `candidate`. Refusing extends the leader's lease by the failure grace.
+    /// Returns whether to refuse the pre-vote of `candidate` because this node still waits for the current leader. This
+    /// extends the leader's lease by `Timings::failure_grace`.
     ///
-    /// The lease is not extended if gossip does not see the leader as alive, or if the leader has restarted and is itself
-    /// the candidate.
+    /// The lease is not extended if gossip does not see the leader as alive, or if the leader has restarted and is
+    /// itself the candidate.
     pub(crate) fn awaits_leader(&self, running: &RaftNode, candidate: RaftId) -> bool {
         let timings = self.timings();
         let is_alive = |leader: RaftId| {

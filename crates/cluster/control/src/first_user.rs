@@ -1,7 +1,7 @@
 //! Detects that the cluster got its first user while this node was down.
 //!
-//! A catalog without users allows every client to connect, so such a node must not serve clients before it has caught
-//! up.
+//! Without users, a catalog allows every client to connect. So a node that has missed the first user must not serve
+//! clients before it has caught up.
 
 use catalog::RaftId;
 use model::NodeId;

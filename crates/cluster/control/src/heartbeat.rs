@@ -87,8 +87,10 @@ impl HeartbeatThrottle {
 }
 
 /// The state of the heartbeats to an edge node. Their only purpose is to deliver a commit index that replication has
-/// failed to deliver. Each heartbeat is sent from a background task, because openraft would otherwise expect the
-/// response as quickly as from a voter.
+/// failed to deliver.
+///
+/// Each heartbeat is sent from a background task, because openraft would otherwise expect the response as quickly as
+/// from a voter.
 #[derive(Debug, Default)]
 pub(crate) struct EdgeHeartbeats {
     acknowledged: Option<Heartbeat>,

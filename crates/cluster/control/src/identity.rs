@@ -1,4 +1,4 @@
-//! A node's persistent identity and boot history.
+//! A node's persistent identity, and the history of its *boots* (the starts of its process).
 
 use catalog::{PeerIdentity, RaftId};
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId, limits};
@@ -8,9 +8,9 @@ use crate::codec::{RaftFormat, Reader, Writer, seal, unseal};
 
 /// A node's identity. Changes are persisted before they are visible to other nodes.
 ///
-/// Every boot generates a new random [`BootId`]. It is stored as *tried* before the cluster is asked to register it,
-/// and as *confirmed* afterwards. If two processes run on copies of one directory, the cluster admits only the process
-/// whose history contains the last registered boot.
+/// Every boot (start of the process) generates a new random [`BootId`]. It is stored as *tried* before the cluster is
+/// asked to register it, and as *confirmed* afterwards. If two processes run on copies of one directory, the cluster
+/// admits only the process whose history contains the last registered boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The id of the data directory, assigned at its creation.
@@ -66,7 +66,8 @@ impl Identity {
         }
     }
 
-    /// Returns the earlier boots that the cluster may have registered.
+    /// Returns the ids of this node's earlier boots that the catalog may have as its latest: the confirmed one, and
+    /// those tried since.
     pub(crate) fn known_boots(&self, boot: BootId) -> Vec<BootId> {
         let tried = self.tried.iter().copied();
         let confirmed = self.confirmed.map(|confirmed| confirmed.boot);
@@ -92,8 +93,10 @@ impl Identity {
         self.tried.clear();
     }
 
-    /// Moves the identity to a recovered cluster. That cluster's catalog may have any of `boots` (oldest first) as this
-    /// node's latest boot, so the identity keeps as many of the newest ones as it can hold.
+    /// Changes the identity's cluster id to that of a recovered cluster.
+    ///
+    /// That cluster's catalog may have any of `boots` (oldest first) as this node's latest boot. So the newest of them
+    /// are added to `tried`, as far as it has room, to keep the node from being rejected as a stale copy.
     pub(crate) fn moved_to(
         mut self,
         cluster: ClusterId,

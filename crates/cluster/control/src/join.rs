@@ -28,9 +28,10 @@ pub enum JoinFailure {
 }
 
 impl Control {
-    /// Proposes the registration of a new node, or of a new boot of a member. A process may register only itself, and
-    /// only under an id that its certificate allows. If any member encrypts its records, a new node must encrypt its
-    /// records too.
+    /// Proposes the registration of a new node, or of a member that has restarted.
+    ///
+    /// A process may register only itself, and only under an id that its certificate allows. If any member encrypts its
+    /// records, a new node must encrypt its records too, unless its operator has waived that.
     ///
     /// # Errors
     /// After [`JoinFailure::NotNow`] the registration may still take effect. Retrying is safe.
@@ -72,8 +73,8 @@ impl Control {
             .map(drop)
     }
 
-    /// Returns whether the local catalog contains this node. A founder must not admit nodes before then, or one of them
-    /// could be assigned the founder's id.
+    /// Returns whether the local catalog contains this node. The node that founds a cluster must not admit others
+    /// before then, or one of them could be assigned its id.
     fn is_registered(&self) -> bool {
         let identity = self.identity();
         let catalog = self.view();

@@ -112,7 +112,7 @@ fn votes_alone(metrics: &Metrics) -> bool {
     voters.all(|voter| voter == metrics.id)
 }
 
-/// Starts the transfer. With `with_vote`, first makes the successor the sole voter.
+/// Starts the leadership transfer. With `with_vote`, first makes the successor the sole voter.
 async fn transfer_to(running: &RaftNode, successor: RaftId, with_vote: bool) -> Result<(), String> {
     if with_vote {
         let vote = ChangeMembers::ReplaceAllVoters(BTreeSet::from([successor.0]));

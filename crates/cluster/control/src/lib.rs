@@ -3,6 +3,9 @@
 //!
 //! A standalone node is a cluster of one and runs the same code.
 //!
+//! A *boot* is one run of a node's process. Each boot has a new id and registers it in the catalog, which lets the
+//! cluster detect a process that runs on a stale copy of a data directory.
+//!
 //! Start with [`Control`], the node's handle. [`traits`] defines its dependencies. The Raft leader is also the
 //! cluster's *controller*: the module `controller` changes voters, fences nodes and moves leadership according to the
 //! pure rules in [`decide`].

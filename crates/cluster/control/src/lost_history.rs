@@ -2,8 +2,8 @@
 //! with its own.
 //!
 //! The log of such a node has committed entries that the restored voters lack. Those voters may since have written
-//! different entries with the same terms and indexes. So before a node accepts entries from a boot that it does not
-//! know, it asks the sender for the last rollback that the sender's catalog records.
+//! different entries with the same terms and indexes. So if the leader has restarted since this node's catalog last saw
+//! it register, this node first asks it when the cluster was last restored (its last *rollback*).
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,15 +25,17 @@ type Answer = Shared<BoxFuture<'static, Option<bool>>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct HistoryCheck {
-    /// The boot of the leader that was asked last, and its pending or cached answer.
+    /// The boot id of the leader process that was asked last, and its pending or cached answer.
     latest: Mutex<Option<(BootId, Answer)>>,
     is_lost: OnceLock<()>,
 }
 
 impl Control {
-    /// Returns true if this node has followed a history that the cluster has lost. It must stop, and rejoin.
+    /// Returns true if this node's Raft log has entries that the cluster lost when it was restored. The node must then
+    /// stop, and rejoin.
     ///
-    /// `outdated` lists the peers that keep running although this node considers their data directories stale copies.
+    /// `outdated` lists the running peers whose data directories are stale copies according to this node's catalog. If
+    /// this node is a learner and they are a majority of the voters, the cluster was restored without it.
     pub fn has_lost_history(&self, outdated: &SortedSet<NodeId>) -> bool {
         let status = self.status();
         let is_learner = status.me.is_some_and(|me| !status.voters.contains(&me));
@@ -41,12 +43,13 @@ impl Control {
             || is_learner && is_majority(outdated, &status.voters)
     }
 
-    /// Returns true if this node must stop because `by` has rejected its data directory as a stale copy. `refusing` lists
-    /// all nodes that have done so.
+    /// Returns true if this node must stop because `by` has rejected its data directory as a stale copy. `refusing`
+    /// lists all nodes that have done so.
     ///
-    /// The rejecting nodes may themselves have missed a restore of the cluster, whereas the voters would know about it.
-    /// So a rejection by a non-voter counts only if the cluster has a sole voter and was never restored. After a
-    /// restore, this node stops only if a majority of the voters rejects it.
+    /// A rejecting node may itself be the outdated one, if it has missed a restore of the cluster. So if the cluster
+    /// was never restored, a rejection by a voter counts, and one by another hub counts only if there is a sole voter.
+    /// After a restore, this node stops only if a majority of the voters rejects it. A rejection by a node that the
+    /// catalog does not know always counts.
     pub fn yields_to(&self, by: NodeId, refusing: &SortedSet<NodeId>) -> bool {
         let catalog = self.view();
         let voters = self.status().voters;
@@ -73,8 +76,8 @@ impl Inner {
     /// Returns whether this node may accept entries from the leader. Returns false if the leader's log might not be a
     /// continuation of this node's history.
     ///
-    /// If the leader does not respond to the check, a voter follows it anyway, and a learner does not. Otherwise a
-    /// cluster that restarts as a whole would depend on links that work in both directions.
+    /// If the leader does not respond to the check, a learner does not follow it, but a voter does. Otherwise, after a
+    /// restart of the whole cluster, a voter that can receive from the leader but not call it would never follow.
     pub(crate) async fn may_follow(
         self: &Arc<Self>,
         running: &RaftNode,
@@ -91,7 +94,7 @@ impl Inner {
             return true;
         }
 
-        // Reuse the latest request to this boot of the leader, unless it ended without an answer.
+        // Reuse the latest request to this process of the leader, unless it ended without an answer.
         let answer = {
             let mut latest = self.history.latest.lock();
             let reusable = latest

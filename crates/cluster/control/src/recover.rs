@@ -6,8 +6,8 @@
 //!
 //! **Safety.** Another survivor, or a lost node that reappears, may hold entries that conflict with the recovered log.
 //! Nodes with different cluster ids refuse each other's connections, so such a node can neither vote nor replicate
-//! until it has [rejoined](StoppedNode::rejoin), which erases its Raft state. It may then keep its Raft id, because that
-//! id has never voted in the recovered cluster.
+//! until it has [rejoined](StoppedNode::rejoin), which erases its Raft state. It may then keep its Raft id, because
+//! that id has never voted in the recovered cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub struct StoppedNode {
     committed: Option<u64>,
     voters: SortedSet<RaftId>,
     catalog: Arc<Catalog>,
-    /// The boots of this node that appear in its snapshot and log, oldest first.
+    /// The ids of this node's boots (process starts) that appear in its snapshot and log, oldest first.
     boots: Vec<BootId>,
 }
 
@@ -175,8 +175,8 @@ impl StoppedNode {
         let Member { cluster, raft_id } = self.member;
         let cluster = cluster.recovered(random);
         let catalog = Catalog::clone(&self.catalog).recovered(raft_id.node(), cluster);
-        // The node's last registration may be missing from the recovered log. Keep the boot that the catalog has for it
-        // in the identity, or the node would be rejected as a stale copy.
+        // The node's last registration may be missing from the recovered log, so the catalog may have an older boot id
+        // for it. Add that id to the identity, or the node would be rejected as a stale copy.
         let start = catalog.node(raft_id.node()).map(|node| node.boot);
         let identity = self.identity.moved_to(cluster, start);
         let snapshot = Snapshot {
@@ -255,8 +255,8 @@ fn read_identity(saved: &SavedState) -> Result<Identity, RecoverError> {
     Ok(Identity::decode(bytes.clone()).map_err(damaged)?)
 }
 
-/// Returns this node's boots that appear in the snapshot and the log. Another survivor's catalog may have any of them
-/// as this node's latest boot.
+/// Returns the boot ids with which this node has registered, according to the snapshot and the log. Another survivor's
+/// catalog may have any of them as this node's latest.
 fn boots(identity: &Identity, snapshot: &Catalog, entries: &[Entry]) -> Vec<BootId> {
     let first = snapshot.node_of_storage(identity.storage);
     let later = entries.iter().filter_map(|entry| match &entry.payload {

@@ -1,4 +1,5 @@
-//! Founds a cluster, joins one, or registers a new boot of an existing member.
+//! Founds a cluster, joins one, or registers an existing member again. A node registers at each *boot*, that is, each
+//! time that its process starts.
 
 use std::collections::BTreeSet;
 
@@ -38,16 +39,17 @@ impl Control {
         self.finish_founding(member, introduction).await
     }
 
-    /// Persists this boot's id in the identity, and returns the identity to present in handshakes. Call it before
-    /// writing the boot id to any other file. Otherwise, after a crash, that file would seem to come from another data
-    /// directory.
+    /// Persists this process's boot id in the identity, and returns the identity to present in handshakes.
+    ///
+    /// Call it before writing the boot id to any other file. Otherwise a crash could leave that file with a boot id
+    /// that the identity lacks, and the file would seem to come from another data directory.
     pub async fn begin(&self) -> Result<PeerIdentity, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.begin_boot().await?;
         Ok(self.claim())
     }
 
-    /// Persists this boot as tried, and returns the registration to send to a member.
+    /// Persists that this process is about to register its boot id, and returns the registration to send to a member.
     pub async fn registration(
         &self,
         introduction: &JoinSettings,
@@ -62,7 +64,8 @@ impl Control {
         self.confirm(outcome).await
     }
 
-    /// Registers this boot of an existing member. Resumes an interrupted founding.
+    /// Registers this node after a restart, if it is already a member. Resumes the founding of its cluster if that was
+    /// interrupted.
     pub async fn register(
         &self,
         introduction: &JoinSettings,
@@ -142,8 +145,10 @@ impl Control {
         Ok(identity)
     }
 
-    /// Persists the registered boot as confirmed. This happens before the node starts serving, so the node never
-    /// acknowledges anything under a boot that its data directory does not record.
+    /// Persists that the cluster has registered this process's boot id.
+    ///
+    /// This happens before the node starts serving, so the node never acknowledges anything under a boot id that its
+    /// data directory does not record.
     async fn confirm(&self, outcome: &CommandOutcome) -> Result<(), ControlError> {
         let CommandOutcome::Registered {
             cluster,

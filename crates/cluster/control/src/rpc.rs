@@ -55,9 +55,11 @@ pub(crate) enum Request {
     Read,
     GetBootId,
     Status,
-    /// Asks whether the receiver's catalog has users. Releases before version 10 respond with a failure.
+    /// Asks whether the receiver's catalog has users. A node whose protocol version is below 10 responds with a
+    /// failure.
     Users,
-    /// Asks for the last rollback in the receiver's catalog. Supported from version 16 on.
+    /// Asks when the cluster was last restored from copies of its data directories, according to the receiver's
+    /// catalog. Supported from protocol version 16 on.
     GetRollback,
 }
 

@@ -58,7 +58,7 @@ pub(crate) struct ClientFactory {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) gate: LeaderGate,
     pub(crate) timings: Timings,
-    /// Provides the current time scale.
+    /// The node's scope, which has the current factors for scaling timeouts to round-trip times.
     pub(crate) scope: Scope,
     pub(crate) members: RaftMembers,
     pub(crate) views: AppliedViews,
@@ -264,9 +264,11 @@ fn deposes(request: &Request, response: &Response) -> bool {
     }
 }
 
-/// Returns the timeout for the last chunk of a snapshot, as a multiple of the call timeout. The receiver responds to
-/// that chunk only after it has decoded and synced the whole snapshot, so the timeout grows with the snapshot's size.
-/// It is no longer than that requires, because a lost response stalls replication to that node.
+/// Returns the timeout for the last chunk of a snapshot, as a multiple of the call timeout.
+///
+/// The receiver responds to that chunk only after it has decoded and synced the whole snapshot, so the timeout grows
+/// with the snapshot's size. A small snapshot gets a short timeout, because a lost response stalls replication to that
+/// node until the timeout expires.
 fn install_timeout_factor(length: usize) -> u32 {
     let share = limits::SNAPSHOT_BYTES_MAX / INSTALL_TIMEOUT_FACTOR as usize;
     let more = u32::try_from(length / share).unwrap_or(u32::MAX);
@@ -301,7 +303,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         }
 
         let begin = Instant::now();
-        // Entries need time to reach the disk.
+        // Use the longer timeout for entries, which must reach the receiver's disk, and for an edge node's link.
         let deadline = if request.entries.is_empty() && !is_to_edge {
             self.factory.wait(&option)
         } else {

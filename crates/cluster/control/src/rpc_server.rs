@@ -19,7 +19,7 @@ use crate::rpc::{self, Request, Response, SnapshotChunk};
 use crate::runtime::compute;
 use crate::{Control, Status, snapshot};
 
-/// The base timeout for the current holder of a node id to show that it is alive.
+/// The time that the process registered under a node id has to show that it is alive, before round trips are added.
 const BOOT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Control {
@@ -98,8 +98,8 @@ impl Inner {
         ))
     }
 
-    /// Passes a request to its handler. The future is boxed, because openraft's futures nest too deeply to be inlined in
-    /// the caller's.
+    /// Passes a request to its handler. The future is boxed, because openraft's futures nest too deeply to be inlined
+    /// in the caller's.
     fn dispatch<'a>(
         &'a self,
         running: &'a RaftNode,
@@ -284,7 +284,8 @@ impl Inner {
         let members = self.deps.liveness.members();
         let seen = members.iter().find(|(id, _)| *id == holder.id);
         // The holder did not respond. It counts as dead if gossip reports it as down. If gossip has not seen it, it
-        // counts as dead if it is fenced, or if it is an edge node, because edge nodes are never fenced.
+        // counts as dead if it is fenced, or if it is an edge node, because an offline edge node is normally not
+        // fenced.
         match seen {
             Some((_, status)) if !status.alive => Ok(false),
             None if holder.fenced || holder.is_edge() => Ok(false),
@@ -315,9 +316,10 @@ impl Inner {
     }
 }
 
-/// Handles a vote request. A request that is flagged as a leadership transfer counts as authorised by the leader that this
-/// node follows, and so overrides that leader's lease. This is safe even for a delayed request, because no read relies on a
-/// lease.
+/// Handles a vote request. A request that is flagged as a leadership transfer overrides the current leader's lease.
+///
+/// The request does not name the leader that authorised the transfer, so this node assumes the leader that it follows.
+/// This is safe even for a delayed request, because no read relies on a lease.
 async fn handle_vote(raft: &Raft, received: rpc::VoteRequest) -> Response {
     let mut request = VoteRequest::new(received.vote, received.last_log_id);
     if received.leadership_transfer {

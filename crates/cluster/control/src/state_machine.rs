@@ -252,7 +252,8 @@ fn save(
     writer: &Writer,
 ) -> impl Future<Output = io::Result<()>> + use<> {
     let bytes = compute(|| snapshot::encode(&snapshot));
-    // Compare and queue under one lock. An older snapshot that overwrote a newer one would leave a gap before the log.
+    // Compare and queue under one lock. If an older snapshot overwrote a newer one, the entries between the two might
+    // already be purged from the log, and would be lost.
     let mut current = current.lock();
     let is_newer = |held: &Snapshot| held.meta.last_log_id > snapshot.meta.last_log_id;
     let written = (!current.as_ref().is_some_and(is_newer)).then(|| {

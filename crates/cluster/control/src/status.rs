@@ -100,7 +100,8 @@ impl Status {
     }
 }
 
-/// The `u64` after the revision is ignored. Earlier releases write a fingerprint of the catalog there.
+/// Encoded as the fields in order, with an unused `u64` after `revision`. Earlier releases write a fingerprint of the
+/// catalog there.
 impl Coded<RaftFormat> for Status {
     fn write(&self, to: &mut Writer) {
         let millis = |heard: Duration| u64::try_from(heard.as_millis()).unwrap_or(u64::MAX);

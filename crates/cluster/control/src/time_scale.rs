@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::Timings;
 
-/// A factor of 1. Factors are fixed-point numbers in sixteenths.
+/// The representation of a scale factor of 1. Factors are fixed-point numbers in sixteenths.
 const UNIT: u32 = 16;
 /// The maximum factor. A round trip of several seconds indicates a fault, not distance.
 const FACTOR_MAX: u32 = 16 * UNIT;

@@ -27,12 +27,14 @@ pub struct Timings {
     pub between_transfers: Duration,
     /// The time without a quorum after which a leader stops sending heartbeats, so that followers can elect another.
     pub quorum_timeout: Duration,
-    /// The timeout of [`crate::Control::propose`] and [`crate::Control::fresh`], including retries.
+    /// The time that [`crate::Control::propose`] and [`crate::Control::fresh`] wait for the leader's response,
+    /// including retries. They may then wait as long again for this node to apply the log.
     pub propose: Duration,
     pub call: Duration,
-    /// The time by which the configured failure timeout exceeds its default. An unresponsive leader keeps its role that
-    /// much longer. The election timeouts are not extended, so that elections at startup or after a split vote stay
-    /// fast.
+    /// The extra time for which an unresponsive leader keeps its role. It is the amount by which the configured failure
+    /// timeout exceeds its default.
+    ///
+    /// The election timeouts are not extended, so that elections at startup or after a split vote stay fast.
     pub failure_grace: Duration,
 }
 

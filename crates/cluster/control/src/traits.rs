@@ -53,7 +53,8 @@ pub enum NetworkError {
     TimedOut,
 }
 
-/// The failure detector. It is advisory; only the controller acts on it.
+/// The failure detector. It is advisory: it influences elections and the controller's decisions, but only a committed
+/// command changes the catalog.
 pub trait Liveness: fmt::Debug + Send + Sync + 'static {
     /// Returns the liveness of every known node. This node may be omitted.
     fn members(&self) -> Vec<(NodeId, MemberLiveness)>;

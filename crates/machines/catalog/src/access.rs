@@ -12,8 +12,10 @@ pub const EVERYBODY: &str = "*";
 /// The principal that matches clients that have not logged in.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// The version that adds [`Command::Batch`](crate::Command::Batch), higher limits on users and rules, `:` in the names
-/// of stored users, and the password hashes, placeholders and operations that Mosquitto's files need.
+/// The cluster version that supports importing Mosquitto's password and ACL files.
+///
+/// It adds [`Command::Batch`](crate::Command::Batch), higher limits on users and rules, `:` in the names of stored
+/// users, and the password hashes, placeholders and operations that those files use.
 pub const VERSION_OF_IMPORTS: u8 = 21;
 
 /// The limit on users before [`VERSION_OF_MQTT`]. It must still be enforced at those versions, because earlier releases
@@ -84,8 +86,8 @@ pub enum Operation {
     /// Subscribe to an MQTT filter without the right to read all names that it matches. The client receives only the
     /// messages that it may read.
     FilterReads,
-    /// Stay connected after an MQTT publish is denied in a protocol version that cannot report the refusal. The message
-    /// is dropped.
+    /// Stay connected after a denied MQTT publish, if the client's MQTT version has no way to report the denial. The
+    /// message is dropped silently.
     DropWrites,
 }
 

@@ -16,11 +16,11 @@ pub struct PeerIdentity {
     pub id: Option<NodeId>,
     pub storage: StorageId,
     pub boot: BootId,
-    /// The peer's last confirmed boot and the boots that it has tried to register since, as in
-    /// [`crate::Registration::known_boots`].
+    /// The id of the peer's last boot (process start) that the cluster has confirmed, and of those that the peer has
+    /// tried to register since. See [`crate::Registration::known_boots`].
     pub known_boots: Vec<BootId>,
-    /// The peer's last confirmed incarnation, or 0. It lets this node distinguish whether its own catalog is stale, or
-    /// the peer's data directory.
+    /// The peer's last confirmed incarnation, or 0. If the peer's identity differs from the catalog's record, this
+    /// number shows which is out of date: this node's catalog, or the peer's data directory.
     pub incarnation: Incarnation,
 }
 
@@ -64,7 +64,7 @@ impl Catalog {
         let Some(node) = self.node(id) else {
             return Ok(());
         };
-        // The certificate proves only the node id. The rest of a claim may be forged.
+        // The certificate proves only the node id, so an edge node could claim to be a hub.
         if node.is_edge() && !claim.is_edge() {
             return Err(crate::edge::not_a_hub(id));
         }

@@ -20,12 +20,15 @@ use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command atomically. The revision grows by one if anything changed. For a compound command, it grows
-    /// by one for each change.
+    /// Applies one command atomically. The revision grows by one if anything changed. For a command that consists of
+    /// several, such as [`Command::Batch`], it grows by one for each change.
     ///
-    /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions. A retry
-    /// of [`Command::TakeProducerIds`] allocates new ids, because unused ids cost nothing. A retry of a
-    /// [`Command::Guarded`] is refused if the command has changed the users or rules that authorized it.
+    /// A retry of a proposed command changes nothing. The exception is [`Command::TakeProducerIds`], which allocates
+    /// new ids, because unused ids cost nothing.
+    ///
+    /// A retry usually gets the same response too, but is refused if the first attempt has invalidated its
+    /// precondition. Examples are the partition epoch of [`Command::AlterPartition`], and the users or rules that
+    /// authorized a [`Command::Guarded`].
     pub fn apply(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
         let before = cfg!(debug_assertions).then(|| self.clone());
         let outcome = self.dispatch(command);

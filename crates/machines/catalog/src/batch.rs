@@ -6,8 +6,8 @@ use model::limits::{COMMAND_BYTES_MAX, USER_NAME_BYTES_MAX};
 
 use crate::{Catalog, Command, CommandOutcome, Refusal};
 
-/// The maximum size of a batch. It leaves room for the guard that may wrap the batch, which holds a user name and a
-/// digest.
+/// The maximum size of a batch. It leaves room for a [`Command::Guarded`] around the batch, which adds a user name and
+/// a digest.
 const BATCH_BYTES_MAX: usize = COMMAND_BYTES_MAX - USER_NAME_BYTES_MAX - 64;
 
 /// Commands that add or change users and rules. They take effect atomically, and each increments the revision.
@@ -46,9 +46,10 @@ impl CommandBatch {
 }
 
 impl Catalog {
-    /// Applies a batch atomically. Refuses a batch in which some commands change the catalog and others do not. A
-    /// confined edge node could not tell which commands had an effect, so its revision would diverge from that of the
-    /// hubs.
+    /// Applies a batch atomically. Refuses a batch in which some commands change the catalog and others do not.
+    ///
+    /// An edge node from which credentials are withheld counts every change of a user as a new revision. After such a
+    /// mixed batch, its revision could differ from that of the other nodes.
     pub(crate) fn apply_batch(&mut self, batch: &CommandBatch) -> Result<CommandOutcome, Refusal> {
         let mut next = self.clone();
         for command in &batch.0 {

@@ -66,7 +66,7 @@ pub enum Command {
         mode: Mode,
         settings: TopicSettings,
         created: Timestamp,
-        /// Places all partitions on this node, which already stores their records.
+        /// If set, all partitions are placed on this node, because it already stores their records.
         preferred_leader: Option<NodeId>,
     },
     DeleteTopic {
@@ -74,10 +74,12 @@ pub enum Command {
         /// name.
         id: TopicId,
     },
-    /// Creates a topic, changes its mode or deletes it, and does the same to its companion, which stores its retained MQTT
-    /// messages.
+    /// Creates a topic, changes its mode or deletes it, and does the same to its companion, which stores its retained
+    /// MQTT messages.
     WithCompanion(crate::TopicCommand),
-    /// Marks the id of a [`crate::ProvisionalTopic`] as deleted, unless a topic was already created with that id.
+    /// Marks a topic id as deleted, unless a topic was already created with it, so that none can be created later.
+    ///
+    /// Used for a [`crate::ProvisionalTopic`] that has lost its name, and for the next companion id of a deleted topic.
     DiscardTopic {
         id: TopicId,
     },
@@ -170,9 +172,11 @@ pub enum Command {
         /// Allows removing the last user, which opens the cluster to every client.
         may_be_last: bool,
     },
-    /// Takes the place of a command that changes a user, in the log of an edge node that must not receive that user's
-    /// credential. This command is never proposed. It is not idempotent: it increments the revision, as the original
-    /// command did.
+    /// Replaces a command that changes a user, in the Raft log of an edge node that must not receive that user's
+    /// credential.
+    ///
+    /// The leader substitutes it during replication; it is never proposed. It is not idempotent: it always increments
+    /// the revision, as the original command did.
     WithholdUser {
         name: String,
     },
@@ -211,8 +215,8 @@ pub enum Command {
         topic: TopicId,
         ends: Vec<FinalOffset>,
     },
-    /// Lets partitions of a successor start at a higher offset (a jump), without waiting for the predecessors'
-    /// partitions to close. Skips the partitions whose start offset is already known.
+    /// Starts partitions of a successor at [`Topic::jump_offset`], so that they need not wait for the final offsets of
+    /// their predecessors. Skips the partitions whose start offset is already known.
     JumpOffsets {
         topic: TopicId,
         partitions: Vec<PartitionIndex>,
@@ -257,7 +261,7 @@ pub struct PartitionChange {
     pub leader: Option<NodeId>,
 }
 
-/// The identity and addresses that a node reports at boot.
+/// The identity and addresses that a node reports at each boot, that is, each time that its process starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registration {
     /// The node's current or requested id. `None` gets the lowest free id in `site`.
@@ -265,8 +269,10 @@ pub struct Registration {
     pub site: Site,
     pub storage: StorageId,
     pub boot: BootId,
-    /// The node's last confirmed boot and the boots attempted since. If the boot that the catalog has registered is not
-    /// in this list, the data directory is a stale copy.
+    /// The id of the node's last boot that the cluster has confirmed, and of those that it has tried to register since.
+    ///
+    /// If the catalog's latest boot of the node is not in this list, the node has run from another copy of the data
+    /// directory in the meantime, and this copy is stale.
     pub known_boots: Vec<BootId>,
     pub addresses: Addresses,
     pub rack: Option<String>,

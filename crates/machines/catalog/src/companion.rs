@@ -1,4 +1,5 @@
-//! Changes a topic and its companion in one command. The companion is the compacted topic with its retained MQTT messages.
+//! Changes a topic and its companion in one command. A topic's *companion* is the compacted topic that stores its
+//! retained MQTT messages.
 //!
 //! A companion's id is derived from its topic's id, and the catalog never reuses an id. Deleting a topic also marks the
 //! next companion id as used. So if a node that has not yet seen the deletion proposes a companion, the catalog refuses
@@ -18,7 +19,7 @@ use crate::{
     TopicDefinition, TopicSettings,
 };
 
-/// Adds [`Command::WithCompanion`].
+/// The cluster version that adds [`Command::WithCompanion`].
 pub const VERSION_OF_COMPANIONS: u8 = 22;
 
 /// The value of a retention setting that stands for no limit.
@@ -26,8 +27,8 @@ const UNLIMITED: u64 = (1 << 53) - 1;
 
 /// The settings of a new companion. Commands in the Raft log do not carry these settings, so they must never change.
 ///
-/// A retained message never expires, and may be as large as its topic allows. Segments are small, because compaction skips
-/// the newest segment.
+/// A retained message never expires, and may be as large as its topic allows. Segments are small, because compaction
+/// skips the newest segment.
 pub const COMPANION_SETTINGS: TopicSettings = TopicSettings {
     retention: Some(Duration::from_millis(UNLIMITED)),
     retention_bytes: Some(UNLIMITED),
@@ -35,7 +36,7 @@ pub const COMPANION_SETTINGS: TopicSettings = TopicSettings {
     max_message_bytes: Some(BATCH_BYTES_MAX),
 };
 
-/// A command that creates, switches or deletes a topic.
+/// A command that creates a topic, changes its mode or partition count, or deletes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicCommand(pub(crate) Box<Command>);
 
@@ -59,7 +60,7 @@ impl Command {
 }
 
 impl Catalog {
-    /// Returns the id of a topic's next companion.
+    /// Returns the id for a new companion of `topic`: the first unused one in a sequence of ids derived from `topic`.
     pub fn next_companion_id(&self, topic: TopicId) -> TopicId {
         let mut id = self.id_after(topic);
         while self.is_id_used(id) {
@@ -151,8 +152,8 @@ impl Catalog {
     }
 
     fn id_after(&self, id: TopicId) -> TopicId {
-        // Salt the id with the time of the last rollback, because an edge node may still have a companion that the
-        // cluster lost in that rollback.
+        // Salt the id with the time at which the cluster was last restored from copies of its data directories. An edge
+        // node may still have a companion that was lost in that restore, so its id must not be generated again.
         let salt = self.rolled_back_at().unwrap_or_default().as_millis();
         let bits = u128::from_be_bytes(*id.as_bytes());
         let high = mix((bits >> u64::BITS) as u64 ^ salt.unsigned_abs());
@@ -170,9 +171,10 @@ fn first_place(topic: &Topic) -> Vec<Vec<NodeId>> {
     }
 }
 
-/// Returns the creation time for a successor: at least `earliest`, and at least two seconds after the predecessor's. A
-/// topic's jump offset is derived from its creation time in seconds, and the successor's jump offset must exceed the
-/// offsets that the predecessor assigned after its own jump.
+/// Returns the creation time for a successor: at least `earliest`, and at least two seconds after `predecessor`.
+///
+/// [`Topic::jump_offset`] is derived from the creation time in seconds. The two seconds keep the successor's jump
+/// offset above the offsets that the predecessor has assigned from its own jump offset on.
 pub fn successor_time(predecessor: Timestamp, earliest: Timestamp) -> Timestamp {
     earliest.max(predecessor.after(Duration::from_secs(2)))
 }

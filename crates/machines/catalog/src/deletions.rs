@@ -9,16 +9,18 @@ use sorted::SortedMap;
 
 use crate::{Catalog, Properties, Refusal};
 
-/// The property that selects the retention policy. With the value [`CONSUMED`], a topic deletes the records that all its
-/// groups and queues have finished.
+/// The property that selects the retention policy. With the value [`CONSUMED`], a topic deletes the records that all
+/// its groups and queues have finished.
 pub const RETENTION_POLICY: &str = "retention.policy";
 pub const CONSUMED: &str = "consumed";
 /// The property with the start offsets of a topic's origin logs, as comma-separated `PARTITION:OFFSET` pairs. Every
 /// node deletes the records before these offsets from its replicas. An update can only raise an offset, so that
 /// concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
-/// The time at which a client last deleted records of the topic, in milliseconds. It signals backups to keep their copy of
-/// those records. It also signals nodes with replicas of predecessors to ask the leaders for the new start offsets.
+/// The property with the time at which a client last deleted records of the topic, in milliseconds.
+///
+/// When it changes, backups keep their copy of those records, and nodes that store the topic's predecessors ask the
+/// leaders for the new start offsets.
 pub const DELETED_AT_PROPERTY: &str = "hark.deleted_at";
 
 impl Catalog {

@@ -1,7 +1,7 @@
 //! Edge nodes: cluster members that are often offline, and on which no other node depends. All other nodes are *hubs*.
 //!
-//! A flag in the boot id marks a node as an edge node, so the role is visible in every handshake. See
-//! `docs/decisions/2026-12-30-edge-nodes.md`.
+//! A flag in the boot id (the id that a node generates at each start) marks a node as an edge node, so the role is
+//! visible in every handshake. See `docs/decisions/2026-12-30-edge-nodes.md`.
 
 mod commands;
 mod confinement;

@@ -47,7 +47,8 @@ pub enum EncryptionRequired {
 pub struct UnencryptedNodes(pub Vec<NodeId>);
 
 impl Encryption {
-    /// Returns the encryption that a boot id announces, or `None` if its release announces none.
+    /// Returns the encryption setting that is encoded in a node's boot id, or `None` if the node's release is too old
+    /// to encode it.
     pub fn of(boot: BootId) -> Option<Self> {
         version_of(boot).filter(|version| *version >= VERSION_OF_ENCRYPTION)?;
         let byte = boot.as_bytes()[FLAGS_POSITION] & !EDGE_FLAG;

@@ -10,10 +10,11 @@ use model::TopicName;
 
 use crate::Catalog;
 
-/// The prefix of a property name that records a source. The rest of the name is the source topic's name, or [`UNLISTED`].
+/// The prefix of a property name that records a source. The rest of the name is the source topic's name, or
+/// [`UNLISTED`].
 pub const FAILED_SOURCE_PREFIX: &str = "hark.from.";
 
-/// Stands for the sources that did not fit.
+/// The placeholder that is stored instead of further source names once [`SOURCES_BYTES_MAX`] is reached.
 const UNLISTED: &str = "*";
 /// The maximum total size of a topic's source properties. It leaves most of the topic's property space for its
 /// settings.
@@ -25,8 +26,8 @@ impl Catalog {
         self.source_names(topic).map(|name| name.parse().ok())
     }
 
-    /// Returns the properties to add to `failed` before it can hold messages copied from `source`. If `source` is itself a
-    /// failed topic, its own sources are included.
+    /// Returns the properties to add to `failed` before it can hold messages copied from `source`. If `source` is
+    /// itself a failed topic, its own sources are included.
     pub fn missing_failed_sources(&self, failed: &TopicName, source: &TopicName) -> Vec<String> {
         let mut known = Vec::from_iter(self.source_names(failed));
         let count = known.len();

@@ -1,8 +1,9 @@
 //! Ties a client's command to the users and rules that authorized it.
 //!
 //! A node authorizes a client with its local catalog, which may be stale. The command therefore carries a digest of the
-//! users and rules that the decision depended on, and is refused if they have changed. The catalog only compares digests
-//! and evaluates no rule, so all releases get the same result from a log, even if they interpret rules differently.
+//! users and rules that the decision depended on, and is refused if they have changed. The catalog only compares
+//! digests and evaluates no rule, so all releases get the same result from a log, even if they interpret rules
+//! differently.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -47,8 +48,8 @@ impl Command {
 }
 
 impl Catalog {
-    /// Wraps `command` so that it takes effect only in a catalog where `basis` is the same as in this one. Other catalogs
-    /// refuse it with [`Refusal::AccessChanged`].
+    /// Wraps `command` so that it takes effect only in a catalog where `basis` is the same as in this one. Other
+    /// catalogs refuse it with [`Refusal::AccessChanged`].
     #[must_use]
     pub fn guard(&self, basis: AuthorizationBasis, command: &Command) -> Command {
         Command::Guarded(GuardedCommand {

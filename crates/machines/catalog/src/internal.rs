@@ -19,7 +19,7 @@ pub(crate) const INTERNAL_TOPICS: [(TopicId, &str, Mode); 6] = [
     (MQTT_SESSIONS_ID, "__hark_mqtt", Mode::Leader),
 ];
 
-/// Returns true for the ids of internal topics and local logs.
+/// Returns true for an id that is reserved for Hark's own use: that of an internal topic, or of a node's local log.
 pub(crate) fn is_reserved(id: TopicId) -> bool {
     id.as_bytes().starts_with(b"hark-__")
 }

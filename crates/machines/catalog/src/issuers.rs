@@ -17,17 +17,17 @@ pub const VERSION_OF_ISSUERS: u8 = 21;
 pub const ROLE_PREFIX: &str = "role:";
 
 const ISSUERS_MAX: usize = 100;
-/// The maximum encoded size of an issuer. The command that carries it must fit in a Raft log entry, together with a
-/// guard.
+/// The maximum encoded size of an issuer. The command that carries it must fit in a Raft log entry, even when it is
+/// wrapped in `Command::Guarded`.
 const ISSUER_BYTES_MAX: usize = 48 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issuer {
-    /// The prefix of the names of the issuer's users, which have the form `NAME:SUBJECT`. No stored user's name has this
-    /// prefix.
+    /// The prefix of the names of the issuer's users, which have the form `NAME:SUBJECT`. No stored user's name has
+    /// this prefix.
     pub name: String,
     pub settings: IssuerSettings,
-    /// The last usable keys. They do not expire, so logins work while the issuer is down.
+    /// The issuer's most recent set of usable keys. They do not expire, so logins work while the issuer is down.
     pub keys: Vec<Arc<IssuerKey>>,
 }
 
@@ -70,8 +70,8 @@ pub enum KeyMaterial {
     Ed25519(Vec<u8>),
 }
 
-/// Returns the issuer name in a principal. The principal must have the form of one user of an issuer, of all the
-/// issuer's users, or of one of its roles.
+/// Returns `ISSUER` for a principal of the form `ISSUER:USER`, `ISSUER:*` or `role:ISSUER:ROLE`. Does not check that
+/// such an issuer exists.
 pub fn issuer_of(principal: &str) -> Option<&str> {
     let qualified = principal.strip_prefix(ROLE_PREFIX).unwrap_or(principal);
     qualified.split_once(':').map(|(issuer, _)| issuer)
@@ -108,7 +108,8 @@ impl Catalog {
         self.user(name).is_some() || self.issuer_owning(name).is_some()
     }
 
-    /// Returns the issuer to which a principal belongs. A stored user belongs to none, even with `:` in its name.
+    /// Returns the issuer to which a principal belongs. A stored user belongs to none, because the catalog refuses a
+    /// stored name that begins with an issuer's name and `:`.
     pub fn issuer_owning(&self, principal: &str) -> Option<&Arc<Issuer>> {
         self.issuer(issuer_of(principal)?)
     }

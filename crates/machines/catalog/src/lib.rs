@@ -3,6 +3,9 @@
 //!
 //! The crate has no clock, randomness or I/O. Commands carry the timestamps and random ids they need.
 //!
+//! A change of mode or partition count replaces a topic by a *successor* with a new id. The replaced topic is
+//! *superseded*, and stays readable as a *predecessor*. A topic and its predecessors are the *links* of a *chain*.
+//!
 //! Start with [`Command`] and [`Catalog::apply`].
 
 #![no_std]
@@ -98,8 +101,8 @@ pub use totals::{CREATOR_PROPERTY, TopicTotals};
 pub use version::{NEWEST_VERSION, OLDEST_PEER_VERSION, new_boot_id, with_topic_memory};
 pub use wire::codec::DecodeError;
 
-/// A persistent map, for data that grows with the number of topics or users. Clones share their entries and a write copies
-/// only the path to one entry, so creating a topic stays cheap with a hundred thousand topics.
+/// A persistent map, for data that grows with the number of topics or users. Clones share their entries and a write
+/// copies only the path to one entry, so creating a topic stays cheap with a hundred thousand topics.
 type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
 type Set<T> = rpds::RedBlackTreeSetSync<T>;
 
@@ -118,8 +121,8 @@ pub struct Catalog {
     loads: Arc<ClusterLoad>,
     /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
-    /// The number of deleted topic ids per creator. Only the largest counts are kept. Counting starts at cluster
-    /// version 21.
+    /// The number of deleted topic ids, by the user who created the topics. Only the users with the largest counts are
+    /// kept. Counting starts at cluster version 21.
     deleted_by_creator: Map<String, u32>,
     next_slot: u32,
     next_producer_id: u64,
@@ -134,12 +137,14 @@ pub struct Catalog {
     successions: Map<TopicId, Arc<SuccessorLink>>,
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
-    /// The superseded topics whose successors continue their offsets. Each maps to the exceptions: the partitions whose
-    /// offsets jump instead.
+    /// The superseded topics whose successors continue their offsets.
+    ///
+    /// Each maps to its exceptions: the partitions in which the successor starts at [`Topic::jump_offset`] instead of
+    /// at the superseded topic's end offset.
     jumps: Map<TopicId, Arc<SortedSet<PartitionIndex>>>,
     /// Topics that keep only the newest record of each key.
     compacted: Set<TopicId>,
-    /// Gossip topics whose batches are signed. An id is added before its topic is created.
+    /// Gossip topics whose batches are signed. [`Command::Sign`] adds a topic's id here before the topic is created.
     signed: Set<TopicId>,
     /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
     keys: Arc<SortedSet<(Slot, PublicKey)>>,

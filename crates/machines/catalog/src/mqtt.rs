@@ -1,5 +1,5 @@
-//! Claims: a topic can claim an MQTT filter, and then stores the messages whose names match it. Unclaimed names belong
-//! to the topic `mqtt`.
+//! Maps MQTT topic names to Hark topics. A topic can *claim* an MQTT filter, and then stores the messages whose MQTT
+//! names match it. Unclaimed names belong to the topic `mqtt`.
 //!
 //! A claim is a topic property, so a successor inherits it, and it is deleted with its topic.
 
@@ -43,7 +43,8 @@ pub fn parse_mqtt_filter(text: &str) -> Result<Filter, Refusal> {
 }
 
 impl Catalog {
-    /// Returns the claims, sorted by topic name. Omits those of topics that are hidden until their restore completes.
+    /// Returns each topic that claims an MQTT filter, with that filter, sorted by topic name. Omits the topics that are
+    /// hidden until their restore completes.
     pub fn mqtt_claims(&self) -> Vec<(TopicName, Filter)> {
         let claims = self.properties.mqtt_claims.iter();
         let visible = claims.filter(|(id, _)| self.restoring(**id).is_none());
@@ -75,8 +76,8 @@ impl Catalog {
         wanted.filter_map(|(id, filter)| Some((&self.topic_by_id(*id)?.name, filter)))
     }
 
-    /// Returns true if both catalogs have the same claims. Compares pointers only, so it may return false for equal
-    /// contents.
+    /// Returns true if both catalogs have the same MQTT claims. Compares pointers only, so it may return false for
+    /// equal contents.
     pub fn shares_mqtt_claims_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.properties.mqtt_claims, &other.properties.mqtt_claims)
     }

@@ -1,8 +1,12 @@
-//! Derives the [span](LogSpan) of each log from the final offsets that the catalog stores.
+//! Derives the offset range ([`LogSpan`]) of each log from the final offsets that the catalog stores.
+//!
+//! A change of mode or partition count replaces a topic by a successor. A topic and its predecessors are the *links* of
+//! a *chain*, and a *log* is one partition of one link.
 //!
 //! A partition continues at the final offset of the last predecessor that had this partition, or starts at 0 if no
-//! predecessor had it. If that final offset cannot be proven, the partition's offsets *jump* to a value that depends
-//! only on the time of the change. Successors created before [`VERSION_OF_DENSE_OFFSETS`] jump in every partition.
+//! predecessor had it. If higher offsets may have been used, for example by a node that was down, the partition
+//! *jumps*: it starts at [`Topic::jump_offset`], which depends only on the time of the change. Successors created
+//! before [`VERSION_OF_DENSE_OFFSETS`] jump in every partition.
 
 use links::prelude::*;
 use model::{
@@ -24,7 +28,8 @@ pub struct FinalOffset {
     /// The epoch of the reporting leader. Ignored in a gossip topic.
     pub leader_epoch: LeaderEpoch,
     pub end: Offset,
-    /// False if offsets after `end` may have been used, so that the successor must jump over them.
+    /// False if offsets after `end` may have been used. The successor's partition then starts at [`Topic::jump_offset`]
+    /// instead of at `end`.
     pub is_proven: bool,
 }
 
@@ -32,8 +37,10 @@ pub struct FinalOffset {
 pub const FINAL_OFFSETS_MAX: usize = 2_000;
 
 impl Topic {
-    /// Returns the offset at which a partition of this successor starts after a jump. It is higher than any offset in a
-    /// predecessor.
+    /// Returns the offset at which a partition of this topic starts if it cannot continue at its predecessor's final
+    /// offset.
+    ///
+    /// It is derived from the creation time, and is higher than any offset in a predecessor.
     pub fn jump_offset(&self) -> Offset {
         jump_offset_at(self.created)
     }
@@ -60,7 +67,8 @@ impl Catalog {
         last.unwrap_or(LogSpan::Absent)
     }
 
-    /// Returns the spans of a partition in consecutive links of a chain. `links` must begin with the chain's oldest link.
+    /// Returns the offset range of partition `index` in each of `links`, which are the ids of a topic's predecessors
+    /// and of the topic itself, oldest first. `links` must begin with the oldest predecessor.
     pub fn spans_in(
         &self,
         links: impl Iterator<Item = TopicId>,
@@ -70,8 +78,10 @@ impl Catalog {
             .map(move |(topic, first)| self.span_from(PartitionId { topic, index }, first))
     }
 
-    /// Returns the value that a command must carry for a log's end. That is 0 for an empty origin log, because readers of
-    /// release 0.4.0 move past an empty origin log only if its end is 0.
+    /// Returns the value with which a command must report `end` as a log's final offset.
+    ///
+    /// That is `end`, or 0 for an empty origin log, because readers of release 0.4.0 move past an empty origin log only
+    /// if its end is 0.
     pub fn end_to_store(&self, log: PartitionId, end: Offset) -> Offset {
         let topic = self.topic_by_id(log.topic);
         let is_origin_log = topic.is_some_and(|it| it.mode == Mode::Gossip);
@@ -82,15 +92,16 @@ impl Catalog {
         }
     }
 
-    /// Returns true if a log's start depends on a predecessor that is still open, even if the log itself is closed.
+    /// Returns true if a log's start offset is still unknown, because a predecessor has not reported its final offset.
+    /// This can be the case even if the log itself is closed.
     pub(crate) fn awaits_start(&self, log: PartitionId) -> bool {
         let links = self.ids_of(log.topic).into_iter();
         let last = self.starts_in(links, log.index).last();
         last.is_none_or(|(_, first)| first.is_none())
     }
 
-    /// Returns each link with the offset at which the partition starts in it. The offset is `None` while it depends on a
-    /// predecessor that is still open.
+    /// Returns each topic of `links` with the offset at which partition `index` starts in it. The offset is `None`
+    /// while it depends on a predecessor that has not reported its final offset.
     fn starts_in(
         &self,
         links: impl Iterator<Item = TopicId>,
@@ -136,8 +147,9 @@ impl Catalog {
             return LogSpan::Absent;
         }
 
-        // If the clock was years behind, the log may already be past the jump offset. In that case a leader-mode log
-        // gets no limit, because such a log never has late records.
+        // A superseded log must stay below its successor's jump offset. But if the clock was years behind when the
+        // successor was created, the log may already start beyond that offset. A log in leader mode then gets no limit:
+        // unlike an origin log, it cannot be written by a node that has missed the change.
         let jump = jump_offset_at(succession.since);
         let has_leader = topic.is_some_and(|it| it.mode == Mode::Leader);
         let is_passed = has_leader && jump <= first.unwrap_or_default();
@@ -159,8 +171,8 @@ fn jump_offset_at(change: Timestamp) -> Offset {
     OriginEpoch::after(Offset::ZERO, change).first_offset()
 }
 
-/// Returns the offset at which a partition starts in the next link, given its start and its stored end in this link. Returns
-/// `None` while the end is unknown.
+/// Returns the offset at which a partition starts in a successor, given its start and its stored end in the
+/// predecessor. Returns `None` while that offset is unknown.
 fn next_start(start: Option<Offset>, stored_end: Option<Offset>) -> Option<Offset> {
     match stored_end {
         Some(UNWRITTEN_END) => start,

@@ -26,8 +26,8 @@ pub(crate) struct PropertyTable {
     pub(crate) by_topic: Map<TopicId, Arc<Properties>>,
     /// The total size, derived from `by_topic`.
     pub(crate) bytes: usize,
-    /// The values of [`MQTT_CLAIM_PROPERTY`], derived from `by_topic`. Every change of a claiming topic's properties
-    /// writes to this map.
+    /// The parsed values of [`MQTT_CLAIM_PROPERTY`], derived from `by_topic`. The entry of a topic is rewritten
+    /// whenever any of its properties changes.
     pub(crate) mqtt_claims: Arc<SortedMap<TopicId, Filter>>,
 }
 

@@ -55,7 +55,8 @@ impl Catalog {
             mode: Mode::Gossip,
             created: topic.created,
             settings: TopicSettings::default(),
-            // No command created this topic, so other nodes need not wait for a revision to serve it.
+            // Other nodes wait for the revision in `changed` before they serve a topic. No command created this topic,
+            // so there is nothing to wait for.
             changed: 0,
             partitions: Vec::new(),
         });

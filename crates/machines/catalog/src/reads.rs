@@ -95,9 +95,11 @@ impl Catalog {
         self.loads.partitions()
     }
 
-    /// Returns the protocol version that the cluster has enabled, starting at 0. Version 1 adds replication, 2 changes
-    /// of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction, 6 signed batches, 7 changes of the
-    /// partition count, and 13 topic properties and added partitions.
+    /// Returns the protocol version that the cluster has enabled, starting at 0.
+    ///
+    /// Version 1 adds replication, 2 changes of the replication factor, 3 gossip topics, 4 mode switches, 5 compaction,
+    /// 6 signed batches, 7 changes of the partition count, and 13 topic properties and added partitions. The
+    /// `VERSION_OF_*` constants name the versions of other features.
     pub const fn version(&self) -> u8 {
         self.version
     }
@@ -106,7 +108,7 @@ impl Catalog {
         self.copies.get(&topic).copied().unwrap_or_default()
     }
 
-    /// Returns the partition count that a topic was created with, if it has gained partitions in place since.
+    /// Returns the partition count that a topic was created with, if `Command::AddPartitions` has since added more.
     pub fn initial_partitions(&self, topic: TopicId) -> Option<u32> {
         self.initial_partitions.get(&topic).copied()
     }
@@ -156,8 +158,8 @@ impl Catalog {
         user.name.starts_with(prefix).then_some(user)
     }
 
-    /// Returns true if both catalogs have the same users, issuers and rules. Compares pointers only, so it may return false for
-    /// equal contents.
+    /// Returns true if both catalogs have the same users, issuers and rules. Compares pointers only, so it may return
+    /// false for equal contents.
     pub fn shares_access_with(&self, other: &Self) -> bool {
         self.users.ptr_eq(&other.users)
             && self.issuers.ptr_eq(&other.issuers)

@@ -26,8 +26,9 @@ const PRODUCER_IDS_SKIPPED: u64 = 1 << 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rollback {
     pub at: Timestamp,
-    /// The node that noticed the rollback. `incarnation` is its incarnation in the restored copy, and the lost history
-    /// begins with its next incarnation.
+    /// The node that noticed the rollback. `incarnation` is that node's incarnation in the restored data.
+    ///
+    /// A catalog that has a higher incarnation for this node, but not this rollback, contains changes that were lost.
     pub node: NodeId,
     pub incarnation: Incarnation,
 }
@@ -45,7 +46,8 @@ impl Catalog {
         marked.filter_map(|(id, _)| self.topic_by_id(*id))
     }
 
-    /// Returns the time at which `hark restore` completed a topic.
+    /// Returns the time at which `hark restore` completed a topic, or the time at which it began if it is still in
+    /// progress.
     pub fn restored_at(&self, topic: TopicId) -> Option<Timestamp> {
         let millis = self.properties_of(topic).get(RESTORED_PROPERTY)?;
         Timestamp::from_millis(millis.parse().ok()?)
@@ -60,9 +62,11 @@ impl Catalog {
         self.rolled_back
     }
 
-    /// Returns true if this node's slot may have belonged to another node, whose registration was lost in the last
-    /// rollback. That is possible if the topic, created at `since`, is older than the rollback, and this node joined
-    /// after the rollback.
+    /// Returns true if the slot of `node` may have belonged to another node, whose registration was lost in the last
+    /// rollback.
+    ///
+    /// That matters for a topic created at `since` if the topic is older than the rollback, and `node` joined after the
+    /// rollback.
     pub fn may_reuse_slot(&self, node: NodeId, since: Timestamp) -> bool {
         let joined = self.node(node).map(|it| it.joined);
         self.rolled_back_at()

@@ -1,4 +1,5 @@
-//! The offset range of one log. A log is one partition of one link in a topic's chain.
+//! The offset range of one log. A *log* is one partition of a topic, or of one of its predecessors (the topics that it
+//! replaced at a change of mode or partition count).
 
 use model::Offset;
 use wire::cursor::placeholder::is_unresolved;
@@ -6,10 +7,10 @@ use wire::cursor::placeholder::is_unresolved;
 /// The offset bounds of a log in the catalog. They give the range in which its records may lie, not the records that a
 /// replica still retains.
 ///
-/// The spans of a partition follow each other through the links of its topic, and never overlap.
+/// The spans of one partition in a topic's predecessors and in the topic itself follow each other, and never overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogSpan {
-    /// The link has no such partition, or the partition was closed before it had a start offset or any record.
+    /// The topic has no such partition, or the partition was closed before it had a start offset or any record.
     Absent,
     /// The start offset is not known yet, because it is the end offset of a predecessor that is still open.
     Pending { limit: Offset },
@@ -36,8 +37,10 @@ impl LogSpan {
         }
     }
 
-    /// Returns an exclusive upper bound on the log's offsets, or 0 if the log is empty. Records that an origin log holds at
-    /// or after this offset are late, and move to the successor.
+    /// Returns an exclusive upper bound on the log's offsets, or 0 if the log is closed and empty.
+    ///
+    /// A node that missed a change of mode may have written to its origin log at or after this offset. It publishes
+    /// those records again in the successor.
     pub fn limit(self) -> Offset {
         match self {
             Self::Pending { limit } | Self::Open { limit, .. } => limit,
@@ -87,7 +90,7 @@ impl LogSpan {
         self.first().map_or(position, |first| position.max(first))
     }
 
-    /// Returns the span after the log has reported `end`.
+    /// Returns the span that results when an open log reports `end` as its final offset. Any other span is unchanged.
     pub fn closed_at(self, end: Offset) -> Self {
         match self {
             Self::Open { first, .. } => Self::Closed {

@@ -35,8 +35,8 @@ impl CatalogLinks for Catalog {
 }
 
 impl Catalog {
-    /// Returns the ids of all links in a topic's chain up to `topic`, oldest first. The first id never changes, and the
-    /// last is `topic`.
+    /// Returns the ids of a topic's predecessors, oldest first, followed by `topic` itself. The first id is therefore
+    /// stable across changes of mode and partition count.
     pub fn ids_of(&self, topic: TopicId) -> Vec<TopicId> {
         let mut ids = self.before(topic);
         ids.push(topic);

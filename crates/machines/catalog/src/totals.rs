@@ -12,16 +12,16 @@ use sorted::SortedMap;
 use crate::properties::size;
 use crate::{Catalog, Command, VERSION_OF_QUOTAS};
 
-/// The user who has created a topic.
+/// The property with the name of the user who created a topic.
 pub const CREATOR_PROPERTY: &str = "hark.creator";
 /// The maximum number of creators whose deleted topics are counted.
 const DELETERS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TopicTotals {
-    /// The topics, as users count them.
+    /// The number of topics, not counting their predecessors.
     pub topics: usize,
-    /// The topics and their predecessors.
+    /// The number of topics, including their predecessors.
     pub links: usize,
     pub gossip_links: usize,
     pub deleted_links: usize,
@@ -156,7 +156,8 @@ impl Catalog {
             Command::SwitchMode {
                 id, mode, places, ..
             } if self.succession(*id).is_none() => TopicTotals::of_link(*mode).placed(places),
-            // The companion is not counted, because it belongs to the node rather than to a user.
+            // The companion (the topic of retained MQTT messages) is not counted, because it belongs to the node rather
+            // than to a user.
             Command::WithCompanion(command) => self.growth_of(&command.0),
             Command::AddPartitions { id, first, places } => match self.topic_by_id(*id) {
                 Some(topic) if topic.partitions.len() <= *first as usize => none.placed(places),
@@ -177,9 +178,10 @@ impl Catalog {
         }
     }
 
-    /// Adds the ids of a topic that is about to be deleted to its creator's count. Only the largest counts are kept: when
-    /// the table is full, a new creator replaces the smallest entry and inherits its count (Space-Saving, by Metwally and
-    /// others, 2005).
+    /// Counts a topic that is about to be deleted, and its predecessors, towards its creator's deleted topic ids.
+    ///
+    /// Only the largest counts are kept: when the table is full, a new creator replaces the smallest entry and inherits
+    /// its count (Space-Saving, by Metwally and others, 2005).
     pub(crate) fn count_deletion(&mut self, topic: TopicId) {
         let creator = self.creator_of(topic).map(String::from);
         let Some(creator) = creator.filter(|_| self.version >= VERSION_OF_QUOTAS) else {

@@ -1,9 +1,9 @@
 //! The protocol version that each node supports.
 //!
-//! A node announces its version in its boot id, which consists of 7 random bytes, its memory for topics, a byte of flags,
-//! [`MARKER`], and the version. The catalog therefore records the version with every registration, in bytes that earlier
-//! releases store unchanged. The boot ids of those releases are entirely random and announce nothing. See
-//! `docs/decisions/2026-12-26-versions.md`.
+//! A node generates a 16-byte *boot id* each time that it starts, and announces its version in it. The id consists of 7
+//! random bytes, a byte with the node's memory for topics, a byte of flags, [`MARKER`], and the version. The catalog
+//! therefore records the version with every registration, in bytes that earlier releases store unchanged. The boot ids
+//! of those releases are entirely random and announce nothing. See `docs/decisions/2026-12-26-versions.md`.
 
 use model::BootId;
 
@@ -36,7 +36,7 @@ pub fn new_boot_id(random: [u8; 16], encryption: Encryption) -> BootId {
     BootId::from_bytes(bytes)
 }
 
-/// Announces a node's memory for topics in a boot id from [`new_boot_id`], rounded down.
+/// Encodes a node's memory for topics in a boot id from [`new_boot_id`], rounded down to a multiple of 16 MiB.
 pub fn with_topic_memory(boot: BootId, bytes: usize) -> BootId {
     let mut id = *boot.as_bytes();
     id[MEMORY_POSITION] = u8::try_from(bytes / MEMORY_UNIT_BYTES).unwrap_or(u8::MAX);
@@ -49,7 +49,7 @@ pub(crate) fn version_of(boot: BootId) -> Option<u8> {
 }
 
 impl Node {
-    /// Returns true if the node's latest boot understands the commands and messages of `version`.
+    /// Returns true if the release that the node last started with understands the commands and messages of `version`.
     pub fn supports(&self, version: u8) -> bool {
         let announced = version_of(self.boot).unwrap_or_default();
         announced.max(OLDEST_PEER_VERSION) >= version

@@ -1,4 +1,6 @@
-//! Translates between the single offset that a reader has in a partition of a chain, and its commits in the partition's logs.
+//! Translates between the one committed offset that a client sees for a partition, and the group's stored commits.
+//!
+//! A group stores one commit for each *log*: that partition in the topic, and in each of its predecessors.
 
 use std::sync::Arc;
 
@@ -9,12 +11,12 @@ use sorted::SortedMap;
 
 use super::{Chain, LinkLog};
 
-/// A group's commits, seen through one chain.
+/// A group's commits in a topic and its predecessors.
 #[derive(Debug)]
 pub struct ChainCommits<'a> {
     chain: &'a Chain,
     commits: &'a SortedMap<PartitionId, Offset>,
-    /// The index, within the chain, of the oldest link in which the group has a commit.
+    /// The index in `Chain::links` of the oldest topic in which the group has a commit.
     first_link: Option<usize>,
 }
 
@@ -23,13 +25,14 @@ impl Chain {
     pub fn logs_to_fetch(&self, indexes: &[PartitionIndex]) -> Vec<PartitionId> {
         match self.links() {
             [only] => indexes.iter().map(|it| only.partition_id(*it)).collect(),
-            // The position in one partition depends on the link in which the group began.
+            // A partition's position depends on the oldest predecessor in which the group has any commit, so the
+            // commits of all partitions are needed.
             _ => self.log_ids(),
         }
     }
 
-    /// Returns the log in which a commit is stored, which is the log of the last record read. Returns `None` if the chain lacks
-    /// the partition.
+    /// Returns the log in which a commit is stored, which is the log of the last record read. Returns `None` if the
+    /// chain lacks the partition.
     pub fn log_to_commit(&self, index: PartitionIndex, offset: Offset) -> Option<PartitionId> {
         let last_read = Offset::new(offset.get().saturating_sub(1))?;
         let link = Some(self.link_at(index, last_read));
@@ -55,16 +58,18 @@ impl Chain {
 }
 
 impl ChainCommits<'_> {
-    /// Returns the oldest log in which the group has a commit and that it has not finished, and the offset at which the
-    /// group continues.
+    /// Returns the log and the offset at which the group continues in a partition.
+    ///
+    /// Among the logs in which the group has a commit, that is the oldest unfinished one, or the newest if all are
+    /// finished. Returns `None` if the group has no commit in the partition.
     pub fn position(&self, index: PartitionIndex) -> Option<(PartitionId, Offset)> {
         let mut found = None;
         let mut previous_end = Offset::ZERO;
         for LinkLog { link, span, .. } in self.chain.logs_in(index) {
             let id = link.partition_id(index);
             if let Some(&commit) = self.commits.get(&id) {
-                // Other members commit offset 0 to mean "nothing read". Such a commit must not send the reader back to
-                // the first link.
+                // A commit may be offset 0, meaning "nothing read in this log". Raise it to the log's start, because
+                // the client would otherwise read the predecessors again.
                 found = Some((id, span.raise(commit).max(previous_end)));
                 if !span.is_finished_at(commit) {
                     break;
@@ -75,8 +80,8 @@ impl ChainCommits<'_> {
         found
     }
 
-    /// Returns the end offsets of the partitions that exist only in links before the one in which the group began. The
-    /// group will never read those partitions.
+    /// Returns the end offsets of the partitions that exist only in predecessors older than the group's oldest commit.
+    /// The group will never read those partitions.
     pub fn ends_of_passed(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         (0..self.chain.partitions())
             .map(PartitionIndex)
@@ -93,8 +98,9 @@ impl ChainCommits<'_> {
         (self.first_link? < oldest.place).then(|| oldest.span.raise(Offset::ZERO))
     }
 
-    /// Returns the commit changes that keep the other logs consistent with new commits in the logs `committed`. Later logs lose
-    /// their commits, and earlier logs are committed to their ends.
+    /// Returns the further commit changes that follow from new commits in the logs `committed`.
+    ///
+    /// In each partition, the commits in later logs are deleted (`None`), and earlier logs are committed to their ends.
     pub fn implied_by(
         &self,
         committed: &SortedMap<PartitionIndex, PartitionId>,
@@ -123,8 +129,8 @@ impl ChainCommits<'_> {
             }
 
             for (id, span) in logs {
-                // If there is no new commit, an unfinished log before the group's position is the result of a reset, so
-                // leave its commit unchanged.
+                // Without a new commit in this partition, an earlier log is unfinished only if the group's offsets were
+                // reset into it. Leave that commit unchanged.
                 let is_due = match self.commits.get(&id) {
                     Some(commit) => new.is_some() && !span.is_finished_at(*commit),
                     None => true,

@@ -11,7 +11,8 @@ use model::{NodeId, PartitionId, PartitionIndex};
 use overlay::placement::{PlacementNode, plan};
 use sorted::SortedMap;
 
-/// The maximum number of concurrent moves. Repairs of under-replicated partitions do not count.
+/// The maximum number of concurrent moves among the partitions with the same replication factor. User and internal
+/// partitions are counted separately. Repairs of under-replicated partitions do not count.
 const MOVING_MAX: usize = 32;
 
 /// The replication factor of internal topics, capped by the number of nodes.
@@ -109,9 +110,9 @@ fn step(
     }
 
     let down = state.replicas.iter().filter(|id| !is_up(id)).count();
-    // While a replica is catching up, do not add extra replicas to replace those that are down, because the extra
-    // replicas could block appends. The cap on the replica count rises anyway once the catching-up replica joins the
-    // ISR.
+    // While a live replica is still catching up, add no replacements for replicas that are down, because more replicas
+    // outside the ISR could block appends. Once it joins the ISR, `postpone_excess_replicas` allows more replicas
+    // anyway.
     let is_copying = state
         .replicas
         .iter()
@@ -129,8 +130,9 @@ fn step(
     (change.replicas != state.replicas).then_some(change)
 }
 
-/// Postpones new replicas that would block appends. Appends need half of the replicas in sync, so the list is capped at
-/// twice the ISR size, plus the `down` replicas.
+/// Removes the new replicas that would block appends from `replicas`, so that a later step adds them.
+///
+/// Appends need half of the replicas in sync, so the list may grow only to twice the ISR size, plus `down`.
 fn postpone_excess_replicas(replicas: &mut Vec<NodeId>, state: &PartitionState, down: usize) {
     let most = state.replicas.len().max(2 * state.isr.len() + down);
     while replicas.len() > most

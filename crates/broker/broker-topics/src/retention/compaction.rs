@@ -1,9 +1,11 @@
 //! Log compaction: keeps only the newest record of each key.
 //!
 //! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
-//! for the last offset of each key, and rewrites the finished parts of the log without superseded records. Only
-//! committed records supersede others, because uncommitted ones may still be truncated. A pass ends before the oldest
-//! open transaction. Offsets never change.
+//! for the last offset of each key, and rewrites the log's *finished parts* without superseded records. A finished part
+//! ([`FinishedPart`]) is a range of the log that receives no more appends.
+//!
+//! Only committed records supersede others, because uncommitted ones may still be truncated. A pass ends before the
+//! oldest open transaction. Offsets never change.
 
 mod aborted;
 mod offset_map;
@@ -39,7 +41,8 @@ const DIRTY_RATIO_DEFAULT: f64 = 0.33;
 
 #[derive(Debug, Default)]
 struct CompactionState {
-    /// The end of the finished parts at the previous pass. Newer batches stay intact, because producers may retry them.
+    /// The offset up to which the log could be rewritten at the previous pass. The next pass rewrites nothing beyond
+    /// it, so that newer batches stay intact while producers may still retry them.
     finished: Offset,
     /// The offset before which each key occurs only once.
     clean: Offset,
@@ -51,7 +54,8 @@ impl Retention {
         let mut repairs = 0;
         loop {
             let began = Instant::now();
-            // A repair may have brought back superseded records, which must be removed before their tombstones are.
+            // Repairing a damaged log may have brought back superseded records. Scan all logs from the start again, so
+            // that those records are removed before the tombstones that delete them.
             if std::mem::replace(&mut repairs, self.node.counts.repairs.get()) != repairs {
                 state.values_mut().for_each(|it| it.clean = Offset::ZERO);
             }
@@ -163,7 +167,7 @@ impl Retention {
         duration_property(self.node.catalog().properties_of(topic.id), property)
     }
 
-    /// Returns the finished parts that are fully committed and end at or before `end`.
+    /// Returns the ranges of a log that receive no more appends, are fully committed, and end at or before `end`.
     async fn finished_parts(
         &self,
         log: &Replica,
@@ -176,8 +180,8 @@ impl Retention {
         Ok(parts)
     }
 
-    /// Rewrites the parts that have records to remove, oldest first, so that a tombstone is never removed before the
-    /// records that it deletes. Merges small adjacent parts.
+    /// Rewrites the log's finished parts that have records to remove, and merges small adjacent ones. Works oldest
+    /// first, so that a tombstone is never removed before the records that it deletes.
     ///
     /// On a full disk, each part is rewritten separately to save space, and parts whose rewrite does not fit stay
     /// unchanged. Tombstones are then kept, because an unchanged part may still hold the records that they delete.
@@ -218,7 +222,7 @@ impl Retention {
         Ok(())
     }
 
-    /// Replaces a run of parts with its surviving records. Returns false if the disk has no room for them.
+    /// Replaces the offset range of `run` with its surviving records. Returns false if the disk has no room for them.
     async fn replace(&self, pass: &CompactionPass, run: MergeRun) -> Result<bool, String> {
         if !run.is_changed && run.parts < 2 {
             return Ok(true);
@@ -296,11 +300,11 @@ struct CompactionPass {
     topic: Arc<Topic>,
     log: Arc<Replica>,
     newest: Arc<OffsetMap>,
-    /// True if the pass only frees space: it keeps tombstones and expired records, and merges no parts.
+    /// True if the pass runs as on a full disk: it keeps tombstones and expired records, and does not merge ranges.
     is_full: bool,
 }
 
-/// Adjacent parts of a log that compaction merges into one part.
+/// Adjacent [`FinishedPart`]s of a log, which compaction rewrites as one.
 #[derive(Debug, Default)]
 struct MergeRun {
     offsets: Range<Offset>,

@@ -20,7 +20,8 @@ use super::Retention;
 pub enum Request {
     /// Returns the ages of the records in the receiver's replicas of these logs.
     Ages { logs: Vec<PartitionId> },
-    /// Returns the first of the message ids that the receiver remembers in `from..to`, for a replica that begins at `to`.
+    /// Returns the first page of the message ids that the receiver remembers in `from..to`. The caller's replica starts
+    /// at `to`, so it cannot rebuild these ids from its own log.
     Ids {
         log: PartitionId,
         from: Offset,

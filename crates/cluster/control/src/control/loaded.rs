@@ -41,8 +41,8 @@ pub struct CatalogObserver {
 }
 
 impl Control {
-    /// Runs the first half of [`Self::open`]. The network layer needs the identity and the catalog before Raft can use
-    /// it.
+    /// Loads the stored state, which is the first half of [`Self::open`]. It is a separate step because Raft needs the
+    /// network layer, and the network layer needs this node's identity and catalog.
     pub async fn load(
         options: ControlOptions,
         entropy: &dyn Entropy,
@@ -136,7 +136,7 @@ impl CatalogObserver {
         catalog::is_edge_boot(self.boot)
     }
 
-    /// Returns true if the last boot that the cluster has registered was that of an edge node.
+    /// Returns true if this node was an edge node the last time that the cluster confirmed its registration.
     pub fn was_edge(&self) -> bool {
         let confirmed = self.identity.lock().confirmed;
         confirmed.is_some_and(|it| catalog::is_edge_boot(it.boot))

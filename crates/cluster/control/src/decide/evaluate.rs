@@ -24,9 +24,11 @@ enum NodeHealth {
 }
 
 impl ClusterEvaluation<'_> {
-    /// Returns whether this leader should stop sending, so that the followers can elect another leader. It should if it
-    /// has had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. The leader resumes
-    /// sending for a quarter of each cycle, in case the followers were only temporarily unavailable.
+    /// Returns whether this leader should stop sending, so that the followers can elect another leader.
+    ///
+    /// It should if it has had no quorum for too long, or if a leadership transfer is stuck, which blocks proposals. It
+    /// then alternates three election timeouts of silence with one of sending, in case the followers were only
+    /// temporarily unavailable.
     pub(super) fn must_be_silent(&self) -> bool {
         let led = self.memory.led.map(|(_, since)| self.since(since));
         let unheard = self.leading.quorum_heard.or(led).unwrap_or_default();
@@ -94,8 +96,8 @@ impl ClusterEvaluation<'_> {
         self.next_voters().map(Action::Vote)
     }
 
-    /// Returns the action that moves leadership, if one is due. If this node is the sole voter, it first makes the
-    /// successor the voter.
+    /// Returns the action that moves leadership, if one is due. If this node is the sole voter, the first such action
+    /// makes the successor the sole voter, and a later one transfers leadership.
     pub(super) fn hand_over(&self) -> Option<Action> {
         let me = self.facts.me;
         let voters = &self.facts.voters;

@@ -27,8 +27,8 @@ impl Catalog {
         check_retention_policy(&new.properties, new.is_compacted)?;
         self.properties.check(new.id, &new.properties)?;
 
-        // If the id or the name is already in use, skip the check of the MQTT claim. `create` then decides the
-        // response.
+        // Check the topic's MQTT filter only if the topic is new. If the id or the name is in use, `create` answers the
+        // request as a retry or refuses it.
         let is_new = !self.is_id_used(new.id) && self.topic(&new.name).is_none();
         if let Some(filter) = new.properties.get(MQTT_CLAIM_PROPERTY).filter(|_| is_new) {
             self.check_mqtt_claim(&new.name, filter)?;

@@ -71,8 +71,8 @@ impl Catalog {
         if node.awaits_disk {
             return Ok(CommandOutcome::Done);
         }
-        // An edge node is never fenced, even while it is offline. So for an edge node, it is the proposer that checks
-        // that the node is not running.
+        // The controller does not fence an offline edge node that has no replicas, so `fenced` does not show whether an
+        // edge node is running. The proposer must check that instead.
         if !node.fenced && !node.is_edge() {
             return Err(Refusal::Running(id));
         }

@@ -1,4 +1,4 @@
-//! Registers a node at boot, and checks its id against its data directory.
+//! Registers a node each time that its process starts (a *boot*), and checks its id against its data directory.
 
 use alloc::format;
 use alloc::sync::Arc;

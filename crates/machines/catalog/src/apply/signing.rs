@@ -8,7 +8,7 @@ use model::{NodeId, TopicId};
 use super::{limit, set_membership};
 use crate::{Catalog, CommandOutcome, PublicKey, Refusal};
 
-/// A node gets a new key only with a new disk, so this limit is generous.
+/// The maximum number of signing keys of one node. A node gets a new key only when its disk is replaced.
 const KEYS_PER_NODE_MAX: usize = 64;
 
 impl Catalog {

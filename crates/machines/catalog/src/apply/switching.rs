@@ -49,8 +49,8 @@ impl Catalog {
         let is_repartitioned = self.version >= VERSION_OF_REPARTITIONING
             && next.mode == Mode::Leader
             && next.places.len() != topic.partitions.len();
-        // A restore stores the origin logs of a gossip topic as partitions. So while a topic is being restored, a successor
-        // may have the same mode and partition count as its predecessor.
+        // A restore stores the origin logs of a gossip topic as partitions. So while a topic is being restored, a
+        // successor may have the same mode and partition count as its predecessor.
         if topic.mode == next.mode && !is_repartitioned && self.restoring(id).is_none() {
             return Ok(CommandOutcome::Topic(topic));
         }
@@ -192,8 +192,10 @@ impl Catalog {
         }
     }
 
-    /// Marks a superseded topic as changed in a new revision. Also marks the successors whose start offsets depend on
-    /// that topic's end offsets.
+    /// Increments the revision, and marks the superseded topic `id` as changed.
+    ///
+    /// Also marks the later topics of its chain that continue their predecessor's offsets, because their start offsets
+    /// may have become known.
     fn touch_links_from(&mut self, id: TopicId) {
         let changed = self.changed();
         let dependent = self.after(id).filter(|it| {

@@ -12,17 +12,18 @@ use crate::{
     AuthorizationBasis, Command, NEWEST_VERSION, OWN_PROPERTY_PREFIX, TopicCommand, TopicSettings,
 };
 
-/// The smallest retention of an internal topic.
+/// The smallest `retention_bytes` with which an edge node may create an internal gossip topic.
 const INTERNAL_BYTES_MIN: u64 = 4 << 20;
 
 impl EdgeRights<'_> {
-    /// Checks that the node may propose a command. A guard proves nothing here, because the node computes it itself.
+    /// Checks that the edge node may propose a command. Wrapping it in [`Command::Guarded`] grants no further rights,
+    /// because the edge node computes the guard itself.
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn check_command(self, command: &Command) -> Result<(), EdgeRefusal> {
         match command {
             Command::Guarded(guarded) => {
-                // Allow guards only for users that the node serves. Otherwise the outcome would confirm a guess of another
-                // user's credential.
+                // A guard contains a hash of the user's credential. Allow it only for users whose credentials the node
+                // receives anyway. Otherwise the node could test guesses of a credential by seeing which are accepted.
                 if let AuthorizationBasis::Account(user)
                 | AuthorizationBasis::AccountAndRules(user) = &guarded.basis
                 {
@@ -141,8 +142,8 @@ impl EdgeRights<'_> {
         require(INTERNAL_TOPICS.contains(&(id, name.as_str(), mode)) && keeps_state)
     }
 
-    /// Checks that all replicas are on hubs. An edge node that could assign itself a replica would gain the rights of a
-    /// former hub.
+    /// Checks that all replicas are on hubs. An edge node must not assign itself a replica, because a node with
+    /// replicas is exempt from these restrictions (see `Catalog::limits_of`).
     fn check_places(self, places: &[Vec<NodeId>]) -> Result<(), EdgeRefusal> {
         self.check_hubs(places.iter().flatten())
     }
@@ -154,8 +155,10 @@ impl EdgeRights<'_> {
         require(nodes.all(|id| *id != self.node && !self.catalog.is_edge(*id)))
     }
 
-    /// Checks that the node may close a log at `end`. If the hubs do not accept the log's records, the node may only
-    /// close it as empty. Otherwise readers would wait for records before `end` that never arrive.
+    /// Checks that the node may report `end` as the final offset of a log.
+    ///
+    /// If the node may not write to the topic, it may only report its own origin log as empty. The hubs refuse its
+    /// records, so with any other `end`, readers would wait for records that never arrive.
     fn check_close(self, partition: PartitionId, end: Offset) -> Result<(), EdgeRefusal> {
         if self.holds(partition) {
             return Ok(());

@@ -12,7 +12,7 @@ use wire::mqtt::RETAINED_SUFFIX;
 use crate::apply::check_name;
 use crate::{Catalog, CommandOutcome, Refusal};
 
-/// Adds [`crate::Command::ConfineNode`] and [`crate::Command::WithholdUser`].
+/// The cluster version that adds [`crate::Command::ConfineNode`] and [`crate::Command::WithholdUser`].
 pub const VERSION_OF_CONFINEMENT: u8 = 21;
 
 const EVERYTHING: &str = "*";
@@ -58,8 +58,8 @@ impl Confinement {
         self.users.iter().any(|it| matches(it, name))
     }
 
-    /// Returns true if the node may use a topic. A pattern that matches a topic also covers the topic of its retained MQTT
-    /// messages.
+    /// Returns true if the node may use a topic. A pattern that matches a topic also covers the topic of its retained
+    /// MQTT messages.
     pub(super) fn has_topic(&self, topic: &TopicName) -> bool {
         let name = topic.as_str();
         let source = name.strip_suffix(RETAINED_SUFFIX);
@@ -88,7 +88,8 @@ impl Catalog {
         self.confinements.get(&node)
     }
 
-    /// Returns the confinements in force, by id. They include those of removed nodes, and of nodes that have not joined.
+    /// Returns the confinements in force, by id. They include those of removed nodes, and of nodes that have not
+    /// joined.
     pub fn confinements(&self) -> impl Iterator<Item = (NodeId, &Confinement)> {
         let all = self.confinements.iter().map(|(id, it)| (*id, it));
         all.filter(|(_, it)| !it.is_lifted())
@@ -99,7 +100,7 @@ impl Catalog {
         self.confinement(node).is_none_or(|it| it.has_user(user))
     }
 
-    /// Returns true if this id may be assigned to a new node that has not requested it.
+    /// Returns true if this id may be assigned automatically to a new node: it is unused, and has no confinement.
     pub fn is_free(&self, id: NodeId) -> bool {
         self.node(id).is_none() && !self.is_removed(id) && self.confinement(id).is_none()
     }

@@ -1,8 +1,8 @@
 //! The rights of an edge node to read, write and create its own topics. [`commands`](super::commands) defines its other
 //! rights.
 //!
-//! A hub checks these rights before it proposes or serves a request. [`Catalog::apply`] does not check them, because all
-//! releases must get the same result from a log. See `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
+//! A hub checks these rights before it proposes or serves a request. [`Catalog::apply`] does not check them, because
+//! all releases must get the same result from a log. See `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -48,8 +48,8 @@ impl Catalog {
 
     /// Returns the rights that restrict a node's calls to brokers, or `None` for a hub, which is unrestricted.
     ///
-    /// A former hub is unrestricted as long as it has replicas, because it still leads partitions and coordinates
-    /// groups. An unknown node is restricted, because it may be an edge node.
+    /// A hub that has restarted as an edge node stays unrestricted as long as it has replicas, because it still leads
+    /// partitions and coordinates groups. An unknown node is restricted, because it may be an edge node.
     pub fn limits_of(&self, node: NodeId) -> Option<EdgeRights<'_>> {
         let known = self.node(node);
         let is_limited = known.is_none_or(|it| it.is_edge() && self.load(node).holds == 0);
@@ -90,7 +90,8 @@ impl EdgeRights<'_> {
         require(node == self.node)
     }
 
-    /// Returns true for the index of the node's own origin logs.
+    /// Returns true if `index` is the node's slot, which is the partition index of its own origin log in a gossip
+    /// topic.
     pub fn is_own_log(self, index: PartitionIndex) -> bool {
         let node = self.catalog.node(self.node);
         node.is_some_and(|it| it.slot.0 == index.0)
@@ -123,7 +124,7 @@ impl EdgeRights<'_> {
         self.check_topic(name)
     }
 
-    /// Checks a request that may concern any topic.
+    /// Checks that the node is not confined to certain topics. Used for a request whose topic is not known.
     pub fn check_every_topic(self) -> Result<(), EdgeRefusal> {
         if self.is_confined() {
             Err(EdgeRefusal::UnknownTopic)

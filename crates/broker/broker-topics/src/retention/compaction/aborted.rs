@@ -1,4 +1,5 @@
-//! Frees the space of aborted records that no group will ever commit past, because no message follows them.
+//! Frees the space of aborted records at the end of a log with retention by consumption. No message follows them, so no
+//! group ever commits past them, and they would never count as consumed.
 //!
 //! The aborted records are replaced by gaps, as in compaction. Deleting them instead would move the log's start past
 //! the groups' commits.

@@ -85,8 +85,8 @@ impl OffsetMap {
         newest.is_some_and(|newest| offset < *newest)
     }
 
-    /// Returns whether `marker` is a commit marker that a later marker of the same producer makes redundant. A replica that
-    /// has the transaction's batches but lacks this marker commits them when it reaches the later one.
+    /// Returns whether `marker` is a commit marker that a later marker of the same producer makes redundant. A replica
+    /// that has the transaction's batches but lacks this marker commits them when it reaches the later one.
     pub(super) fn replaces_marker(&self, marker: Marker, offset: Offset) -> bool {
         let last = self.markers.get(&marker.producer);
         marker.outcome == Outcome::Commit && last.is_some_and(|last| offset < *last)

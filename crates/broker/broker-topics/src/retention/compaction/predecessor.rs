@@ -1,4 +1,5 @@
-//! Removes the records of a closed predecessor whose keys occur again after the change of mode or partitions.
+//! Compacts a topic's predecessor: the topic from before a change of mode or partitions. A record there is removed if
+//! its key was written again after the change.
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use seglog::Health;
 
 use super::{CompactionPass, OffsetMap, Retention};
 
-/// The keys of records in a predecessor's successors.
+/// The keys that were written after a change of mode or partitions. They supersede all records with the same keys in
+/// the predecessor.
 #[derive(Debug, Default)]
 pub struct SuccessorKeys(OffsetMap);
 
@@ -23,8 +25,8 @@ impl SuccessorKeys {
 }
 
 impl Retention {
-    /// Returns true if this node has records of a closed predecessor, and each of its replicas can be rewritten up to its
-    /// final offset.
+    /// Returns true if this node has records of a closed predecessor, and each of its replicas can be rewritten up to
+    /// its final offset.
     pub async fn can_compact_predecessor(&self, link: &Topic) -> bool {
         if !self.topics.is_final(link) {
             return false;
