@@ -256,13 +256,16 @@ fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionInde
 
 /// Rejects a cursor that belongs to another topic, or that names partitions which this topic never had.
 pub fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchError> {
+    if cursor.topic() != topic.id {
+        return Err(FetchError::ForeignCursor);
+    }
+
     let last = cursor.positions().last();
     if let (Some((PartitionIndex(last), _)), Some(topic)) = (last, topic.as_gossip()) {
         // The node that issued the cursor may know more origin logs.
         topic.grow(last + 1);
     }
-    let has_partitions = last.is_none_or(|(index, _)| topic.partition(*index).is_some());
-    if cursor.topic() == topic.id && has_partitions {
+    if last.is_none_or(|(index, _)| topic.partition(*index).is_some()) {
         Ok(())
     } else {
         Err(FetchError::ForeignCursor)
