@@ -1,4 +1,5 @@
-//! Counts and logs the connects, disconnects and refusals on this node. The counts are exact, and the log has a rate limit.
+//! Counts and logs the connects, disconnects and refusals on this node. The counts are exact, and the log has a rate
+//! limit.
 //!
 //! Each log line has the client's address first, so that tools such as fail2ban cannot be fooled by a client id that
 //! looks like an address.
@@ -16,7 +17,7 @@ use tokio::time::sleep;
 use crate::Mqtt;
 use crate::registry::{ConnectionHandle, canonical};
 
-/// The period of the limits on log lines.
+/// The window of the rate limits on log lines.
 const WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of lines of one kind per client and window, so that one client cannot crowd out the others.
 const LINES_PER_CLIENT_MAX: usize = 5;
@@ -53,7 +54,7 @@ enum LogLineKind {
 #[derive(Debug, Default)]
 struct RateLimitWindow {
     ends: Instant,
-    /// A hash of the client of each line.
+    /// For each line logged in this window, a hash of its client's id or address.
     lines: Vec<i32>,
     /// The lines that were left out since the last report.
     omitted: u64,
@@ -116,7 +117,7 @@ impl Activity {
         }
     }
 
-    /// Logs the number of lines that were left out, after each window that had such lines.
+    /// Runs forever, and logs the number of lines that the rate limits suppressed, at most once per window.
     pub(crate) async fn report_omissions(&self) {
         loop {
             self.has_omitted.notified().await;

@@ -1,7 +1,10 @@
-//! Lets operators list and delete sessions and retained messages. Only the modules `names` and `follow` may create a
-//! log or a topic.
+//! Lets operators list and delete sessions and retained messages.
 //!
-//! In gossip mode a session has two copies: one in the local log of its node, and one at its coordinator in the cluster.
+//! Inspecting sessions never creates a log or a topic. Only the modules `names` and `follow`, which act as MQTT
+//! clients, may do so.
+//!
+//! In gossip mode a session has two copies: one in the local log of its node, and one at its coordinator in the
+//! cluster.
 
 mod bulk;
 mod deletion;
@@ -46,9 +49,9 @@ pub struct MqttSession {
     pub will_name: Option<ByteString>,
     /// The session's subscriptions, sorted by filter and truncated to the limits of a list.
     pub subscriptions: Vec<Arc<Subscription>>,
-    /// The open publishes towards the client.
+    /// The number of in-flight publishes to the client.
     pub outgoing: usize,
-    /// The client's QoS 2 messages that wait for PUBREL.
+    /// The number of the client's QoS 2 messages that wait for PUBREL.
     pub incoming: usize,
     /// For each topic, the number of offsets after the session's cursor, if known.
     pub lags: Vec<(TopicName, Option<u64>)>,
@@ -192,8 +195,10 @@ impl Mqtt {
         replied.map_err(|_| why)?
     }
 
-    /// Returns the number of offsets after a cursor. Returns `None` for a gossip topic, whose offsets may jump, and for
-    /// a cursor in a predecessor.
+    /// Returns the number of offsets between a cursor and the end of its topic.
+    ///
+    /// Returns `None` for a gossip topic, whose offsets can have large gaps, and for a cursor that is still in a
+    /// predecessor of the topic.
     async fn lag_of(&self, topic: &TopicName, cursor: &Cursor) -> Option<u64> {
         if self.topics.by_name(topic)?.mode() != Mode::Leader {
             return None;

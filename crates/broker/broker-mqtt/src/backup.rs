@@ -14,7 +14,7 @@ use crate::route::partition_of;
 type Page = (Vec<(ClientId, StoredSession)>, bool);
 
 impl Mqtt {
-    /// Returns the next persistent sessions of one coordinator.
+    /// Returns a page of one coordinator's persistent sessions, starting after the client id `after`.
     pub fn back_up_sessions(
         &self,
         coordinator: PartitionIndex,

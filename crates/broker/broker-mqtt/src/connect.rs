@@ -32,20 +32,20 @@ const WILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that a resumed session waits for the end offsets of its topics. On timeout, the session also
 /// receives the QoS 0 messages that were published while it was offline.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time that a session which moved from another node waits for its open messages to be replicated to this
-/// node. On timeout, the client may receive some of them twice.
+/// The maximum time that a session which moved from another node waits for the records of its in-flight publishes to be
+/// replicated to this node. On timeout, the client may receive some of them twice.
 const OPEN_MESSAGES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The contents of a CONNECT packet.
 #[derive(Debug, Clone)]
 pub struct MqttConnect {
-    /// `None` lets the node choose one.
+    /// The client id. `None` lets the node choose one.
     pub client: Option<ClientId>,
     pub is_clean: bool,
     pub protocol: Protocol,
     pub keep_alive_seconds: u16,
-    /// The session's expiry. `None` for a persistent MQTT 3 session, which expires after the same time as a group's
-    /// commits.
+    /// The session's expiry. `None` for a persistent MQTT 3 session, which is kept as long as a consumer group's
+    /// committed offsets.
     pub expiry: Option<SessionExpiry>,
     pub will: Option<Will>,
     pub options: Options,
@@ -210,7 +210,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns the session if an earlier coordinator has admitted the connection, and the connection is still open.
+    /// Returns the session if the coordinator from before a failover had already accepted this connection, and the
+    /// connection still has the session.
     async fn find_admission(
         &self,
         handle: &ConnectionHandle,
@@ -222,8 +223,11 @@ impl Mqtt {
         })
     }
 
-    /// Limits a session's open publishes to those whose records this node has, and can therefore resend. After a
-    /// hand-over, first waits briefly for the missing records, which are about to arrive.
+    /// Limits a session's in-flight publishes to those whose records this node has, and can therefore resend. The
+    /// cursors are rewound to deliver the others later.
+    ///
+    /// If the session was just handed over by another node, first waits briefly for the missing records, which are
+    /// about to arrive.
     async fn adopt(&self, progress: &mut SessionProgress) {
         let began = Instant::now();
         for cursor in Vec::from_iter(progress.cursors.iter().map(|it| it.1.clone())) {
@@ -240,8 +244,8 @@ impl Mqtt {
         }
     }
 
-    /// Returns this node's end of the records in a cursor's link, if other nodes may have more of that link. Otherwise
-    /// returns `None`.
+    /// Returns the position up to which this node has the records of a cursor's topic. Returns `None` if the node can
+    /// read all that exist, because the topic has leaders or is deleted.
     fn resendable_end(&self, cursor: &Cursor) -> Option<Cursor> {
         match self.topics.by_id(cursor.topic()) {
             Some(topic) => (topic.mode() == Mode::Gossip).then(|| local_end(&topic)),
@@ -269,8 +273,8 @@ impl Mqtt {
         sleep(WILL_PAUSE).await;
     }
 
-    /// Returns the end offsets of the topics that a session reads. If a topic's claim on MQTT names has ended, they
-    /// include the default topic.
+    /// Returns the end offsets of the topics that a session reads. If one of those topics is gone, its MQTT names have
+    /// returned to the default topic, whose end is then included too.
     async fn ends_of_session(&self, stored: &StoredSession) -> StartCursors {
         let cursors = &stored.progress.cursors;
         let routes = self.routes();

@@ -50,17 +50,19 @@ pub struct MqttConnection {
     budget: ConnectionBudget,
     caller: MqttCaller,
     publisher: Publisher,
-    /// The session's header, kept so that its retained will can be restored. Set if the cluster may publish that will
-    /// before this connection's last retained value is stored.
+    /// The session's header, kept so that [`Mqtt::guard_will`] can publish its retained will again.
+    ///
+    /// That is needed if the cluster counts this connection as lost and publishes the will, and a late publish of the
+    /// connection then replaces the will.
     restorable_will: Option<Box<SessionHeader>>,
     login_expires: Option<Instant>,
     /// The time from which an evicted connection must stop publishing, because the connection that replaced it may
     /// start to publish then.
     gives_up_at: Option<Instant>,
-    /// The time at which the session's cursors are next moved past the records that it does not subscribe to.
+    /// The next time to advance the session's cursors past the records that match none of its subscriptions.
     next_survey: Instant,
-    /// The topic whose retained index a replay last updated, and the time of that update. A new subscription or a live
-    /// message invalidates this.
+    /// The topic whose retained index was last brought up to date for a replay, and when. Further pages reuse that
+    /// update, until a new subscription or a live message clears this field.
     index_updated: Option<(TopicName, Instant)>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     connected_at: Timestamp,
@@ -73,7 +75,7 @@ pub struct MqttConnection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Open,
-    /// Finishes the packets that it has received.
+    /// The connection delivers no more messages, but still handles the packets that it has received.
     Closing,
     /// A job has failed, so later packets must not take effect.
     Failed,
@@ -151,7 +153,7 @@ impl MqttConnection {
         self.is_resumed
     }
 
-    /// Returns the largest message size that any topic accepts.
+    /// Returns the largest message size that any topic with MQTT names accepts.
     pub fn message_bytes_max(&self) -> usize {
         self.service().message_bytes_max()
     }
@@ -175,7 +177,8 @@ impl MqttConnection {
         self.feed(self.service().input_for(packet, self.client_id()));
     }
 
-    /// Does all work that is possible now. An error ends the connection: the door must then [begin to close](Self::begin_closing).
+    /// Does all work that is possible now. An error ends the connection: the door must then [begin to
+    /// close](Self::begin_closing).
     pub fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if self.state == State::Failed {
             return Ok(());
@@ -272,7 +275,8 @@ impl MqttConnection {
                 matches!(eviction, Some(Eviction::Superseded | Eviction::Deleted));
             let update = self.session.last_update();
 
-            // The device may be dead, so its will is kept, and is published unless the device reconnects in time.
+            // The node closed this connection to force a reconnect. The device may be dead, so keep its will, which is
+            // published unless the device reconnects in time.
             if eviction == Some(Eviction::Outdated)
                 && disconnection == Disconnection::default()
                 && handle.is_local()
@@ -345,8 +349,8 @@ impl MqttConnection {
             Output::Detach(subscription) => self.detach(&subscription),
             Output::Settle(lease) => self.memberships.settle(lease),
             job => {
-                // Check the rights here, because a revoked right must apply to the very next packet. The notification
-                // that idle connections rely on arrives slightly later.
+                // Check the rights here, because a revoked right must apply to the very next packet. Idle connections
+                // learn of the change from `Registry::mark_outdated`, which comes slightly later.
                 if matches!(job, Output::Store(_) | Output::Locate(_)) {
                     self.check_rights()?;
                 }
@@ -357,7 +361,8 @@ impl MqttConnection {
         Ok(())
     }
 
-    /// Adapts to a change of users, rules or claims.
+    /// Rechecks the login and the rights after a change of users or access rules, and reattaches the subscriptions if
+    /// topics have gained or lost claims on MQTT names.
     fn refresh(&mut self) -> Result<(), Refusal> {
         self.check_rights()?;
         let left = self.caller.principal.time_left(self.time());

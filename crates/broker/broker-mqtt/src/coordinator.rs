@@ -37,10 +37,11 @@ use crate::tracker::PresenceTracker;
 /// The longest sleep until a deadline. It is limited because the wall clock may be changed in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const CONCURRENT_WILLS_MAX: usize = 256;
-/// Tombstones may use this fraction (1/n) of the memory for sessions in the local log, and the same amount across all
-/// cluster logs together. No quota counts them.
+/// The local log's tombstones may use this fraction (1/n) of the memory for sessions, and those of all cluster logs
+/// together may use as much again. No quota counts them.
 const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
-/// The header that holds a [`StateRecord::Parts`]. A header is used because release 0.4.0 ignores it.
+/// The record header that holds an encoded [`StateRecord::Parts`]. Release 0.4.0 could not decode it as a record's
+/// value, but ignores the header.
 const PARTS_HEADER: &[u8] = b"hark-parts";
 
 #[derive(Debug)]
@@ -258,7 +259,8 @@ impl Coordinator {
         (!awaits_will).then(|| tombstone.clone())
     }
 
-    /// Replaces a connection's session with a tombstone of the node `own`. Returns false if there is no such session.
+    /// Deletes a connection's session without publishing its will, and leaves a tombstone that names the node `own`.
+    /// Returns false if there is no such session.
     pub(crate) fn delete(&self, client: &ClientId, connection: ConnectionId, own: NodeRun) -> bool {
         let machine = &mut *self.machine.lock();
         let header = machine.header_of(client);

@@ -1,4 +1,5 @@
-//! The requests that hubs accept from an edge node, which are those that it sends for its own MQTT clients.
+//! Checks the MQTT requests that a hub receives from an edge node. An edge node may send only the requests that it
+//! needs for its own clients.
 
 use broker_remote::{EdgeRefusal, EdgeRights};
 use mqtt::coordinator::Request;
@@ -68,8 +69,8 @@ impl Mqtt {
         }
     }
 
-    /// Checks that the edge node may have sessions. A session belongs to no topic, so access to any topic with MQTT names
-    /// suffices.
+    /// Checks that the edge node may have sessions. A session belongs to no topic, so access to any topic with MQTT
+    /// names suffices.
     pub(crate) fn check_sessions(&self, edge: EdgeRights<'_>) -> Result<(), EdgeRefusal> {
         if !edge.is_confined() {
             return Ok(());

@@ -30,7 +30,7 @@ use crate::{Mqtt, refusal};
 
 const TOPIC: &str = "mqtt-events";
 const RETENTION_BYTES: u64 = 256 << 20;
-/// Small, because retention deletes whole segments.
+/// The segment size of the events topic. It is small, because retention deletes only whole segments.
 const SEGMENT_BYTES: u64 = 8 << 20;
 const WAITING_REFUSALS_MAX: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -199,7 +199,7 @@ impl Mqtt {
         let Err(error) = self.topics.create_topic(new, Permit::Node).await else {
             return Ok(());
         };
-        // Another node may have been faster.
+        // Another node may have created the topic first. Wait for this node's catalog to show it.
         sleep(RETRY_PAUSE).await;
         events_topic(&self.node).map(drop).ok_or(error)
     }

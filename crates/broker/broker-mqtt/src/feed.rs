@@ -26,12 +26,14 @@ use crate::lookup::{request, without_unresolved};
 use crate::route::RETRY_INTERVAL;
 
 const LIVE_WAIT: Duration = Duration::from_secs(30);
-/// The age from which a record of a gossip topic counts as part of a backlog.
+/// The age from which a record of a gossip topic counts as late. Late records usually arrive in bulk after a network
+/// outage.
 const LATE_AFTER: Duration = Duration::from_secs(1);
-/// The time for which the first record of such a backlog is held, so that the rest of the backlog can arrive.
+/// The pause of the live read at the first late record, so that the late records of the other origin logs can arrive
+/// too.
 const LATE_PAUSE: Duration = Duration::from_millis(500);
-/// The wait of a catch-up read. It waits only when the live read is ahead in a partition that the catch-up read cannot
-/// reach.
+/// The maximum time that a catch-up read waits for records. It has to wait only if it cannot reach a partition in which
+/// the live read is ahead.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
 /// The time for which a catch-up read collects messages before it wakes their subscribers.
 const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
@@ -43,7 +45,7 @@ const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(1);
 /// many records as there are such subscribers.
 const CHUNK_RECORDS_MAX: usize = 4_000;
 
-/// A topic, and the names that it claims.
+/// A topic, and the filter of the MQTT names that it claims. The default topic has no filter.
 type Source = (TopicName, Option<Filter>);
 
 /// The topics that have subscribers on this node.
@@ -187,7 +189,8 @@ impl Mqtt {
             };
 
             if let Some(polled) = self.read_chunk(feed, &from, LIVE_WAIT).await {
-                // When a network link recovers, the origin logs arrive one after the other. A pause lets one read merge them.
+                // After a network outage, the origin logs arrive one after the other. Pause and read again, so that one
+                // read can merge them in order of time.
                 let chunk = self.chunk(topic, &from, &polled);
                 if self.is_late(&chunk)
                     && (last_late.replace(Instant::now()))
@@ -235,7 +238,8 @@ impl Mqtt {
         let mut wakers = Vec::new();
         loop {
             let polled = self.read_chunk(feed, &from, CATCH_UP_WAIT).await;
-            // A failed read counts as a turn too.
+            // Treat a failed read as an empty one. Its subscribers then count as served, so the next catch-up read
+            // starts with other subscribers.
             let polled = polled.unwrap_or_else(|| PollResponse {
                 cursor: from.clone(),
                 ..PollResponse::before_topic()
@@ -290,8 +294,10 @@ impl Mqtt {
         Some(polled)
     }
 
-    /// Reads from a cursor that may predate the topic. Such a reader receives all messages that were published to the
-    /// topic, but not those that a restore has put there.
+    /// Reads from a cursor that may be older than the topic, for example from a deleted topic of the same name.
+    ///
+    /// The read then starts at the topic's first record. If the topic was restored from a backup, it starts after the
+    /// restored records instead.
     async fn poll_any_link(
         &self,
         topic: &TopicName,
@@ -319,7 +325,8 @@ impl Mqtt {
 
         let polled = match poll(from).await {
             Err(FetchError::ForeignCursor) => poll(&Cursor::awaiting()).await,
-            // A read that has waited for its topic begins at the first record.
+            // The cursor is in no existing topic, so this read began at the first record. Check below whether that was
+            // a restored record.
             polled if self.topics.has_no_topic(from) => polled,
             polled => return polled,
         };

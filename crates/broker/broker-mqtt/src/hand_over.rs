@@ -42,8 +42,8 @@ impl Mqtt {
         self.close_on(node, request).await
     }
 
-    /// Uploads a session to the cluster, and deletes the local copy. A copy that stayed here would bring the session back
-    /// after the cluster has ended it.
+    /// Uploads a session to the cluster, and deletes the local copy. A copy that stayed here would bring the session
+    /// back after the cluster has ended it.
     pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) -> Result<(), Outage> {
         let local = self.local_coordinator(&client).await?;
         let connection = local.and_then(|it| Some(it.header_of(&client)?.connection));
@@ -64,8 +64,8 @@ impl Mqtt {
             return Box::pin(self.upload(&client, None)).await;
         }
 
-        // Delete the local copy only once it is no longer marked as changed. Until then the cluster lacks its final state, and
-        // the pending upload would mistake the deletion for the end of the session.
+        // Delete the local copy only once no upload is pending for it. Until then the cluster lacks its final state,
+        // and the pending upload would mistake the deletion for the end of the session.
         for _ in 0..UPLOADS_MAX {
             self.upload_if_marked(&client).await?;
             if !self.mirror.is_marked(&client) {

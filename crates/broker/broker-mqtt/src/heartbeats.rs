@@ -39,8 +39,9 @@ impl Mqtt {
         SESSIONS.exists_in(&self.node.catalog()) || self.coordinators.has_local_log()
     }
 
-    /// Sends heartbeats to the coordinator of one log. Each coordinator gets at least one, so that it learns that the node
-    /// has restarted and ends the connections of the previous run. After that, a node without connections sends no more.
+    /// Sends heartbeats to the coordinator of one log. Each coordinator gets at least one, so that it learns that the
+    /// node has restarted and ends the connections of the previous run. After that, a node without connections sends no
+    /// more.
     async fn send_heartbeats_to(&self, index: PartitionIndex, idle_at: Instant) {
         let mut is_known_idle = index == LOCAL_PARTITION;
         let mut last_epoch = self.epoch_of(index);
@@ -61,7 +62,8 @@ impl Mqtt {
                 unknown.for_each(|it| it.began_alone.store(true, SeqCst));
             }
 
-            // A new coordinator does not know what its predecessor has heard.
+            // After a failover, send a heartbeat even without connections, because the new coordinator has not heard
+            // from this node yet.
             let epoch = self.epoch_of(index);
             is_known_idle &= std::mem::replace(&mut last_epoch, epoch) == epoch;
 

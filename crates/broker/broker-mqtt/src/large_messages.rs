@@ -17,7 +17,8 @@ impl LargeMessages {
         self.0.lock().get(position)?.upgrade()
     }
 
-    /// Returns the copy that other sessions have, if there is one.
+    /// Returns the same message as another session already has it in memory, if one does. Otherwise returns `message`,
+    /// and registers it for sharing if it is large.
     pub(crate) fn share(&self, message: Arc<SharedMessage>) -> Arc<SharedMessage> {
         if message.size() < LARGE_BYTES {
             return message;

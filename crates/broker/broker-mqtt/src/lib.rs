@@ -5,9 +5,18 @@
 //!              └─► route ─► coordinator ─► wills, events
 //! ```
 //!
-//! The coordinator of a client id is the leader of one partition of `__hark_mqtt`. While `mqtt` is a gossip topic, a node
-//! coordinates its own clients in a local log instead, and `mirror` copies their sessions to the cluster. See
+//! The coordinator of a client id is the leader of one partition of `__hark_mqtt`. While `mqtt` is a gossip topic, a
+//! node coordinates its own clients in a local log instead, and `mirror` copies their sessions to the cluster. See
 //! `docs/decisions/2026-12-31-mqtt.md`.
+//!
+//! The documentation of the `mqtt` crate defines *name*, *claim*, *companion*, *value*, *replay* and *link*. In
+//! addition:
+//!
+//! - A *round* is a run of consecutive publishes from one client, which are stored together.
+//! - A *feed* is the reading of one topic that all of this node's subscribers share.
+//! - To *evict* a connection is to ask it to close, for example because another connection takes over its session.
+//!
+//! The files, in the order of a connection's work:
 //!
 //! 1. `connect.rs` takes the session at its coordinator. The door then polls `connection.rs`, which drives the
 //!    `session` machine.
@@ -119,8 +128,9 @@ pub struct Mqtt {
     read: Arc<ReadService>,
     groups: Arc<Groups>,
     queues: QueueClient,
-    /// A random id of this boot. It is generated on first use, so that a node without MQTT clients consumes no random
-    /// numbers in a simulation.
+    /// A random id of this process, which distinguishes its connections from those before a restart.
+    ///
+    /// It is generated on first use, so that a node without MQTT clients consumes no random numbers in a simulation.
     boot: OnceLock<u64>,
     coordinators: Arc<CoordinatorHost<Coordinator>>,
     connections: Registry,
@@ -153,9 +163,9 @@ pub struct Mqtt {
 struct Counts {
     received: AtomicU64,
     sent: AtomicU64,
-    /// The number of records that were read and whose key is not a valid MQTT name.
+    /// The number of records that were read and whose key is not a valid MQTT name, or is outside their topic's claim.
     unnamed: AtomicU64,
-    /// Offsets that were deleted before a session had read them.
+    /// The number of offsets that were deleted or damaged before a session had read them.
     missed: AtomicU64,
 }
 
@@ -258,7 +268,7 @@ fn unavailable(why: impl ToString) -> Refusal {
     Refusal::new(RefusalReason::Unavailable, why)
 }
 
-/// Converts a failure of the broker.
+/// Converts a broker error to the refusal that an MQTT client receives.
 fn refusal(code: model::ErrorCode, why: impl ToString) -> Refusal {
     use model::ErrorClass::{Denied, Internal, TooLarge, Transient, Unauthenticated};
     let reason = match code.class() {

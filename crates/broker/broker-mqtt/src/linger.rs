@@ -33,8 +33,8 @@ const PERIOD_BYTES_MAX: usize = 512 << 10;
 const OVERHEAD_BYTES: usize = 384;
 /// The time allowed for the rounds of all connections to arrive before they are merged.
 const MERGE_DELAY: Duration = Duration::from_millis(10);
-/// Rounds are still merged for this fraction (1/n) of a period after the period has ended, because retained messages
-/// need a second publish.
+/// Rounds are merged until this fraction (1/n) of a period has passed after its end. That covers retained messages,
+/// which reach their main topic only after a first publish to the companion.
 const MERGING_SHARE: u32 = 4;
 /// A retained message loses its hold on the name if storing it has not begun within this time after its period. Its
 /// connection may have failed, or may itself be waiting for a name.
@@ -103,7 +103,8 @@ impl Mqtt {
         }
     }
 
-    /// Waits until no other client holds a name of the round.
+    /// Waits until other clients have stored their lingering retained messages for the names in `round`, or until their
+    /// holds expire.
     pub(crate) async fn wait_for_lingering<'a>(
         &'a self,
         client: &[u8],
@@ -119,7 +120,7 @@ impl Mqtt {
             // Add up the sleeps instead of reading the clock, so that a stall of the whole node does not count towards
             // the timeout.
             let mut waited = Duration::ZERO;
-            // A hold with a later end belongs to a later message, which this round need not wait for.
+            // A hold with a later `until` belongs to a message that arrived after this round, so do not wait for it.
             while let Some(hold) = turn.foreign_hold().filter(|it| it.until == first.until)
                 && (hold.is_storing || waited < HOLD_MAX)
             {
@@ -182,7 +183,8 @@ impl Mqtt {
 }
 
 impl PublishLinger {
-    /// Returns false if another client holds the name.
+    /// Takes the hold on a name for a retained message that lingers until `until`. Returns false if another client
+    /// holds the name.
     fn hold(&self, name: &str, client: &str, now: Instant, until: Instant) -> bool {
         let is_current = |it: &NameHold| it.is_storing || now < it.until.after(HOLD_MAX);
         let mut held = self.held.lock();
@@ -242,7 +244,8 @@ impl Drop for NameHoldGuard<'_> {
 }
 
 impl LingerPeriod {
-    /// Returns the time until which a publish waits, or `None` if the node is too busy.
+    /// Returns the time until which a publish waits, or `None` if the publishes of this period exceed
+    /// `PERIOD_BYTES_MAX`.
     fn admit(&mut self, now: Instant, length: Duration, bytes: usize) -> Option<Instant> {
         if self.end.is_none_or(|end| end <= now) {
             self.previous_end = self.end.replace(now.after(length));

@@ -28,7 +28,7 @@ const READ_BYTES: usize = 1 << 20;
 /// The assumed size of a record, used to estimate how many bytes of batches to read for a range of offsets.
 const RECORD_BYTES_GUESS: usize = 1 << 10;
 const BATCHES_BYTES_MIN: usize = 16 << 10;
-/// Wanted records that are at most this far apart share a read.
+/// The maximum distance in offsets at which two wanted records are fetched by the same read.
 const SKIPPED_RECORDS_MAX: u64 = 64;
 /// A lookup of records stops once it has read this many bytes, and returns the records that it has found so far.
 const LOOKUP_BYTES_MAX: usize = 256 << 10;
@@ -47,7 +47,7 @@ pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadR
     }
 }
 
-/// Returns the ends of this node's replicas.
+/// Returns a cursor at the end offsets of this node's replicas of a topic.
 pub(crate) fn local_end(topic: &Topic) -> Cursor {
     let ends = topic
         .indexes()
@@ -75,7 +75,8 @@ impl Mqtt {
         })
     }
 
-    /// Returns a position at or before the end of a topic, without waiting for a new leader or subscribing the node.
+    /// Returns a position at or before the end of a topic. Unlike [`Self::end_of`], it does not wait for a new leader,
+    /// and does not subscribe this node to a gossip topic.
     pub(crate) async fn known_end(&self, name: &TopicName) -> Arc<Cursor> {
         let Some(topic) = self.topics.by_name(name) else {
             return Arc::new(Cursor::awaiting());
@@ -222,8 +223,8 @@ impl Mqtt {
         Ok((batches.collect(), covered.max(1)))
     }
 
-    /// Returns the subset of `ids` that a topic has stored after `from`. Unlike the topic's deduplication window, this has
-    /// no time limit.
+    /// Returns the subset of `ids` that a topic has stored after `from`. Unlike the topic's deduplication window, this
+    /// has no time limit.
     pub(crate) async fn find_ids(
         &self,
         topic: &TopicName,
@@ -283,9 +284,10 @@ impl Mqtt {
         }
     }
 
-    /// Checks that a record which a read did not return has really been deleted, and fails otherwise. The record may
-    /// still exist: a new leader's high watermark may not have reached it yet, or this node may lack the end of a
-    /// predecessor in gossip mode.
+    /// Checks that a record which a read did not return has really been deleted, and fails otherwise.
+    ///
+    /// The record may still exist: a new leader's high watermark may not have reached it yet, or it may be in a gossip
+    /// log that has not been fully replicated to this node.
     pub(crate) async fn check_gone(&self, at: Position) -> Result<(), Refusal> {
         let topic = self.topics.by_id(at.link);
         if let Some(link) = topic.as_ref().filter(|it| !it.needs_leaders()) {
@@ -320,8 +322,11 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Removes the publisher header from records for subscribers, unless their topic stamps that header itself. A
-    /// subscriber cannot see which topic a message comes from, so it could not tell a verified name from a forged one.
+    /// Removes the header that names the publishing user from records for subscribers, unless their topic sets that
+    /// header itself.
+    ///
+    /// In other topics, a publisher can forge the header. A subscriber cannot see which topic a message comes from, so
+    /// it could not tell a verified name from a forged one.
     pub(crate) fn drop_unverified_publishers<'a>(
         &self,
         topic: Option<Arc<Topic>>,

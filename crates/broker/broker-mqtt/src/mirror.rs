@@ -1,5 +1,8 @@
 //! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
 //!
+//! A session that has changed is *marked* in the [`UploadQueue`], and a background task uploads the marked sessions. To
+//! *offer* a copy is to send it in a [`Request::Import`], which the cluster may accept, merge or refuse.
+//!
 //! The cluster keeps a copy of each will until this node has published the will. If this node is lost or late, the
 //! cluster publishes the will itself. The local log records that the cluster has the will. So if the cluster's copy of
 //! the session later lacks the will, this node knows that the cluster has published it, even after a restart.
@@ -52,7 +55,7 @@ struct OfferedCopy {
     /// True if the copy that was sent is also marked as offline, after [`defer_will`] has adjusted it.
     is_offline: bool,
     has_will: bool,
-    /// The tombstone that the copy implies.
+    /// The tombstone for the client's earlier sessions, if the copy is from a clean start or is not persistent.
     tombstone: Option<Tombstone>,
 }
 
@@ -117,8 +120,8 @@ impl Mqtt {
         let Some(mark) = self.mirror.mark_of(client) else {
             return Ok(());
         };
-        // Keep the session marked until its will is published. The mark keeps the cluster from counting the connection
-        // as lost.
+        // Postpone the upload until the due will is published. While the session is marked, `reconcile` lists its
+        // connection as open, so the cluster does not publish the will too.
         if self.has_due_will(client) && !self.mirror.is_final.load(SeqCst) {
             return Ok(());
         }
@@ -206,8 +209,9 @@ impl Mqtt {
             local = self.export_own(client).await?;
         }
 
-        // Read the mark again. Since the caller read it, a hand-over may have removed first the mark and then the local
-        // session. A session that is missing for that reason has not ended.
+        // Read the mark again. A missing local session normally means that it has ended, and the cluster's copy is
+        // deleted below. But a hand-over may have removed the mark and the session since the caller read the mark, and
+        // that session lives on in the cluster.
         let marked = self.mirror.mark_of(client).and_then(|it| it.closed);
         match (local, closed.filter(|it| marked == Some(*it))) {
             (Some(session), _) => self.offer(client, session).await,
@@ -309,10 +313,11 @@ impl Mqtt {
             Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
-                // Normally do not import the merged session now: the client's next connect downloads it. If it were
-                // imported, it would be uploaded again as a single copy, and a late tombstone could no longer remove a
-                // part of it. The exceptions are for release 0.4.0, which leaves the merge to this node, and refuses an
-                // offline copy until it has been merged.
+                // The cluster has merged an earlier session into this one. Normally leave it to the client's next
+                // connect to download the result. If it were imported now, it would be uploaded again as a single copy,
+                // and a late tombstone could no longer remove one of the merged copies from it. The exceptions are for
+                // release 0.4.0, which leaves the merge to this node, and refuses an offline copy until it has been
+                // merged.
                 if copy.is_offline || earlier.header.connection != id {
                     self.import_locally(client, *earlier).await?;
                 }
@@ -336,15 +341,15 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Deletes a copy that a later connection has superseded. If the cluster has `merged` the copy into that connection's
-    /// session, the connection is evicted, so that its client reconnects.
+    /// Deletes a copy that a later connection has superseded. If the cluster has `merged` the copy into that
+    /// connection's session, the connection is evicted, so that its client reconnects.
     async fn discard_copy(
         &self,
         client: &ClientId,
         id: ConnectionId,
         merged: Option<ConnectionId>,
     ) -> Result<(), Outage> {
-        // The eviction discards the will.
+        // Read the header first. The eviction discards the will, which `guard_will` needs below.
         let header = self.local_header(client).filter(|it| it.connection == id);
         self.evict_own(id, Eviction::Superseded).await;
         if let Some(later) = merged {
@@ -373,7 +378,7 @@ impl Mqtt {
     }
 
     async fn wait_for_local_writes(&self, client: &ClientId) -> Result<(), Outage> {
-        // A reply waits for all earlier writes.
+        // Any request will do, because the coordinator replies only once all its earlier writes are on disk.
         let export = Request::Export(client.clone());
         self.call_once(LOCAL_PARTITION, export).await.map(drop)
     }
@@ -424,14 +429,15 @@ impl Mqtt {
 
 fn on_uploaded(handle: &ConnectionHandle, has_will: bool) {
     handle.is_uploaded.store(true, SeqCst);
-    // The cluster may have published the will of the client's previous connection before this upload.
+    // While this node was cut off, the cluster may have published the will of the client's previous connection. Force a
+    // reconnect, so that the client announces itself again after that will.
     if handle.began_alone.load(SeqCst) && has_will {
         handle.evict(Eviction::Outdated);
     }
 }
 
-/// Sets whether the next node may keep the packet ids of a copy's open publishes. That is allowed only if the
-/// connection is closed, because it can then no longer change them.
+/// Sets whether the next node may resend a copy's in-flight publishes with their packet ids. That is allowed only if
+/// the connection is closed, because an open one may still complete and reuse those ids.
 fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
     *state = if is_closed && *state != PacketIdState::Unknown {
         PacketIdState::Inherited
@@ -440,8 +446,10 @@ fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
     };
 }
 
-/// Adjusts the copy of an offline session so that the cluster does not publish its will, unless this node fails to do
-/// so.
+/// Adjusts the copy of an offline session so that the cluster publishes its will only if this node fails to do so.
+///
+/// A will that is not due yet gets a longer delay. If it is due and the cluster already has it, the copy claims to be
+/// online. Otherwise the copy has no will.
 fn defer_will(header: &mut SessionHeader, is_copied: bool, time: Timestamp) {
     if header.is_will_due(time) {
         if is_copied {

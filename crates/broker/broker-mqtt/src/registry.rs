@@ -30,10 +30,11 @@ pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<ConnectionHandle>>)>);
 pub(crate) struct ConnectionHandle {
     pub(crate) client: ClientId,
     pub(crate) id: ConnectionId,
-    /// The user who logged in. `None` if there was no login, and for the node's owner.
+    /// The user who logged in. `None` if there was no login, and for a login with the token of the node's owner.
     pub(crate) user: Option<Box<str>>,
     pub(crate) endpoint: Endpoint,
-    /// Set before the session is given up.
+    /// The time and reason of the disconnect. It is set before the coordinator is notified, so that the request can
+    /// include it.
     pub(crate) end: OnceLock<Disconnect>,
     pub(crate) subscriptions: AtomicUsize,
     /// The log that stores the session first: the client's partition, or the local log.
@@ -44,7 +45,8 @@ pub(crate) struct ConnectionHandle {
     pub(crate) began_alone: AtomicBool,
     /// Set once the coordinator of the `home` log has accepted the connection.
     pub(crate) is_established: AtomicBool,
-    /// Set once a copy of a local session was sent to the cluster. `is_uploaded` is set once the cluster has accepted one.
+    /// Set once a copy of this local session has been sent to the cluster. `is_uploaded` is set once the cluster has
+    /// accepted a copy.
     pub(crate) is_offered: AtomicBool,
     pub(crate) is_uploaded: AtomicBool,
     pub(crate) task: AtomicWaker,
@@ -56,7 +58,7 @@ pub(crate) struct ConnectionHandle {
     closed: SetOnce<()>,
 }
 
-/// Lists a connection until it is dropped.
+/// A guard that keeps a connection in the [`Registry`] until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) service: Arc<Mqtt>,
@@ -69,7 +71,8 @@ pub(crate) enum Eviction {
     /// A later connection to another node was admitted without closing this one. This connection's will must not be
     /// published, because it would come too late.
     Superseded,
-    /// The coordinator has expired this connection, or holds an older session for it. The client must reconnect.
+    /// The coordinator has counted this connection as lost, or has merged an older session into its session. The client
+    /// must reconnect.
     Outdated,
     /// This node has no majority, and the session is stored in the cluster.
     CutOff,
@@ -95,8 +98,8 @@ impl Registry {
         all.get(&id.number).filter(|it| it.id == id).cloned()
     }
 
-    /// Returns this node's connections that the log `index` knows, and a connection number that is higher than that of
-    /// any current connection.
+    /// Returns this node's connections whose sessions the log `index` stores, as the original or as a copy. Also
+    /// returns a connection number that is higher than that of any current connection.
     pub(crate) fn known_to(&self, index: PartitionIndex) -> (Vec<Arc<ConnectionHandle>>, u64) {
         let (last, all) = &*self.0.lock();
         let known = all

@@ -1,8 +1,9 @@
-//! Keeps a [key index](KeyIndex) of each companion topic, whose table has the names in order.
+//! Keeps a [key index](KeyIndex) of each companion topic, which maps the MQTT names, in sorted order, to their retained
+//! messages.
 //!
 //! A publish writes to the companion topic before the main topic. A subscription joins the feed before it reads the
-//! retained messages. So a value may arrive twice, but none is missed. In gossip mode, that order is
-//! [restored](late_copies) on the other nodes.
+//! retained messages. So a value may arrive twice, but none is missed. In gossip mode, another node may receive the two
+//! writes in the opposite order, so a replay there [waits](late_copies) for the companion.
 
 mod cache;
 mod late_copies;
@@ -38,10 +39,11 @@ use crate::system::is_reserved;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
-/// An upper bound on the memory that the names from one read can need.
+/// The free memory below which an index drops its expired names and deletions. It is enough for all the names from one
+/// read of the companion.
 const ROOM_BYTES_MIN: usize = 2 << 20;
 
-/// By the name of the companion.
+/// The node's retained indexes, by the name of their companion topic.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>);
 
@@ -95,7 +97,8 @@ impl KeyTable for RetainedTable {
         let mut skipped = 0;
         for record in &read.polled.records {
             let tenant = node.tenants.of_record(&record.record);
-            // Concurrent publishes, here and on other nodes, can exceed the limit together, and all are acknowledged.
+            // Allow an overdraft. Concurrent publishes, here and on other nodes, can together exceed the limit, and
+            // they have already been acknowledged.
             let open = self.memory.room_with_overdraft();
             let room =
                 tenant.byte_room(Quota::RetainedNames, budget_of(&node.budget.sessions, open));
@@ -112,7 +115,8 @@ impl KeyTable for RetainedTable {
             tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
         }
 
-        // These records may have expired long ago.
+        // Old records may have expired long ago, so let `make_room` scan for expired messages without waiting for
+        // `TRIM_INTERVAL`.
         self.expired_at.take_if(|_| read.is_backlog);
         self.make_room(node.time());
     }
@@ -176,7 +180,7 @@ impl Mqtt {
         Ok(look(RetainedView {
             own: own.as_ref().map(|it| &it.index),
             inherited: inherited.as_ref().map(|it| &it.index),
-            // Release 0.3.0 let clients retain reserved names.
+            // Hide reserved names, because release 0.3.0 let clients retain messages under them.
             is_wanted: &|name| {
                 routes.topic_of(name) == topic
                     && !is_reserved(name)

@@ -28,7 +28,8 @@ const LATE_HEADERS_BYTES: usize = 128;
 /// An MQTT will message that has the retain flag.
 #[derive(Debug, Clone)]
 pub(crate) enum RetainedWill {
-    /// Its name, and its connection, which is open.
+    /// The will's connection is still open. Holds the will's name, and the guard that marks the values that the
+    /// connection publishes under that name.
     Pending(ByteString, WillGuard),
     /// The will is being published. Its retained value gets this timestamp, unless the timestamp is `None`.
     Due(Option<Timestamp>),
@@ -55,7 +56,7 @@ impl Mqtt {
         let companion = self.companion(&topic.name);
         let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
-            // No update is needed, because the check of the will has just updated the index.
+            // The index is current, because `store_will` has just updated it.
             Some(RetainedWill::Due(_)) => IndexFreshness::Known,
             _ => IndexFreshness::Current,
         };
@@ -163,7 +164,7 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns `None` if the record is deleted or compacted.
+    /// Reads the record at a position. Returns `None` if the record is deleted or compacted.
     pub(crate) async fn record_at(&self, at: Position) -> Result<Option<Record>, Refusal> {
         let found = self.read_run(at, &at).await?.into_iter().next();
         Ok(found

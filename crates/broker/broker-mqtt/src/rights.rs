@@ -1,4 +1,4 @@
-//! Applies a client's rules to the names that it reads and writes.
+//! Applies a client's access rules to the MQTT names that it reads and writes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct MqttCaller {
     pub address: Option<SocketAddr>,
 }
 
-/// A client's rights in one catalog. Cheap to clone.
+/// A client's rights as of one version of the catalog. `None` means that it has all rights. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Rights(Option<Arc<UserRights>>);
 
@@ -40,7 +40,8 @@ impl MqttCaller {
 }
 
 impl Mqtt {
-    /// Fails if a login is required, or is no longer valid. `client` is the id of the caller's MQTT connection.
+    /// Returns the caller's current rights. Fails if a required login is missing or no longer valid. `client` is the
+    /// client id of the caller's MQTT connection, if it has one.
     pub(crate) fn rights_of(
         &self,
         caller: &MqttCaller,
@@ -96,8 +97,8 @@ impl Mqtt {
 
     /// Returns the rights for the will of a user who logged in with an issuer's token.
     ///
-    /// A session does not store the token's roles, which allowed the will at CONNECT. So the will stays allowed as long as
-    /// the user could publish it with any role of that issuer.
+    /// A session does not store the token's roles, which allowed the will at CONNECT. So the will stays allowed as long
+    /// as the user could publish it with any role of that issuer.
     fn rights_of_token_user(
         &self,
         catalog: &Arc<Catalog>,
@@ -184,7 +185,7 @@ impl Rights {
         self.check_write(topic, name)
     }
 
-    /// Returns true if the client may write any name, and no rule denies this one.
+    /// Returns true if the client may write at least one name, and no rule denies it this one.
     fn may_report_state(&self, topic: &TopicName, name: &str) -> bool {
         self.0.as_ref().is_none_or(|it| {
             let target = Target::Messages(topic, Names::One(name));
@@ -201,8 +202,8 @@ impl Rights {
         }
     }
 
-    /// Returns true if a denied publish to this name is silently dropped in the cases where refusing it would close the
-    /// connection.
+    /// Returns true if the rules ask for a denied publish to this name to be dropped silently. That applies only where
+    /// a refusal would close the connection: QoS 0, MQTT 3, or a will.
     pub(crate) fn drops_denied(&self, name: &str) -> bool {
         (self.0.as_ref()).is_some_and(|it| it.tolerates(Write, Names::One(name)))
     }

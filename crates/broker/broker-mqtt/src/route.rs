@@ -21,8 +21,8 @@ pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for a coordinator's reply. The coordinator's write may be waiting for a replica that cannot be removed
-/// from the in-sync set.
+/// The timeout for a coordinator's reply. A reply waits for the coordinator's write, which can block on a failed
+/// replica that cannot be removed from the in-sync set.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the partition of `__hark_mqtt` that stores a client's session.
@@ -54,7 +54,8 @@ impl Mqtt {
         }
     }
 
-    /// Creates a coordinator's log unless it exists. After that, the cluster cannot be rolled back to a release without MQTT.
+    /// Creates a coordinator's log unless it exists. After that, the cluster cannot be rolled back to a release without
+    /// MQTT.
     pub(crate) async fn prepare(&self, index: PartitionIndex) -> Result<(), Outage> {
         let node = &*self.node;
         let remote = &self.remote;

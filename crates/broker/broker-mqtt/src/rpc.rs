@@ -1,4 +1,5 @@
-//! The messages for the coordinators of sessions, and for the nodes of their connections.
+//! The RPCs between nodes: requests to the coordinator of a session, and requests to the node that has a connection or
+//! a local copy of a session.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
-//! Creates and deletes the queues of shared subscriptions. A queue exists while a session, connected or not, is a member.
+//! Creates and deletes the queues of shared subscriptions. A queue exists while a session, connected or not, is a
+//! member.
 //!
 //! To find out whether a queue has members, this module asks all coordinators, each of which knows the members among
-//! its own sessions. The first member replaces any queue that an earlier clean-up has left behind.
+//! its own sessions. If a failed clean-up has left a queue behind, the first new member deletes it and creates it
+//! again.
 
 use std::time::Duration;
 
@@ -32,7 +34,8 @@ pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
 }
 
 impl Mqtt {
-    /// Creates the queues of a shared subscription. Its first member resets them to `starts`.
+    /// Creates the queues of a shared subscription, one for each topic in `starts`. If the subscription has no members
+    /// yet, existing queues are reset to `starts`.
     ///
     /// The caller must read `starts` before this call. Then, if two members both count as the first, neither reset
     /// skips a message that was published after the other member's SUBACK.
@@ -56,7 +59,8 @@ impl Mqtt {
             let request = GroupRequest::Queue(Box::new(QueueRequest::Create(new)));
 
             match self.groups.call_group(request).await {
-                // `Exists` means that an operator has changed the queue's settings.
+                // Creating an identical queue succeeds. `Exists` means that an operator has changed the queue's
+                // settings, which is fine too.
                 Ok(_) | Err(GroupError::Queue(QueueError::Exists)) => {}
                 Err(GroupError::Quota(why)) => return Err(Refusal::new(RefusalReason::Quota, why)),
                 Err(error) if error.code().is_transient() => {

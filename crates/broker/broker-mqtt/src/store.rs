@@ -54,7 +54,8 @@ pub(crate) struct PendingMessage<'a> {
 }
 
 impl Mqtt {
-    /// Returns an outcome for each message. Fails if the outcome of any append is unknown.
+    /// Stores a round of publishes, and returns an outcome for each. Fails as a whole if a topic stays unavailable, or
+    /// if the outcome of any append is unknown.
     ///
     /// If a message's topic is deleted during the call, the message goes to the topic that now has its MQTT name.
     pub(crate) async fn store(
@@ -161,7 +162,7 @@ impl Mqtt {
         Ok(outcomes)
     }
 
-    /// Returns the number of messages that were stored.
+    /// Stores the messages of one topic, and returns the number that were stored.
     async fn store_in(
         &self,
         name: &TopicName,
@@ -222,7 +223,7 @@ impl Mqtt {
                 Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
                     return Err(refusal);
                 }
-                // The cursor's topic is gone.
+                // Any other failure means that the cursor's topic is gone, so it has none of the messages.
                 found => found.unwrap_or_default(),
             };
             messages.retain(|it| it.publication.id.is_none_or(|id| !found.contains(&id)));

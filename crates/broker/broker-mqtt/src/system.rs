@@ -32,7 +32,7 @@ pub(crate) struct SystemValues {
     is_read: Notify,
 }
 
-/// Packets in one direction.
+/// The number and size of the packets that a connection has received, or has sent.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MqttTraffic {
     pub packets: usize,
@@ -181,7 +181,7 @@ impl Mqtt {
             retain: true,
             ..Message::default()
         };
-        // With QoS 0, no session stores the position.
+        // The position is a placeholder. These values are sent with QoS 0, so no session stores it.
         let delivered = Delivered {
             partition: PartitionIndex(0),
             offset: Offset::ZERO,

@@ -33,7 +33,7 @@ const ALIGN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct RouteCache(Mutex<(Arc<Catalog>, Arc<Routes>)>);
 
-/// The order of links in this node's catalog.
+/// The order of each topic's predecessors and successors, as this node's catalog has it.
 #[derive(Debug)]
 pub(crate) struct CatalogOrder(pub(crate) Arc<Node>);
 
@@ -44,8 +44,8 @@ impl LinkOrder for CatalogOrder {
             return catalog.ids_of(link).len();
         }
 
-        // If the link is deleted, the reader starts at the first record. Any other unknown link must be newer than this
-        // catalog.
+        // A cursor in a deleted link, or in none, reads the topic from its first record, so it sorts first. Any other
+        // unknown link must be newer than this node's catalog, so it sorts last.
         let is_gone = catalog.is_deleted(link) || link == Cursor::awaiting().topic();
         if is_gone { 0 } else { usize::MAX }
     }
@@ -75,13 +75,14 @@ impl Mqtt {
         Arc::clone(&cached.1)
     }
 
-    /// Returns true if this node must be able to serve its clients without the cluster.
+    /// Returns true if the default MQTT topic is in gossip mode, or will be created in it. This node must then be able
+    /// to serve its clients without the cluster, so it keeps their sessions in its local log.
     pub(crate) fn works_alone(&self) -> bool {
         let topic = self.topics.by_name(&self.routes().default);
         topic.map_or(self.node.options.default_mode, |it| it.mode()) == Mode::Gossip
     }
 
-    /// Returns the largest message size that any topic accepts.
+    /// Returns the largest message size that any topic with MQTT names accepts.
     pub(crate) fn message_bytes_max(&self) -> usize {
         let routes = self.routes();
         let limit = |name| Some(self.topics.by_name(name)?.max_message_bytes());
@@ -166,8 +167,8 @@ impl Mqtt {
         }
     }
 
-    /// Gives each companion topic the mode of its main topic, repairs it, and creates the missing companions once a
-    /// client has connected. Only the controller does this.
+    /// Keeps each companion topic in the mode of its main topic, and repairs it. Once MQTT is in use, also creates the
+    /// missing companions. Only the controller does this.
     pub(crate) async fn align_companions(&self) {
         let mut applied = self.topics.applied.watcher();
         let mut pause = ALIGN_INTERVAL;
@@ -250,7 +251,8 @@ impl Mqtt {
     }
 }
 
-/// Returns the definition of a topic. In leader mode it has one partition, because applications rely on the order across names.
+/// Returns the definition of a topic. In leader mode it has one partition, because applications rely on the order
+/// across names.
 pub(crate) fn new_topic(name: TopicName, mode: Mode) -> NewTopic {
     NewTopic {
         mode,

@@ -1,8 +1,9 @@
 //! Observes the records that one coordinator writes, in order to keep the details of its connections and to queue their
 //! events.
 //!
-//! This state is stored in a record header, which release 0.3.0 ignores, so it needs no new cluster version. From the
-//! stored state, a new coordinator knows which events its predecessor may not have published.
+//! These details are stored as an [`Annotation`] in a record header. Release 0.3.0 ignores that header, so it needs no
+//! new cluster version. From the annotations, a new coordinator learns which events its predecessor may not have
+//! published.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -49,7 +50,7 @@ impl PresenceTracker {
         }
     }
 
-    /// Follows a stored record, before `table` applies it.
+    /// Updates the tracker with a record that is replayed from the log. Call it before `table` applies the record.
     pub(crate) fn replay(&mut self, stored: &Record, record: &StateRecord, table: &SessionTable) {
         if !is_annotated(record) {
             return;
@@ -72,7 +73,8 @@ impl PresenceTracker {
         self.queue.keep_last(annotation.unpublished);
     }
 
-    /// Follows a new record, and returns its header.
+    /// Updates the tracker with a new record, and queues the record's events. Returns the annotation header to store
+    /// with the record.
     pub(crate) fn observe(
         &mut self,
         record: &StateRecord,
@@ -95,7 +97,7 @@ impl PresenceTracker {
         Some(self.header(record, change.info, self.queue.unpublished()))
     }
 
-    /// Returns the header for a record that replaces all earlier records of its session.
+    /// Returns the annotation header for a session's record when the log is rewritten as a snapshot.
     pub(crate) fn restate(&self, record: &StateRecord) -> Option<Header> {
         let StateRecord::Session(client, session) = record else {
             return None;

@@ -1,4 +1,5 @@
-//! Checks a retained will a second time, because the last publish of its connection may still be on its way to a leader.
+//! Checks twice that a late publish has not replaced its connection's retained will. The second check is needed because
+//! the publish may still be on its way to a leader during the first.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ impl WillChecks {
 }
 
 impl Mqtt {
-    /// Restores the will of a connection that has lost its session. Checks now, and schedules a second check for later.
+    /// Publishes the retained will of a connection that has lost its session, if a late publish has replaced that will.
+    /// Checks now, and again after `TRANSIT_TIME_MAX`.
     pub(crate) async fn guard_will(&self, client: &ClientId, header: SessionHeader) {
         self.restore_will(client, &header).await;
 

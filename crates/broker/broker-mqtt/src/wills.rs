@@ -53,7 +53,8 @@ impl Mqtt {
         while is_foreign && began.elapsed() < self.rejoin_timeout(is_local) {
             sleep(RETRY_INTERVAL).await;
         }
-        // Wait until late messages are republished. Otherwise the device's last messages would follow its will.
+        // If this node missed a change of mode, wait until it has republished the messages that it accepted meanwhile.
+        // Otherwise the device's last messages would follow its will.
         while is_local
             && self.has_late_messages(&due.will.message.name)
             && began.elapsed() < CATCH_UP_TIMEOUT
@@ -103,7 +104,8 @@ impl Mqtt {
     }
 
     fn rejoin_timeout(&self, is_local: bool) -> Duration {
-        // A catalog that lists this boot includes every change made before the boot.
+        // Once this node's catalog shows the node's latest start, it also has every change that was made while the node
+        // was down.
         let is_current = self.node.registration.check_boot().is_ok();
         let has_majority = self.node.cluster.has_majority();
         if has_majority && !is_current {
@@ -212,8 +214,8 @@ impl Mqtt {
             return Ok(());
         }
 
-        // Date the will so that it replaces the value that this node has, but not a value that is still on its way from
-        // another node.
+        // Choose the will's timestamp so that it outranks the value that this node has, but not a newer value that is
+        // still on its way from another node.
         let date = match latest.filter(|_| is_dated || may_follow_cluster) {
             Some(latest) => Some(self.date_after(latest, due, header).await?),
             None => is_dated.then_some(header.connected_at),
@@ -250,8 +252,11 @@ impl Mqtt {
         Ok(latest.timestamp.after(Duration::from_millis(1)))
     }
 
-    /// Returns true if this node's retained value is still the latest after the cluster has published the client's
-    /// will. That can happen because the cluster derives the will's timestamp from the last value that it has received.
+    /// Returns true if a value from this node is still retained under the will's name, although the cluster has
+    /// published the client's will.
+    ///
+    /// The cluster dates the will just after the last value that it has received, so a later value from this node
+    /// outranks the will.
     pub(crate) async fn outlasts_will(&self, client: &str) -> bool {
         let began = Instant::now();
         while self.has_own_value(client).await == Some(true) {
@@ -349,15 +354,16 @@ impl Mqtt {
         };
         let open_until = match due.last_heard {
             Some(heard) => header.offline_since.min(Some(heard)),
-            // This node has stored nothing between its crash and the end of the connection.
+            // The connection ended when this node crashed, and the node stored nothing from then until it noticed. So
+            // the recorded end of the connection is exact enough.
             None if was_stored_here && due.connection.owner.node == self.node.id() => {
                 header.offline_since
             }
             None if companion.needs_leaders() => {
                 header.offline_since.map(|it| it.before(DETECTION_TIME_MAX))
             }
-            // There is no such bound in a gossip topic, which keeps accepting messages however long its coordinators
-            // are unavailable.
+            // `DETECTION_TIME_MAX` does not apply to a gossip topic, which keeps accepting messages however long the
+            // session coordinators are unavailable.
             None => None,
         };
         let is_own = publisher_of(&record) == Some(due.client.as_bytes());

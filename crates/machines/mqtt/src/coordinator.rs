@@ -1,7 +1,7 @@
 //! The coordinator of the sessions in one log: it stores them, gives each to one connection at a time, and ends them.
 //!
-//! Every change is a [`StateRecord`]. Replies and wills are held until all earlier records are [persisted](Input::Persisted).
-//! Messages never pass through the coordinator.
+//! Every change is a [`StateRecord`]. Replies and wills are held until all earlier records are
+//! [persisted](Input::Persisted). Messages never pass through the coordinator.
 
 mod backup;
 mod connecting;
@@ -53,8 +53,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Starts the coordinator on the node `own`, with a table replayed from the log. Connections from earlier boots of
-    /// this node count as lost.
+    /// Starts the coordinator on the node `own`, with a table replayed from the log. Connections that this node
+    /// accepted before its last restart count as lost.
     pub fn new(table: SessionTable, own: NodeRun, time: Timestamp) -> Self {
         let mut this = Self {
             table,
@@ -186,8 +186,8 @@ impl Coordinator {
             if self.publishing.insert(client.clone()) {
                 let user = header.user;
                 let connection = header.connection;
-                // Mark the connection as closed here too, because its end may have been seen only by an earlier
-                // coordinator.
+                // Remember that the connection is closed, so that a late connect request cannot revive it. `closed` is
+                // not persisted, so it lacks the connections that ended under an earlier coordinator.
                 self.closed.insert(connection);
                 self.hold(Output::PublishWill(DueWill {
                     client,
@@ -202,8 +202,8 @@ impl Coordinator {
 
     fn on_will_published(&mut self, client: &ClientId, connection: ConnectionId) {
         self.publishing.remove(client);
-        // Changing the header also restarts the timer of a session that was replaced while its will was being
-        // published.
+        // Write the header even if a newer connection now has the session. The write sets the session's timer again,
+        // which may have fired without effect while this will was being published.
         self.change_header(client, |header| {
             header
                 .will
@@ -211,7 +211,7 @@ impl Coordinator {
         });
     }
 
-    /// Changes a session's header, and ends the session if nothing is left to do for it.
+    /// Changes a session's header. Ends the session instead if it has then expired and has no will to publish.
     fn change_header(&mut self, client: &ClientId, change: impl FnOnce(&mut SessionHeader)) {
         let Some(mut header) = self.table.get(client).map(|it| it.header.clone()) else {
             return;

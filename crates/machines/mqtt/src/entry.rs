@@ -12,7 +12,8 @@ use crate::{MemoryMeter, Message, Qos, RetainedCopy, Subscription, SubscriptionO
 /// The allocator overhead of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
 
-/// The position of a record. `link` is a topic, or one of its predecessors.
+/// The position of a record. `link` is the id of the topic that stores it, which may be a predecessor of the current
+/// topic of that name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub link: TopicId,
@@ -20,8 +21,8 @@ pub struct Position {
     pub offset: Offset,
 }
 
-/// One copy of a stored message, which all its subscribers share. It counts against a [`MemoryMeter`] until it is
-/// dropped.
+/// A stored message in memory, shared by all its subscribers, and also called an *entry*. It counts against a
+/// [`MemoryMeter`] until it is dropped.
 #[derive(Debug)]
 pub struct SharedMessage {
     pub position: Position,
@@ -61,7 +62,7 @@ impl Position {
 }
 
 impl SharedMessage {
-    /// Returns `None` unless the record's key is a valid name.
+    /// Parses a record, and charges it to `meter`. Returns `None` unless the record's key is a valid MQTT name.
     pub fn of(link: TopicId, delivered: &Delivered, meter: &MemoryMeter) -> Option<Arc<Self>> {
         let parsed = ParsedRecord::of(&delivered.record)?;
         let publisher = parsed.publisher.as_ref().map_or(0, Bytes::len);

@@ -32,7 +32,8 @@ pub struct SubscriberId(usize);
 #[derive(Debug)]
 pub struct Fanout {
     topic: TopicName,
-    /// Records with other keys are not delivered.
+    /// The filter of the MQTT names that the topic claims, if it has one. Records whose keys do not match are not
+    /// delivered.
     claim: Option<Filter>,
     meter: MemoryMeter,
     subscribers: Vec<Option<Subscriber>>,
@@ -52,17 +53,17 @@ pub struct Fanout {
 /// The result of one read.
 #[derive(Debug)]
 pub struct ReadChunk<'a> {
-    /// The position that was asked for. The records may be from a successor of its topic.
+    /// The position at which the read began. The records may be from a successor of this cursor's topic.
     pub from: &'a Cursor,
     pub records: &'a [Delivered],
     pub end: Cursor,
-    /// The successors of the topic that the records are from.
+    /// The ids of the later links: the successors of the topic that stores these records.
     pub later: Vec<TopicId>,
-    /// True if several nodes write the topic without a leader. All messages are then checked by the audit of retained
-    /// values.
+    /// True for a gossip topic with several origin logs, whose records can arrive in any order. Every delivered
+    /// retained message is then checked by [`Fanout::audit`].
     pub has_several_origins: bool,
-    /// Set in a topic that has left gossip mode. A message older than this time may have been republished, so it is
-    /// also checked by the audit of retained values.
+    /// Set if the topic has changed from gossip to leader mode. A message older than this time may have been
+    /// republished out of order by a node that missed the change, so [`Fanout::audit`] checks it.
     pub late_before: Option<Timestamp>,
 }
 
@@ -70,7 +71,7 @@ pub struct ReadChunk<'a> {
 #[derive(Debug, Default)]
 pub struct DispatchOutcome {
     pub wakers: Vec<Waker>,
-    /// The number of records whose key is not a valid MQTT name.
+    /// The number of records whose key is not a valid MQTT name, or is outside the topic's claim.
     pub unnamed: u64,
     /// True if a waiting subscriber has started to lag, and needs a catch-up read.
     pub needs_catch_up: bool,
@@ -107,7 +108,8 @@ impl Fanout {
         }
     }
 
-    /// Adds a subscriber that continues at `cursor`. It gets no QoS 0 messages from before `online_since`.
+    /// Adds a subscriber that continues at `cursor`. `online_since` is the topic's end when the client connected: the
+    /// subscriber gets no QoS 0 messages from before that position.
     ///
     /// No read advances the subscriber before its first `take`, so the caller can add all its subscriptions first.
     pub fn join(
@@ -161,7 +163,7 @@ impl Fanout {
         self.arrivals.len()
     }
 
-    /// Lets the catch-up reads serve the arrivals.
+    /// Turns the arrivals (subscribers that joined far behind) into lagging subscribers, which catch-up reads serve.
     pub fn admit(&mut self) {
         self.lagging.append(&mut self.arrivals);
     }
@@ -306,7 +308,8 @@ impl Fanout {
         dispatched
     }
 
-    /// Empties the least recently used inboxes until enough memory is free. Their records will be read again.
+    /// Empties the least recently used inboxes until the meter is less than half full. Their subscribers start to lag,
+    /// so a catch-up read fetches the dropped messages again.
     pub fn shed(&mut self) {
         let all = self.subscribers.iter().enumerate();
         let all = all.filter_map(|(index, it)| {

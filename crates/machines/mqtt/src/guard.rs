@@ -1,4 +1,5 @@
-//! Ties a retained value to the connection whose will is going to replace it.
+//! Marks a retained value with the connection that published it, so that a will can tell whether it may replace that
+//! value.
 
 use alloc::format;
 use alloc::string::{String, ToString as _};
@@ -33,7 +34,7 @@ impl WillGuard {
             value: Some(self.text().into()),
         });
 
-        // The record's user takes another header.
+        // Leave room for one more header, which names the record's user and is added later.
         if record.headers.len() + 2 <= RECORD_HEADERS_MAX {
             record.headers.push(Header {
                 name: CONNECTED_AT.into(),
@@ -46,8 +47,10 @@ impl WillGuard {
         value_of(record, WILL_OF) == Some(self.text().as_bytes())
     }
 
-    /// Returns true if another connection has marked this value. An earlier connection of the same `client` does not
-    /// count, because a stalled node can store that connection's value at any later time.
+    /// Returns true if another connection has marked this value, so that the will must not replace it.
+    ///
+    /// An earlier connection of the same `client` does not count, because a stalled node can store that connection's
+    /// value at any later time.
     pub fn is_succeeded_by(self, record: &Record, client: &str) -> bool {
         if value_of(record, WILL_OF).is_none() || self.has_marked(record) {
             return false;
@@ -62,7 +65,8 @@ impl WillGuard {
     }
 }
 
-/// Returns `None` for a value that release 0.4.0 has marked.
+/// Returns the connect time in a value's mark. It is missing if release 0.4.0 marked the value, or if the record had no
+/// room for the header.
 fn connected_at(record: &Record) -> Option<Timestamp> {
     let text = str::from_utf8(value_of(record, CONNECTED_AT)?).ok()?;
     Timestamp::from_millis(text.parse().ok()?)

@@ -6,6 +6,18 @@
 //!               └──► coordinator: stored sessions, takeover, wills, expiry
 //! ```
 //!
+//! Terms used throughout the crate:
+//!
+//! - A *name* is an MQTT topic name, such as `plant/7/temp`. A *topic* is a Hark topic, which stores many names.
+//! - A topic may *claim* the names that match a filter. The *default topic* stores all other names; see [`Routes`].
+//! - A topic's *companion* is a second topic with a copy of each retained message. A name's *value* is its current
+//!   retained message, and a *replay* sends the values to a new subscription.
+//! - A change of mode or partition count, or a restore, gives a topic a successor with a new id. The topic and its
+//!   predecessors are its *links*.
+//! - In gossip mode, a node stores the sessions of its clients in its own *local log*, and uploads *copies* of them to
+//!   the cluster's coordinators. Copies can diverge, and [`SessionCopies`] merges them.
+//! - The *host* is the code that drives these state machines and does their I/O.
+//!
 //! Section numbers refer to MQTT Version 5.0. See `docs/decisions/2026-12-31-mqtt.md`.
 
 #![no_std]

@@ -5,7 +5,7 @@ pub const RECEIVE_MAX: u16 = 1024;
 /// The maximum number of in-flight publishes to a client, even if the client allows more.
 pub const WINDOW_MAX: u16 = 256;
 /// The maximum number of in-flight publishes to a client whose persistent session is in a node's local log and has a
-/// QoS 2 subscription.
+/// QoS 2 subscription. It is the size of each node's range of QoS 2 packet ids.
 pub const LOCAL_WINDOW_MAX: u16 = 15;
 pub const ALIASES_MAX: u16 = 16;
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;

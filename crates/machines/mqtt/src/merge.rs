@@ -1,8 +1,8 @@
 //! Merges the copies of a session into one session.
 //!
-//! [`SessionCopies`] is a state-based CRDT (Shapiro et al., 2011): merging is commutative, associative and idempotent. It keeps
-//! the latest tombstone, and the latest copy of each branch that the tombstone does not cover. The session is a function of
-//! that state, so it does not depend on the order in which the copies have arrived.
+//! [`SessionCopies`] is a state-based CRDT (Shapiro et al., 2011): merging is commutative, associative and idempotent.
+//! It keeps the latest tombstone, and the latest copy of each branch that the tombstone does not cover. The session is
+//! a function of that state, so it does not depend on the order in which the copies have arrived.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,11 +19,12 @@ use crate::{SessionHeader, StoredSession, Tombstone};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SessionCopies {
     tombstone: Option<Tombstone>,
-    /// One for each [branch](branch_of), the latest first.
+    /// The latest copy of each [branch](branch_of), sorted from newest to oldest.
     copies: Vec<StoredSession>,
 }
 
-/// The order of the links in a topic's chain. Each change of the topic's mode or partition count adds a link.
+/// The order of a topic's *links*: the topic and its predecessors. Each change of the topic's mode or partition count
+/// adds a link with a new id.
 pub trait LinkOrder: Debug + Send + Sync {
     /// Returns a number that is higher for a later link of the same topic.
     fn generation_of(&self, link: TopicId) -> usize;
@@ -40,7 +41,7 @@ impl LinkOrder for SingleLink {
 }
 
 impl SessionCopies {
-    /// Takes one copy, which may be a [tombstone](Tombstone::to_session).
+    /// Creates the state for a single copy, which may be a [tombstone](Tombstone::to_session).
     pub fn of(copy: StoredSession) -> Self {
         match Tombstone::from_header(&copy.header) {
             Some(tombstone) => Self::ended(tombstone),
@@ -93,8 +94,8 @@ impl SessionCopies {
             inherit(later, earlier, links)
         });
 
-        // A merged session must get a different lineage, because that is how a node detects that its connection's
-        // session was merged.
+        // A merged session must differ in lineage from its latest copy, because a node detects the merge by comparing
+        // the two.
         let is_merged = session.header.lacks_predecessor != latest.header.lacks_predecessor;
         if is_merged && session.header.lineage == latest.header.lineage {
             session.header.lineage = !latest.header.lineage;
@@ -102,7 +103,7 @@ impl SessionCopies {
         Some(session)
     }
 
-    /// Returns the copies of which the [session](Self::session) consists, the latest first.
+    /// Returns the copies that are merged into the [session](Self::session), the latest first.
     pub(crate) fn parts(&self, time: Timestamp) -> impl Iterator<Item = &StoredSession> {
         let mut heir = None::<&SessionHeader>;
         self.copies.iter().filter(move |copy| {
@@ -115,9 +116,12 @@ impl SessionCopies {
     }
 }
 
-/// Returns a copy's branch. Copies on the same branch replace each other. The lineage alone is not enough: a merged
-/// session has the lineage of its earliest part, but that part may also be resumed on its own. The part then still has
-/// `lacks_predecessor` set, whereas the merged session does not.
+/// Returns a copy's *branch*. A later copy replaces an earlier one on the same branch, whereas copies on different
+/// branches are merged.
+///
+/// The lineage alone does not identify a branch. A merged session inherits the lineage of the earliest copy in it, and
+/// another node may resume that earliest copy unmerged. The two then differ only in `lacks_predecessor`, which a merge
+/// clears.
 const fn branch_of(copy: &StoredSession) -> (u64, bool) {
     (copy.header.lineage, copy.header.lacks_predecessor)
 }
@@ -158,8 +162,8 @@ fn inherit(
         if let Some(current) = later.subscriptions.get(filter) {
             let joined = Arc::make_mut(&mut subscription);
             joined.options = current.options;
-            // Use the earlier start. The session with the later connection may have subscribed first, if its client
-            // left that session and later resumed it.
+            // Use the earlier start cursor, which either session may have: a client can subscribe in one session, use
+            // the other session for a while, and then resume the first.
             for (topic, start) in &mut joined.starts {
                 let own = current.start_in(topic).map(Arc::as_ref);
                 *start = Arc::new(earlier_of(start, own, links));
@@ -176,7 +180,8 @@ fn inherit(
         } else {
             earlier.progress.before_open(cursor)
         };
-        // The earlier session may be ahead in a partition, such as the origin log of its own node.
+        // Take the earlier position in each partition. The earlier session may have read further than the later one in
+        // some partition, such as the origin log of its own node.
         let own = later.progress.cursors.iter().find(|it| it.0 == *topic);
         let cursor = earlier_of(&cursor, own.map(|it| &it.1), links);
         later.progress.set_cursor(topic, cursor);

@@ -39,7 +39,7 @@ const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
 const PAYLOAD_FORMAT: &[u8] = b"mqtt-payload-format";
 const ESCAPE: &[u8] = b"mqtt-user-";
 const UTF8: &[u8] = b"utf-8";
-/// The limit of a string or of binary data in a packet.
+/// The maximum length of a string or of binary data in an MQTT packet.
 const FIELD_BYTES_MAX: usize = u16::MAX as usize;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ pub struct Properties {
     pub user: Vec<(ByteString, ByteString)>,
 }
 
-/// Identifies a message that must be stored once.
+/// The id by which a topic deduplicates a message, such as a QoS 2 publish or a will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId(pub u64, pub u64);
 

@@ -10,7 +10,7 @@ use crate::SharedMessage;
 /// The number of users who may exceed the capacity at the same time.
 const OVERDRAFTS_MAX: usize = 8;
 
-/// The memory of a node's entries, and of the references to them. Cheap to clone.
+/// A counter of the memory that a node's [`SharedMessage`]s and subscriber inboxes use. Clones share the count.
 #[derive(Debug, Clone)]
 pub struct MemoryMeter {
     totals: Arc<Totals>,
@@ -26,12 +26,12 @@ struct Totals {
     overdrawn_by: [AtomicUsize; OVERDRAFTS_MAX],
 }
 
-/// One user's slot, which is freed on drop.
+/// One user's entry in `Totals::overdrawn_by`, which is freed on drop.
 #[derive(Debug)]
 struct OverdraftSlot {
     totals: Arc<Totals>,
     slot: usize,
-    /// Keeps the address of the name unique.
+    /// Keeps the user's name allocated, so that no other name gets the address that identifies this user.
     _tenant: Tenant,
 }
 
@@ -91,8 +91,8 @@ impl MemoryMeter {
         self.used() >= self.totals.capacity / 4 * 3
     }
 
-    /// Returns true if the memory is used up even without `entry`. The entry is already counted, and would otherwise block
-    /// its own delivery.
+    /// Returns true if the memory is used up even without `entry`. The entry is already counted, and would otherwise
+    /// block its own delivery.
     pub(crate) fn is_full_without(&self, entry: &SharedMessage) -> bool {
         self.used().saturating_sub(entry.size()) >= self.totals.capacity
     }

@@ -46,7 +46,7 @@ impl<T> MergedPage<T> {
         if self.entries.insert(key.to_owned(), entry).is_none() {
             self.bytes += key.len();
         }
-        // One key alone is always within the limits.
+        // This never empties the page, because a single key is always within the limits.
         while self.entries.len() > self.max || self.bytes > LIST_BYTES_MAX {
             self.drop_last();
             self.horizon = self.entries.keys().next_back().cloned();

@@ -51,7 +51,8 @@ pub struct Disconnect {
     pub reason: Reason,
 }
 
-/// The details of a session that are not in its header. Nodes of release 0.3.0 do not report them.
+/// The details of a session's latest connection that [`SessionHeader`] lacks. Nodes of release 0.3.0 do not report
+/// them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConnectionInfo {
     pub endpoint: Option<Endpoint>,
@@ -59,7 +60,7 @@ pub struct ConnectionInfo {
     pub last_disconnect: Option<Disconnect>,
 }
 
-/// The value of a header on a [`StateRecord`].
+/// The presence data that the host stores with a [`StateRecord`], in a record header.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Annotation {
     pub info: ConnectionInfo,
@@ -68,11 +69,12 @@ pub struct Annotation {
     pub unpublished: usize,
     /// In a local log: true once the cluster has accepted this connection's will.
     pub is_will_copied: bool,
-    /// Only release 0.4.0 sets it.
+    /// A tombstone in the format of release 0.4.0. Later releases read it, but never write it.
     pub tombstone: Option<LegacyTombstone>,
 }
 
-/// In a local log, the last connection of a deleted session that the cluster may still have.
+/// The tombstone that release 0.4.0 writes to a local log. It names the last connection of a deleted session of which
+/// the cluster may still have a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LegacyTombstone {
     pub connection: ConnectionId,
@@ -80,7 +82,8 @@ pub struct LegacyTombstone {
     pub lineage: u64,
 }
 
-/// The input that made a coordinator write a record.
+/// The reason why a coordinator wrote a record. It supplies the client's endpoint and the disconnect reason for the
+/// record's events.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Cause {
     /// The connection that `info` describes. `None` matches any connection.
@@ -90,7 +93,8 @@ pub struct Cause {
     reason: Option<Reason>,
 }
 
-/// The effect of one record.
+/// The effect of one record: the session's new connection details, and the disconnect and connect events that it
+/// causes.
 #[derive(Debug, Default)]
 pub struct Change {
     pub info: ConnectionInfo,
@@ -236,7 +240,7 @@ impl Cause {
         }
     }
 
-    /// Repeats the cause of a stored record.
+    /// Returns the cause for a record that is replayed from the log, given the `info` that was stored with it.
     pub fn stored(info: ConnectionInfo) -> Self {
         Self {
             info,
@@ -276,7 +280,8 @@ impl Cause {
     fn end_of(&self, entry: &Entry, at: Timestamp) -> Option<Disconnect> {
         let reported = self.info_of(entry.connection).last_disconnect;
         let end = reported.or_else(|| self.reason.map(|reason| Disconnect { at, reason }))?;
-        // The two times may come from the clocks of different nodes.
+        // A disconnect must not precede its connect, although the two times may come from the clocks of different
+        // nodes.
         let at = end.at.max(entry.connected_at);
         Some(Disconnect { at, ..end })
     }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use thiserror::Error;
 
-/// A refused packet, or the end of a connection.
+/// The reason why the node refuses a packet or closes a connection, with a text for the client.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{text}")]
 pub struct Refusal {

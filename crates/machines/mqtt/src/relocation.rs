@@ -12,14 +12,14 @@ use crate::{PublishStage, StoredSession};
 
 #[derive(Debug, Default)]
 pub struct RestoredTopicIds {
-    /// The new id of each topic's first link.
+    /// For each restored topic, the new id of its oldest link (the topic itself, or its earliest predecessor).
     pub topics: SortedMap<TopicName, TopicId>,
     /// Maps the old id of each link to its new id and the end offsets of its logs.
     pub links: SortedMap<TopicId, (TopicId, Vec<Offset>)>,
 }
 
 impl RestoredTopicIds {
-    /// Returns the topics of a session that are restored.
+    /// Returns the restored topics that a session reads.
     pub fn read_by(&self, session: &StoredSession) -> Vec<TopicName> {
         let starts = session
             .subscriptions
@@ -53,8 +53,8 @@ impl RestoredTopicIds {
                 at.link = *id;
             }
         }
-        // Forget these packet ids. The client may have reused them since the backup, and its new messages would be
-        // dropped as duplicates.
+        // Forget the client's open QoS 2 publishes. The client may have reused their packet ids since the backup, and
+        // its new messages would be dropped as duplicates.
         progress.received = Vec::new();
         progress.intents = Vec::new();
     }

@@ -22,15 +22,15 @@ use crate::fanout::is_before;
 const ENTRY_BYTES: usize = 128;
 /// A pass over the index to drop deletions is worthwhile once they use more than `1 / DELETED_DIVISOR` of its memory.
 const DELETED_DIVISOR: usize = 64;
-/// The minimum time for which a deletion in an ordered log is remembered, so that a late will cannot undo it. Because
-/// of rounding, the actual time can be almost twice as long.
+/// The minimum time for which a deletion is remembered in a topic whose records arrive in order, so that a late will
+/// cannot undo it. Because of rounding, the actual time can be almost twice as long.
 const DELETION_MILLIS: i64 = 120_000;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
     names: SortedMap<Box<str>, RetainedEntry>,
-    /// For each name, its last record in each log other than the winner's; see [`RecordVersion`]. Only names that occur
-    /// in several logs have an entry.
+    /// For each name, its last record in each log other than the log of its current value. [`RecordVersion`] ranks
+    /// them. Only names that occur in several logs have an entry.
     runners_up: SortedMap<Box<str>, Vec<RetainedEntry>>,
     totals: Totals,
 }
@@ -52,7 +52,7 @@ struct Totals {
     bytes: usize,
     /// The part of `bytes` that is used by remembered deletions and runners-up.
     deleted_bytes: usize,
-    /// No entry expires earlier.
+    /// A lower bound on the `expires` times of all entries.
     next_expiry: Option<Timestamp>,
 }
 
@@ -62,7 +62,7 @@ struct RetainedEntry {
     timestamp: Timestamp,
     /// The time at which a message turns into a deletion, or a deletion is forgotten.
     expires: Timestamp,
-    /// 0 for a deletion, and after expiry.
+    /// The size of the record. It is 0 for a deletion, and for a message that has expired.
     size: u32,
     /// The user who has published the value.
     tenant: Tenant,
@@ -86,7 +86,7 @@ impl RetainedIndex {
         self.names.contains_key(name)
     }
 
-    /// Returns true unless the name is unknown or deleted.
+    /// Returns true if the name has a retained message, and not just a remembered deletion.
     pub fn has_value(&self, name: &str) -> bool {
         self.names.get(name).is_some_and(|it| it.size > 0)
     }
@@ -178,8 +178,10 @@ impl RetainedIndex {
         }
     }
 
-    /// Frees the memory of deletions and runners-up. After that, an older value that arrives from another origin log
-    /// becomes the retained message again.
+    /// Forgets all deletions and runners-up, if they use enough memory to be worth a pass over the index.
+    ///
+    /// An older value for a deleted name that arrives later from another origin log then becomes the retained message
+    /// again.
     pub fn forget_deletions(&mut self) {
         if self.totals.deleted_bytes > self.totals.bytes / DELETED_DIVISOR {
             self.remove_runners_up(|_| true);

@@ -10,7 +10,7 @@ use crate::Filter;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Routes {
     pub default: TopicName,
-    /// No two filters overlap.
+    /// The topics that claim names, each with its filter. No two filters overlap.
     pub claims: Vec<(TopicName, Filter)>,
 }
 

@@ -1,7 +1,8 @@
 //! One client's session while it is connected: the exchanges of QoS 1 and 2 (section 4.3), and its subscriptions.
 //!
-//! The host feeds it packets and deliveries, performs its [`Output`]s, and sends its [packets](Session::poll_packet). A packet
-//! that must not be repeated or forgotten after a crash is held until the state that it depends on is [saved](Input::Saved).
+//! The host feeds it packets and deliveries, performs its [`Output`]s, and sends its [packets](Session::poll_packet). A
+//! packet that must not be repeated or forgotten after a crash is held until the state that it depends on is
+//! [saved](Input::Saved).
 
 mod held_ids;
 mod incoming;
@@ -51,8 +52,8 @@ pub struct Session {
     sent_values: SentValues,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
-    /// True while the session delivers the backlog that built up while it was offline. Retained messages wait until
-    /// then, because they are newer.
+    /// True while the session delivers a backlog, such as the messages published while it was offline. Replays wait
+    /// until the backlog is delivered, because retained values are newer than it.
     is_behind: bool,
     is_closing: bool,
     receiver: Receiver,
@@ -192,7 +193,8 @@ impl Session {
         self.receiver.queued_bytes()
     }
 
-    /// Returns the number of the client's QoS 2 publishes whose packet ids are kept.
+    /// Returns an upper bound on the number of the client's open QoS 2 publishes, for which the session must remember a
+    /// packet id.
     pub fn open_ids(&self) -> usize {
         self.receiver.open_ids()
     }
@@ -296,7 +298,8 @@ impl Session {
         self.replays.front().filter(|_| !self.is_behind)
     }
 
-    /// Returns the free part of the window. It counts as full until earlier messages have been passed to the client.
+    /// Returns the number of further publishes that the flow control window allows. It is 0 while the session closes,
+    /// and while an earlier message is still queued for sending.
     fn room(&self) -> usize {
         if self.is_closing || self.saver.has_unsent_message() {
             0

@@ -16,7 +16,7 @@ use crate::{DeliveryOptions, Filter, Message, MessageId, PacketId, Position, Qos
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeRun {
     pub node: NodeId,
-    /// Random.
+    /// A random number that the process chooses once, so it differs after a restart.
     pub boot: u64,
 }
 
@@ -46,17 +46,18 @@ pub struct StoredSession {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionHeader {
-    /// Empty for the token of a node's owner.
+    /// The user who owns the session. It is `None` without a login, and the empty string for a login with the token of
+    /// the node's owner.
     pub user: Option<Arc<str>>,
     /// The current connection, or the last one.
     pub connection: ConnectionId,
     pub connected_at: Timestamp,
-    /// True if that connection has resumed the session.
+    /// True if `connection` resumed an existing session instead of starting a new one.
     pub is_resumed: bool,
     /// Identifies the session across connections. It stays the same when the session is resumed or copied.
     pub lineage: u64,
-    /// True if the session was created because no existing session was found to resume. An isolated node may find such
-    /// a session later.
+    /// True if the client asked to resume a session, but none was found, so this one was created. The earlier session
+    /// may still turn up, for example on an isolated node, and is then merged into this one.
     pub lacks_predecessor: bool,
     /// The number of the connection's latest update.
     pub revision: u64,
@@ -64,7 +65,7 @@ pub struct SessionHeader {
     /// [dismissed](crate::coordinator::Input::Dismiss) connection still has time to reconnect.
     pub offline_since: Option<Timestamp>,
     pub expiry: SessionExpiry,
-    /// Stays until it is published or cancelled.
+    /// The will of `connection`. It is kept after the disconnect, until it is published or cancelled.
     pub will: Option<Arc<Will>>,
 }
 
@@ -72,7 +73,7 @@ pub struct SessionHeader {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SessionProgress {
     pub cursors: Vec<(TopicName, Cursor)>,
-    /// In the order of sending.
+    /// The in-flight publishes to the client, in the order of sending.
     pub outgoing: Vec<InFlightPublish>,
     pub packet_ids: PacketIdState,
     /// The packet ids of the client's QoS 2 messages that are stored and are waiting for PUBREL.
@@ -81,7 +82,8 @@ pub struct SessionProgress {
     pub replays: Vec<RetainedReplay>,
 }
 
-/// The extent to which a session's in-flight publishes can be trusted to match the QoS 2 packet ids that its client holds.
+/// The extent to which a session's in-flight publishes can be trusted to match the QoS 2 packet ids that its client
+/// holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PacketIdState {
     /// No connection has saved the session yet. It may have replaced a session whose packet ids the client still holds.
@@ -90,8 +92,8 @@ pub enum PacketIdState {
     /// The client holds no ids from this coordinator's range other than those of the in-flight publishes. The value is
     /// the id after which the QoS 1 ids continue, and is below 65,534.
     Known(PacketId),
-    /// The in-flight ids that nodes have issued are valid, as after a handover. The client may still hold other ids
-    /// from an earlier failure.
+    /// The session was handed over in an orderly way, so the in-flight ids from nodes' own QoS 2 ranges are valid. The
+    /// client may still hold other ids from an earlier failure.
     Inherited,
     /// The client may hold any id. It may even hold the ids of the in-flight publishes for different messages.
     Unknown,
@@ -146,15 +148,16 @@ pub enum SubscriptionChange {
 impl ConnectionId {
     /// Returns the id under which this connection's will is published. It differs from those of its QoS 2 messages.
     ///
-    /// A retained will in a gossip topic has a `date`, just after the timestamp of the value that it replaces. The date
-    /// is part of the id, so the will counts as a new message if the device has published another value since.
-    /// Otherwise that value would be the last one that subscribers receive.
+    /// A retained will in a gossip topic has a `date`: its timestamp, just after that of the value that it replaces.
+    /// The date is part of the id. So if the device has published another value since, a repeated will is not dropped
+    /// as a duplicate, which would leave that value as the last one that subscribers receive.
     pub fn will_id(self, date: Option<Timestamp>) -> MessageId {
         let millis = date.map_or(0, |it| it.as_millis().unsigned_abs());
         MessageId(self.seed(), millis << 32)
     }
 
-    /// Returns a number that no other connection is likely to have.
+    /// Returns a number that identifies the connection with high probability. Message ids and lineages are derived from
+    /// it.
     pub const fn seed(self) -> u64 {
         self.owner.boot.wrapping_add(self.number)
     }
@@ -180,7 +183,8 @@ impl SessionHeader {
         self.connection == connection && self.is_online()
     }
 
-    /// Returns `None` while the client is connected, and for a session that never expires.
+    /// Returns the time at which the session expires. Returns `None` while the client is connected, and for a session
+    /// that never expires.
     pub fn ends_at(&self) -> Option<Timestamp> {
         self.offline_for(self.expiry.0)
             .filter(|_| self.expiry != SessionExpiry::NEVER)
@@ -200,8 +204,8 @@ impl SessionHeader {
             .is_some_and(|at| at <= time || !self.expiry.is_persistent())
     }
 
-    /// Returns true if the session belongs to another user. Any user may take a session that has no user, so that logins can be
-    /// introduced for an existing fleet.
+    /// Returns true if the session belongs to another user. Any user may take a session that has no user, so that
+    /// logins can be introduced for an existing fleet.
     pub fn is_closed_to(&self, user: Option<&str>, time: Timestamp) -> bool {
         self.user.is_some() && self.user.as_deref() != user && !self.has_ended(time)
     }
@@ -229,8 +233,8 @@ impl StoredSession {
         self.progress.size() + subscriptions.sum::<usize>()
     }
 
-    /// Returns a copy of the session that another coordinator can resume. The copy does not cause that coordinator to
-    /// publish the will.
+    /// Returns the session marked as offline and without its will, so that another coordinator can store it without
+    /// publishing the will.
     #[must_use]
     pub fn detached(mut self, time: Timestamp) -> Self {
         self.header.offline_since.get_or_insert(time);
@@ -248,7 +252,7 @@ impl SessionProgress {
         })
     }
 
-    /// Returns true if an open publish lies beyond `end`.
+    /// Returns true if the record of an in-flight publish is at or after `end`.
     pub fn has_open_beyond(&self, end: &Cursor) -> bool {
         let mut stages = self.outgoing.iter().map(|it| &it.stage);
         stages.any(|it| matches!(it, PublishStage::Published(at, _) if is_beyond(at, end)))
@@ -265,7 +269,8 @@ impl SessionProgress {
         }
     }
 
-    /// Moves a cursor back to the first open publish of each partition.
+    /// Returns the cursor moved back to the first in-flight publish in each partition, so that a read from it delivers
+    /// those messages again.
     pub(crate) fn before_open(&self, cursor: &Cursor) -> Cursor {
         let open = self.outgoing.iter().filter_map(|it| match it.stage {
             PublishStage::Published(at, _) if at.link == cursor.topic() => {
@@ -276,8 +281,8 @@ impl SessionProgress {
         cursor.clone().before(open)
     }
 
-    /// Takes over the in-flight publishes of `earlier` that rewinding with [`Self::before_open`] cannot cover, such as
-    /// those in a topic's predecessor.
+    /// Copies those in-flight publishes of `earlier` that are in a link where it has no cursor, such as a topic's
+    /// predecessor. Rewinding a cursor with [`Self::before_open`] cannot redeliver them.
     pub(crate) fn adopt_stranded(&mut self, earlier: &Self) {
         let is_stranded = |stage: &&PublishStage| match stage {
             PublishStage::Published(at, _) => {

@@ -11,7 +11,7 @@ use crate::{ClientId, ConnectionId, NodeRun, SessionExpiry, SessionHeader, Store
 
 /// The memory of a tombstone and its index entry, without the client id and the user's name.
 const TOMBSTONE_BYTES: usize = 224;
-/// The revision of a tombstone's header. No connection reaches it.
+/// The revision that marks a [`SessionHeader`] as a tombstone. No real session is saved this often.
 const FINAL_REVISION: u64 = u64::MAX;
 
 /// A marker that ends all copies of a user's session whose last connection began before a given time.
@@ -67,7 +67,7 @@ impl Tombstone {
         })
     }
 
-    /// Reads the result of [`Self::to_header`].
+    /// Decodes a header made by [`Self::to_header`]. Returns `None` for the header of a real session.
     pub fn from_header(header: &SessionHeader) -> Option<Self> {
         header.is_tombstone().then(|| Self {
             before: header.connected_at,
@@ -103,7 +103,7 @@ impl Tombstone {
         copy.connected_at < self.before && (copy.user.is_none() || copy.user == self.user)
     }
 
-    /// Returns the later tombstone, which stands for both.
+    /// Returns the later of two tombstones. The result is confirmed if either of them is.
     #[must_use]
     pub fn merged(self, other: Self) -> Self {
         let is_confirmed = self.is_confirmed || other.is_confirmed;

@@ -20,7 +20,7 @@ const PARTS_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub enum Input {
-    /// Starts or restarts a feed.
+    /// Starts or restarts the feed of one topic to one peer.
     Start {
         peer: Peer,
         topic: TopicId,
@@ -45,7 +45,7 @@ pub enum Input {
         log: PartitionId,
         end: Offset,
     },
-    /// An [`Output::Push`] has completed. There is one reply per part, or no replies if the push failed.
+    /// An [`Output::Push`] has completed. There is one reply for each of its `parts`, or `None` if the push failed.
     Pushed {
         to: Peer,
         replies: Option<Vec<PushReply>>,
@@ -71,7 +71,8 @@ pub struct EdgeFeeds {
 
 #[derive(Debug)]
 struct Feed {
-    /// Distinguishes this feed from an earlier one for the same peer and topic, whose replies must be ignored.
+    /// A sequence number that distinguishes this feed from an earlier one for the same peer and topic, whose replies
+    /// must be ignored.
     start: u64,
     only: Option<PartitionIndex>,
     logs: SortedMap<PartitionIndex, LogEnds>,

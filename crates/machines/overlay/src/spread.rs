@@ -73,7 +73,7 @@ pub enum Input {
         /// One result per part, in order.
         answers: Vec<PushReply>,
     },
-    /// A peer has timed out, or its connection broke.
+    /// A request to a peer has timed out, or the connection to the peer has broken.
     Silent(Peer),
     /// The push to a peer is still being transferred over a slow link, so its timeout restarts.
     Progress(Peer),
@@ -91,7 +91,7 @@ pub enum Input {
     AnnounceResponse {
         by: Peer,
         topic: TopicId,
-        /// The logs in which the peer is ahead.
+        /// The peer's end offsets in the logs in which it is ahead.
         heads: OriginEnds,
     },
     /// An [`Output::Pull`] has finished. Any records it fetched were already reported as [`Self::Stored`].
@@ -103,7 +103,7 @@ pub enum Input {
 pub enum PushReply {
     /// The log is on the peer's disk up to this offset.
     Has(Offset),
-    /// The part did not fit into the request and was not sent.
+    /// This log's range did not fit into the push request, and was not sent.
     Unsent,
     /// The peer does not accept this log.
     Refuses,
@@ -144,13 +144,13 @@ pub enum Output {
     Probe(Peer),
 }
 
-/// The range of one log in a push.
+/// One *part* of a push: the records of one log from an offset on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushedRange {
     pub log: PartitionId,
     pub from: Offset,
-    /// The encoded subcube levels to which the receiver must forward. The value is less than 256. See
-    /// [`RecordSource::Pushed`].
+    /// The highest subcube level to which the receiver must forward the records, packed into one byte with a hint about
+    /// a suspected peer. The receiver passes it to [`RecordSource::Pushed`].
     pub scope: u32,
     /// False if an earlier push timed out, so that the receiver may already have records after `from`. The host then
     /// sends only a few records.
@@ -258,7 +258,8 @@ impl Disseminator {
         links.chain(topics).min()
     }
 
-    /// Returns the peers whose push has used up half of its timeout, and may need an [`Input::Progress`].
+    /// Returns the peers whose in-flight push has used up half of its timeout. The host reports [`Input::Progress`] for
+    /// those behind a slow link, which restarts the timeout.
     pub fn delayed_peers(&self, now: Instant) -> Vec<Peer> {
         let is_delayed =
             |push: &InFlightPush| now.since(push.since) >= self.timings.ack_timeout / 2;

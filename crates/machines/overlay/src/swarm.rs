@@ -1,6 +1,7 @@
 //! A simulated network of many nodes, for measuring how records spread under failures.
 //!
-//! It runs the production state machine, [`Disseminator`], in simulated time. The same options and seed give the same result.
+//! It runs the production state machine, [`Disseminator`], in simulated time. The same options and seed give the same
+//! result.
 
 mod network;
 mod queue;

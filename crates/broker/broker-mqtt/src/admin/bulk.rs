@@ -21,7 +21,7 @@ const DELETIONS_AT_ONCE: usize = 250;
 #[derive(Debug, Default)]
 pub struct MqttBulkDeletion {
     pub deleted: u64,
-    /// The deleted sessions whose nodes did not respond.
+    /// The number of deleted sessions whose nodes did not confirm the deletion. They are included in `deleted`.
     pub unconfirmed: u64,
     /// The client id after which the next page begins.
     pub next: Option<String>,
@@ -82,8 +82,8 @@ impl Mqtt {
         })
     }
 
-    /// Deletes a session if it still matches the filter. Does not wait for the `silent` nodes, which have already failed to
-    /// respond.
+    /// Deletes a session if it still matches the filter. Does not wait for the `silent` nodes, which have already
+    /// failed to respond.
     async fn delete_matching(
         &self,
         client: &ClientId,

@@ -13,7 +13,8 @@ use crate::registry::Eviction;
 use crate::route::{deletion, partition_of};
 use crate::{Mqtt, rpc};
 
-/// The number of attempts. Several may be needed, because a client can resume its session between the lookup and the deletion.
+/// The number of attempts. Several may be needed, because a client can resume its session between the lookup and the
+/// deletion.
 const ATTEMPTS_MAX: usize = 3;
 const DELETIONS_AT_ONCE: usize = 64;
 
@@ -104,8 +105,10 @@ impl Mqtt {
         Ok(self.delete_stored(client, id).await? && (has_responded || !is_involved))
     }
 
-    /// Deletes a connection's session from the local log and from the cluster. Returns false if only the local deletion has
-    /// succeeded. The mirror then retries the deletion in the cluster.
+    /// Deletes a connection's session from the local log and from the cluster.
+    ///
+    /// Returns false if only the local deletion has succeeded. The background upload in `mirror` then retries the
+    /// deletion in the cluster.
     pub(super) async fn delete_stored(
         &self,
         client: &ClientId,

@@ -1,7 +1,8 @@
-//! Follows MQTT filters for a client of another protocol. The client gets a clean session with QoS 0, so it sees the
-//! same messages as an MQTT client would.
+//! Streams the messages that match MQTT filters to a client of another protocol, such as HTTP. The client gets a clean
+//! session with QoS 0, so it sees the same messages as an MQTT client would.
 //!
-//! No session outlives the stream. The client keeps its [position](super::position) instead, and can continue on any node.
+//! No session outlives the stream. The client keeps its [position](super::position) instead, and can continue on any
+//! node.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -51,14 +52,14 @@ pub enum MqttEvent {
 enum Stage {
     Subscribing,
     Replaying,
-    /// The retained messages have been delivered, but the event that announces this has not.
+    /// The retained messages have been delivered, but [`MqttEvent::Live`] has not been returned yet.
     Replayed,
     Live,
 }
 
 impl Mqtt {
-    /// Subscribes to the filters, and fails unless all are granted. With a `cursor`, `wants_retained` is ignored: the cursor says
-    /// whether the retained messages are still to be sent.
+    /// Subscribes to the filters, and fails unless all are granted. With a `cursor`, `wants_retained` is ignored: the
+    /// cursor says whether the retained messages are still to be sent.
     pub fn follow_filters(
         self: &Arc<Self>,
         caller: MqttCaller,

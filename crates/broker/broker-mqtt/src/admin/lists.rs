@@ -22,7 +22,7 @@ const CONCURRENT_TOPICS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub struct MqttSessionList {
-    /// By client id.
+    /// The sessions, sorted by client id.
     pub sessions: Vec<SessionSummary>,
     /// The client id after which the next page begins.
     pub next: Option<String>,
@@ -32,7 +32,7 @@ pub struct MqttSessionList {
 
 #[derive(Debug, Default)]
 pub struct MqttRetainedList {
-    /// By name, each with its topic.
+    /// The messages, sorted by name, each with its topic.
     pub messages: Vec<(TopicName, RetainedSummary)>,
     /// The name after which the next page begins.
     pub next: Option<String>,
@@ -101,7 +101,8 @@ impl Mqtt {
 
             let until = Instant::now() + 2 * REQUEST_TIMEOUT;
             let mut unavailable = Vec::new();
-            // Ask each coordinator for twice its share of the page, which is enough unless few sessions match.
+            // Sessions are spread evenly over the coordinators, so ask each for twice its share of the page. That fills
+            // the page unless few sessions match.
             let mut per_coordinator = (2 * max).div_ceil(COORDINATORS as usize) + 1;
             loop {
                 let request = Request::List {
@@ -149,7 +150,8 @@ impl Mqtt {
             let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(after.as_deref().unwrap_or_default())?;
 
-            // The login has ended since the request was authorized.
+            // This fails only if the login has ended since the request was authorized. The caller may then read
+            // nothing.
             let Ok(rights) = self.rights_of(&caller, None) else {
                 return Ok(MqttRetainedList::default());
             };

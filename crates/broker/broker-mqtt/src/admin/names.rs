@@ -21,7 +21,8 @@ use crate::{Mqtt, MqttCaller};
 
 /// The client id in the records of these publishes.
 const CLIENT: &[u8] = b"hark-http";
-/// The first message id for these callers. It separates their ids from those of sessions, which count from 0.
+/// The second half of the [`MessageId`] of a request's first payload. The first half is the caller's idempotency key,
+/// and later payloads count up from here.
 const FIRST_ID: u64 = 1 << 63;
 
 #[derive(Debug)]
@@ -38,10 +39,11 @@ pub struct MqttPublish {
 /// An MQTT message as a subscriber receives it, in the form of a record.
 #[derive(Debug)]
 pub struct MqttRecord {
-    /// `None` if the caller may not know it.
+    /// The topic that stores the message. `None` if the caller may not see that topic, or if no topic stores the
+    /// message.
     pub topic: Option<TopicName>,
     pub delivered: Delivered,
-    /// Counts the payload against the memory for deliveries.
+    /// Keeps the payload counted against the memory for deliveries until this record is dropped.
     _memory: Arc<SharedMessage>,
 }
 

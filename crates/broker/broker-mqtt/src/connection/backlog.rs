@@ -1,5 +1,8 @@
-//! Keeps the messages of each MQTT name in order when they come from several sources. A session first receives its
-//! backlog. Only then does it receive retained messages, or the messages of a topic that has since claimed its names.
+//! Keeps the messages of each MQTT name in order when they come from several sources.
+//!
+//! A session's *backlog* is the messages that were published before its connect or SUBSCRIBE, and that it has yet to
+//! receive. The session receives them first. Only then does it receive retained messages, or the messages of a topic
+//! that has since claimed its names.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -26,7 +29,8 @@ const COMPARISONS_MAX: usize = 1 << 16;
 pub(super) struct Backlog {
     /// The end offsets of the topics at the time of the connect, or of the latest SUBSCRIBE that had a backlog.
     ends: StartCursors,
-    /// True if the SUBSCRIBE in flight has a backlog.
+    /// True if the retained messages of the SUBSCRIBE in flight must wait for a backlog, because its filters overlap
+    /// with older subscriptions.
     precedes_subscribe: bool,
     /// True if an older subscription may match the names in the current replays. That includes replays that a
     /// disconnect has interrupted.
@@ -72,8 +76,8 @@ impl MqttConnection {
         let pairs = filters.len() * session.subscription_count();
         let has_overlap = pairs > COMPARISONS_MAX || filters.iter().any(overlaps);
 
-        // Do not wait for a backlog while a replay is running, because that replay must stay ahead of its live
-        // messages.
+        // Do not wait for a backlog while a replay is running. Waiting would pause that replay, and live messages would
+        // overtake its retained values.
         let backlog = &mut self.sources.backlog;
         backlog.precedes_subscribe = has_overlap && !session.has_replays();
         backlog.has_overlap = has_overlap || (backlog.has_overlap && session.has_replays());
@@ -95,8 +99,8 @@ impl MqttConnection {
         Some(if has_begun { cursor } else { start })
     }
 
-    /// Starts the subscriptions of a SUBSCRIBE. Their retained messages wait until the backlog of that SUBSCRIBE is
-    /// delivered.
+    /// Starts the subscriptions of a SUBSCRIBE. If older messages that match them may still be on their way, the
+    /// retained messages wait until those are delivered.
     pub(super) fn on_located(
         &mut self,
         mut located: Vec<Result<StartCursors, Refusal>>,
@@ -118,8 +122,8 @@ impl MqttConnection {
         self.perform_all()
     }
 
-    /// Holds back the topics that claim names until the session has received the messages that are now in the default
-    /// topic.
+    /// Pauses delivery from the topics that claim names, until the session has received all messages that are now in
+    /// the default topic. Those include the messages from before the claims.
     pub(super) fn hold_claims(&mut self) {
         let sources = &self.sources;
         let default = &self.sources.routes.default;
@@ -132,7 +136,8 @@ impl MqttConnection {
         self.sources.backlog.before_claims = end.or_else(|| known.map(|it| Cursor::clone(&it.1)));
     }
 
-    /// Releases the retained messages and claimed topics that were waiting for the backlog. Returns true if it released any.
+    /// Resumes the replays and the delivery from claiming topics, once the backlog that they wait for is delivered.
+    /// Returns true if it resumed either.
     pub(super) fn check_backlog(&mut self) -> bool {
         let backlog = &mut self.sources.backlog;
         if backlog.is_behind()

@@ -1,4 +1,5 @@
-//! Counts the memory that a connection keeps for its client: subscriptions, the client id, topic aliases and packet ids.
+//! Counts the memory that a connection keeps for its client: subscriptions, the client id, topic aliases and packet
+//! ids.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,11 +12,11 @@ use quota::{Quota, QuotaHolding, Tenant};
 use super::MqttConnection;
 use crate::{Mqtt, memory_exhausted};
 
-/// The memory of a subscription besides its filter, and of one level in a feed's trie.
+/// The memory of a subscription, excluding its filter. Each level of the filter adds `LEVEL_BYTES` in a feed's trie.
 const SUBSCRIPTION_BYTES: usize = 512;
 const LEVEL_BYTES: usize = 256;
-/// The memory of one membership in a shared subscription's queue. The pending request for messages accounts for most of
-/// it.
+/// The memory of one membership in a shared subscription's queue. Most of it is the pending request that waits for
+/// messages.
 const MEMBERSHIP_BYTES: usize = 8 << 10;
 /// The memory of an open packet id. It allows for a set that may be half empty, and for the copy that is being saved.
 const PACKET_ID_BYTES: usize = 8;
@@ -66,8 +67,10 @@ impl MqttConnection {
         self.resize(|it| it.alias_bytes = bytes)
     }
 
-    /// Attaches the subscriptions of a stored session. Attached subscriptions take far more memory than offline ones.
-    /// They may use the budget's reserve, because they have been admitted before.
+    /// Attaches the subscriptions of a resumed session to their feeds, where they take far more memory than in storage.
+    /// Fails if that memory is not available.
+    ///
+    /// They may use the reserved part of the budget too, because the node has accepted them before.
     pub(crate) fn attach_stored(&mut self) -> Result<(), Refusal> {
         self.budget.id_bytes = self.id_bytes();
         let filters = self.session.subscriptions().map(|it| &it.filter);

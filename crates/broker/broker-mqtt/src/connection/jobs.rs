@@ -38,7 +38,7 @@ type Job = BoxFuture<'static, Result<Input, Refusal>>;
 #[derive(Default)]
 pub(super) struct SessionJobs(Vec<Job>);
 
-/// The limits of one SUBSCRIBE packet.
+/// The quota, memory and shared subscriptions that remain available to the filters of one SUBSCRIBE packet.
 #[derive(Debug)]
 struct SubscribeLimits {
     tenant: Tenant,
@@ -146,8 +146,8 @@ impl MqttConnection {
         self.jobs.0.push(job);
     }
 
-    /// Returns how current the retained index must be for a replay. One update of the index serves all following pages and
-    /// filters, because newer messages come from the feed.
+    /// Returns how current the retained index must be for a replay. One update of the index serves all following pages
+    /// and filters, because newer messages come from the feed.
     fn freshness_for(&mut self, replay: &RetainedReplay) -> IndexFreshness {
         let now = self.service().node.now();
         if let Some((topic, at)) = &self.index_updated

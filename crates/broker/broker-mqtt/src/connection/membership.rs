@@ -1,5 +1,7 @@
-//! Makes a connection a worker of the queues behind its shared subscriptions. A PUBACK acknowledges a lease, and a
-//! disconnect returns the unacknowledged leases to their queues.
+//! Makes a connection a consumer of the queues behind its shared subscriptions.
+//!
+//! A *take* is a request that leases messages from a queue. A PUBACK acknowledges a message's lease, and a disconnect
+//! returns the unacknowledged messages to their queues.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -53,12 +55,12 @@ type Take = BoxFuture<'static, (Vec<LeasedRecord>, MemoryMeter)>;
 #[derive(Default)]
 pub(super) struct Memberships {
     members: Vec<Member>,
-    /// Taken, and waiting for room in the window.
+    /// The leased messages that wait for room in the session's flow control window.
     ready: VecDeque<(Delivery, LeaseId)>,
     held: SortedMap<LeaseId, Lease>,
     last_lease: u64,
     acknowledged: Vec<Lease>,
-    /// The answers in flight.
+    /// The in-flight request that acknowledges or extends leases.
     answering: Option<BoxFuture<'static, ()>>,
     next_extension: Option<Instant>,
 }
@@ -106,7 +108,7 @@ impl Memberships {
         self.acknowledged.extend(self.held.remove(&lease));
     }
 
-    /// Sends the last acknowledgements, and gives all other messages back.
+    /// Sends the pending acknowledgements, and returns all other leased messages to their queues.
     pub(super) async fn release(&mut self, service: &Arc<Mqtt>) {
         let acknowledged = self.acknowledge(service);
         let held = std::mem::take(&mut self.held).into_values().collect();
@@ -229,8 +231,8 @@ impl MqttConnection {
             let routes = service.routes();
             let claim = routes.claim_of(&member.topic);
             for record in records {
-                // Use a placeholder for the link. The link is needed only to resend a message, and the messages of
-                // shared subscriptions are never resent.
+                // Use a placeholder for the topic id in the message's position. The position is needed only to resend a
+                // message, and a session never resends the messages of shared subscriptions.
                 let link = Cursor::awaiting().topic();
                 let entry = SharedMessage::of(link, &record.delivered, &meter);
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());

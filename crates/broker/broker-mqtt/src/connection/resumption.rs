@@ -44,8 +44,8 @@ impl MqttConnection {
         }
     }
 
-    /// Clamps a cursor to the `end` of its topic, because a read beyond the end would fail. In a gossip topic, a cursor
-    /// may be ahead of this node.
+    /// Clamps a cursor to the `end` of a topic in leader mode, where a read beyond the end would fail. A cursor in a
+    /// gossip topic is left alone, because it may validly be ahead of this node.
     fn within(&self, cursor: &Arc<Cursor>, end: &Cursor) -> Arc<Cursor> {
         let topic = self.service().topics.by_id(cursor.topic());
         if !topic.is_some_and(|it| it.id == end.topic() && it.needs_leaders()) {

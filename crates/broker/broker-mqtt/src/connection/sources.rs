@@ -23,7 +23,8 @@ pub(super) struct MessageSources {
     pub(super) routes: Arc<Routes>,
     /// The ends of the topics at the time of the connect.
     pub(super) online_since: StartCursors,
-    /// Rotated, so that no topic starves the others.
+    /// The feeds that the session reads, each with the session's id in it. The list is rotated, so that no topic
+    /// starves the others.
     pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
     pub(super) backlog: Backlog,
     pub(super) resumption: Option<Box<ResumePositions>>,
@@ -51,7 +52,7 @@ impl MessageSources {
         }
     }
 
-    /// Returns true if the claims have changed.
+    /// Reloads the routes, and returns true if the topics' claims on MQTT names have changed.
     pub(super) fn update_routes(&mut self) -> bool {
         let routes = self.service.routes();
         let has_changed = routes != self.routes;
@@ -113,8 +114,9 @@ impl MqttConnection {
             }
             self.sources.subscribe(topic, subscription);
         }
-        // A session that reads the default topic subscribes there with all its filters, even the claimed ones. Otherwise its
-        // cursor could skip the first messages that arrive there after a claim has ended.
+        // If the session reads the default topic, register this filter there too, even though other topics claim all
+        // its names. When a claim ends, those names return to the default topic, and the session's cursor could
+        // otherwise pass their first messages.
         if !topics.contains(&default) {
             self.sources.subscribe(&default, subscription);
         }
@@ -127,7 +129,7 @@ impl MqttConnection {
     }
 
     /// Returns the topics that a filter reads. A subscription that is older than a topic's claim also reads the default
-    /// topic, which holds its backlog.
+    /// topic, which has the messages from before the claim.
     pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
         let routes = &self.sources.routes;
         let mut topics = Vec::from_iter(routes.topics_of(filter).cloned());

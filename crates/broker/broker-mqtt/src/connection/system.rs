@@ -23,18 +23,19 @@ pub(super) struct SystemReader {
 }
 
 impl MqttConnection {
-    /// Lets the subscriptions of a resumed session continue.
+    /// Schedules a check for changed values if a resumed session has a subscription that may match one.
     pub(super) fn resume_system_values(&mut self) {
         if self.reads_system_values() {
             self.system.due = Some(self.service().node.now());
         }
     }
 
-    /// Follows the session's new subscriptions, and its requests for retained messages.
+    /// Starts the periodic checks when the session subscribes to `$SYS` values, and queues the current values when it
+    /// asks for their retained messages.
     pub(super) fn note_system_interest(&mut self, output: &Output) {
         match output {
             Output::Attach(it) if may_match(&it.filter) && self.system.due.is_none() => {
-                // The sample includes this subscription.
+                // Update the subscription count first, so that a new sample includes this subscription.
                 self.count_memory();
                 self.system.seen = self.service().system_sample().at;
                 self.system.due = Some(self.service().node.now().after(INTERVAL));

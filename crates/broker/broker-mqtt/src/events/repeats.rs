@@ -43,12 +43,12 @@ struct WatchedClients {
 /// The condition under which a client's connect event is repeated, from the narrowest to the widest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RepeatCondition {
-    /// Do not repeat the event, provided that the cluster learns of it in time.
+    /// Do not repeat the event, provided that the cluster receives the session's state within `UPLOAD_TIME`.
     Pending,
     /// Repeat the event if a connection to another node began before the given time, which is when the connection to
     /// this node ended.
     Overlap(Timestamp),
-    /// If the client has any open connection.
+    /// Repeat the event if the client has an open connection to any node.
     Late,
 }
 
@@ -59,14 +59,14 @@ impl Mqtt {
         self.watch_state(client, RepeatCondition::Late);
     }
 
-    /// Starts to watch the clients named in events that the local log's coordinator has published, in case those events
-    /// need a correction.
+    /// Schedules a check for the client of each event that the local log's coordinator has published, in case the event
+    /// needs a correction.
     pub(super) fn watch_states(&self, events: &[Event]) {
         let is_cut_off = !self.node.cluster.has_majority();
         // Skip repeated connect events. They are the result of a check, and must not trigger another one.
         for event in (events.iter()).filter(|it| !it.is_repeated || it.reason.is_some()) {
-            // A brief connection may have overlapped with one on another node, because that node cannot close a
-            // connection before the cluster has learned of it.
+            // A brief connection may have overlapped with one on another node. A takeover closes the other connection
+            // only once the cluster has learned of both, which can take `UPLOAD_TIME`.
             let is_brief = event.time < event.connected_at.after(UPLOAD_TIME);
             let condition = match event.reason {
                 _ if is_cut_off || event.is_repeated => RepeatCondition::Late,

@@ -1,8 +1,8 @@
 //! Brings the cluster's copy of a session into the local log before a connect.
 //!
-//! An open QoS 2 message keeps the packet id that another node has issued for it. If that node was isolated, it may
-//! have given the same id to a different message in its own copy of the session. So every node that has issued such an
-//! id must first hand over its copy, and the latest copy wins.
+//! An in-flight QoS 2 message to the client is resent with the packet id that another node issued for it. If that node
+//! was isolated, it may have given the same id to a different message in its own copy of the session. So every node
+//! that has issued such an id must first hand over its copy, and the latest copy wins.
 
 use std::sync::atomic::AtomicBool;
 
@@ -126,7 +126,7 @@ impl Mqtt {
             if let Some(stale) = local.filter(is_stale) {
                 let _ = self.delete_locally(client, stale.connection).await;
             }
-            // The session has ended with its connection.
+            // A non-persistent session has ended with its connection, so import only a tombstone for it.
             if !copy.header.expiry.is_persistent() {
                 let mut tombstone = Tombstone::of(&copy.header);
                 tombstone.is_confirmed = false;
@@ -136,8 +136,8 @@ impl Mqtt {
         let _ = self.import_locally(client, copy).await;
     }
 
-    /// Discards the packet ids of a resumed session's open messages, unless the download has consulted every node that
-    /// issued one of them.
+    /// Marks the packet ids of a resumed session's in-flight QoS 2 messages as unknown, unless every node that issued
+    /// one of them has handed over its copy. The messages are then sent as new ones.
     pub(crate) fn verify_packet_ids(
         &self,
         download: &SessionDownload,

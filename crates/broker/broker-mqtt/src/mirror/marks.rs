@@ -57,8 +57,8 @@ impl UploadQueue {
         }
     }
 
-    /// Leaves it to the cluster to end a session, by forgetting the closed connection. Deleting the cluster's copy from
-    /// here could cancel a will that is being published.
+    /// Forgets a session's closed connection, so that the next upload does not delete the cluster's copy. The deletion
+    /// could cancel a will that the cluster is publishing.
     pub(super) fn forget_closed(&self, client: &ClientId) {
         if let Some(mark) = self.marked.lock().get_mut(client) {
             mark.closed = None;

@@ -35,7 +35,7 @@ impl Mqtt {
             return Ok(());
         };
 
-        // An open connection can still begin publishes.
+        // Close the previous connection first, because it could still begin new QoS 2 publishes.
         if header.is_online() {
             check_awaited(is_abandoned)?;
             self.evict_own(header.connection, Eviction::TakenOver).await;

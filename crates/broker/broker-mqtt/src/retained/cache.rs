@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep};
 /// The time after which an unused cache is emptied. It is also the time after which messages that were never sent may
 /// be evicted.
 const KEPT_FOR: Duration = Duration::from_secs(10);
-/// The smallest fraction (1/n) of the cache's limit that justifies a pass over the cache or over the log.
+/// The smallest amount of memory, as a fraction (1/n) of the cache's limit, that is worth a pass to evict messages or
+/// to read ahead.
 const WORTHWHILE_SHARE: usize = 16;
 
 #[derive(Debug)]

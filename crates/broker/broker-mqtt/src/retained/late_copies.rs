@@ -1,9 +1,11 @@
 //! Makes a replay wait for the retained values that are still on their way to this node.
 //!
-//! In gossip mode a subscription starts after every message that the node has heard of, even those that have not arrived.
-//! The copies of those messages may not have arrived either, because the companion is replicated independently. The
-//! subscription would get such a value neither as a message nor from its replay. Each retained message names the position
-//! of its copy, so the newest messages show how far the companion must have got.
+//! In gossip mode, a subscription starts at the highest end offsets that the node knows of, even if those records have
+//! not arrived yet. Their copies in the companion topic may be missing too, because the companion is replicated
+//! independently. The subscription would then get such a value neither as a live message nor from its replay.
+//!
+//! Each retained message names the position of its copy. So the newest messages of the topic show which offsets the
+//! companion must reach before the replay starts.
 
 use std::time::Duration;
 
@@ -33,7 +35,7 @@ pub(super) struct AwaitedPositions {
 impl Mqtt {
     /// Waits until this node has the copies of the retained messages that it has heard of in a gossip topic.
     pub(crate) async fn wait_for_copies(&self, name: &TopicName) {
-        // The replay itself reports an outage.
+        // Only log a failure. If there is an outage, the replay that follows fails too and reports it.
         if let Err(why) = self.try_wait_for_copies(name).await {
             tracing::debug!(topic = %name, %why, "could not search for retained values that are on their way");
         }
@@ -74,7 +76,8 @@ impl Mqtt {
     }
 }
 
-/// Waits until this node's replicas reach `wanted`. Leaves out the logs that have not grown since `awaited`.
+/// Waits until this node's replicas reach `wanted`, or until `deadline`. Does not wait again for offsets up to
+/// `awaited`, which an earlier replay has already waited for.
 async fn until_arrived(
     topic: &Topic,
     wanted: &Cursor,

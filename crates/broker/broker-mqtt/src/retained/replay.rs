@@ -117,7 +117,8 @@ impl Mqtt {
         Box::pin(self.cache_ahead(all, None)).await
     }
 
-    /// Caches the next messages of a replay, up to a page that is cached already.
+    /// Reads the next messages of a replay into the cache. Stops when the cache is full, or at a page that is already
+    /// cached.
     async fn cache_ahead(
         &self,
         mut replay: RetainedReplay,

@@ -24,8 +24,10 @@ const MESSAGE_DELAY: Duration = Duration::from_millis(100);
 const SEARCHED_RECORDS_MAX: usize = 10_000;
 
 impl Mqtt {
-    /// Removes each value whose message lies after `cursor` and is preceded there by another retained message of the
-    /// same name.
+    /// Removes from a replay's page each value that would overtake an earlier message.
+    ///
+    /// That is the case if the topic has, after `cursor`, first another retained message of the same name and then the
+    /// value's own message.
     pub(crate) async fn drop_premature(
         &self,
         topic: &TopicName,

@@ -46,13 +46,14 @@ impl Coordinator {
             return self.import(client, saved, false);
         };
 
-        // The session still exists, so restore only its positions in the topics. An offline session continues from the
-        // backup's cursors. An online session is left alone, because its client has already received those messages.
+        // The session still exists, so restore only its cursors in the restored topics. An offline session continues
+        // from the backup's cursors. An online session is left alone, because its client has already received those
+        // messages.
         if !present.header.is_online() {
             let mut session = Box::new(present.clone());
             for (topic, cursor) in &saved.progress.cursors {
-                // Skip a cursor that already equals the backup's. An earlier attempt of this request has stored it
-                // together with the open packets, so a retry must not change it.
+                // Do not rewind a cursor that already equals the backup's. An earlier attempt of this request has then
+                // restored the whole session, including its in-flight publishes, and a retry must not change it.
                 if topics.contains(topic) && !session.progress.has_cursor(topic, cursor) {
                     let cursor = saved.progress.before_open(cursor);
                     session.progress.set_cursor(topic, cursor);

@@ -19,8 +19,10 @@ use crate::{
 pub const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 const CLOSED_PER_GENERATION: usize = 4096;
 
-/// The seeds of the most recently closed connections, in two generations. They prevent a late retry of a connect
+/// The [seeds](ConnectionId::seed) of the most recently closed connections. They prevent a late retry of a connect
 /// request from reviving a closed connection.
+///
+/// When the first set is full, it replaces the second, which bounds the memory.
 ///
 /// The seeds are not persisted, because a node sends all connect requests for one connection id to the same
 /// coordinator.
@@ -64,8 +66,8 @@ impl Coordinator {
             return Reply::Full;
         }
 
-        // Write a tombstone, because a node's local log may still hold a session that this connection ends. That is
-        // possible even after a change to leader mode.
+        // A clean start or a non-persistent session ends the client's earlier session. Record that in a tombstone,
+        // because some node's local log may still have a copy of it, even after a change to leader mode.
         if let Some(mut tombstone) = Tombstone::implied_by(&header) {
             tombstone.is_confirmed = was_persistent;
             self.write_tombstone(&client, tombstone);
@@ -140,8 +142,8 @@ impl Coordinator {
         disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
-            // The connection already counts as lost, but the disconnect can still cancel its will, or make the will
-            // due.
+            // The connection no longer has the session, for example because it was counted as lost. Its late disconnect
+            // can still cancel its will, or make the will due.
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
             if self.table.get(client).is_some_and(has_will) {
@@ -161,7 +163,8 @@ impl Coordinator {
         self.apply_disconnection(client, disconnection, Some(self.time));
     }
 
-    /// Ends a connection whose client is expected to reconnect. A grace period is needed only if the connection has a will.
+    /// Ends a connection whose client is expected to reconnect. If it has a will, the session counts as offline only
+    /// from [`RETURN_TIMEOUT`] later, so that a reconnect in time cancels the will.
     pub(super) fn dismiss(&mut self, client: &ClientId, connection: ConnectionId) {
         let Some(session) = self.session_of(client, connection) else {
             return;
@@ -271,7 +274,7 @@ impl ClosedConnections {
     }
 }
 
-/// Returns the subscriptions that an update has and the session lacks, with their sizes.
+/// Returns the filters that an update newly subscribes to, each with the size of its subscription in memory.
 fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter, usize> {
     let mut added = SortedMap::new();
     for edit in &update.edits {

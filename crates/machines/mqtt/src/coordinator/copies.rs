@@ -13,7 +13,8 @@ use crate::{
     StoredSession, Tombstone,
 };
 
-/// The maximum number of parts (original copies) that are kept for a merged session.
+/// The maximum number of *parts* that are stored with a merged session. Its parts are the copies that it was merged
+/// from.
 const PARTS_MAX: usize = 8;
 /// The maximum total size of the kept parts of a merged session, so that their record fits in one batch.
 const PARTS_BYTES_MAX: usize = 12 << 20;
@@ -42,7 +43,8 @@ impl Coordinator {
             return refusal;
         }
 
-        // Treat the packet ids as unknown, because the copy may lack QoS 2 exchanges that this coordinator has started.
+        // Unless the copy was handed over in an orderly way, treat its packet ids as unknown. The client may hold ids
+        // from QoS 2 exchanges that began under this coordinator, and that the copy does not list.
         if copy.progress.packet_ids != PacketIdState::Inherited {
             copy.progress.packet_ids = PacketIdState::Unknown;
         }
@@ -92,8 +94,8 @@ impl Coordinator {
             if header.is_closed_to(tombstone.user.as_deref(), self.time) {
                 return Reply::Done;
             }
-            // The tombstone's sender has dropped the will because this coordinator is publishing it, so keep the
-            // session until that is done.
+            // This coordinator is publishing the will, and the tombstone's sender has dropped its own copy of that
+            // will. So keep the session until the will is published, and let it expire then.
             if header.connection == tombstone.connection && self.publishing.contains(client) {
                 self.write_tombstone(client, tombstone);
                 self.change_header(client, |it| it.expiry = SessionExpiry::AT_DISCONNECT);
@@ -144,7 +146,8 @@ impl Coordinator {
         (is_current && awaits_will && is_published).then_some(Reply::Lost)
     }
 
-    /// Merges `copies` into a client's state, and returns true if its session has changed. `offered` is the header of the new copy.
+    /// Merges `copies` with the client's stored session and tombstone. Returns true if the session has changed.
+    /// `offered` is the header of the imported copy, or `None` when a tombstone is imported.
     fn merge(
         &mut self,
         client: &ClientId,
@@ -176,7 +179,8 @@ impl Coordinator {
         has_changed
     }
 
-    /// Stores the copies of which a merged session consists, so that a late tombstone can still remove one of them.
+    /// Stores the copies that a session was merged from. If a tombstone for one of them arrives later, the session can
+    /// then be merged again without that copy.
     fn write_parts(&mut self, client: &ClientId, copies: &SessionCopies) {
         let count = copies.parts(self.time).count();
         let bytes: usize = copies.parts(self.time).map(|it| size(client, it)).sum();
@@ -190,8 +194,10 @@ impl Coordinator {
         }
     }
 
-    /// Updates a merged header with the current state of its connection: whether the connection is open, and its will.
-    /// This state changes without a new revision, so the connection's own node is the best source for it.
+    /// Updates a merged header with the current state of its connection: whether it is open, its expiry and its will.
+    ///
+    /// These fields change without a new revision, so the merge cannot tell which copy has the newer ones. The copy
+    /// from the connection's own node is trusted.
     fn update_connection(
         &self,
         client: &str,
@@ -226,7 +232,8 @@ pub(super) fn total_size(client: &str, copies: &[StoredSession]) -> usize {
     copies.iter().map(|it| size(client, it)).sum()
 }
 
-/// Returns the reply for an ended session. It names the session's connection if that is still open.
+/// Returns the reply to a request that has ended a session: `Occupied` if its connection is still open and must be
+/// closed, and otherwise `Done`.
 const fn closing(ended: &SessionHeader) -> Reply {
     if ended.is_online() {
         Reply::Occupied(ended.connection)

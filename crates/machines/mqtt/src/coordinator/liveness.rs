@@ -1,7 +1,7 @@
 //! Detects connections that have ended without a disconnect request, mainly those of a dead node.
 //!
-//! A node's silence is counted in rounds rather than in elapsed time, so that a stall of the coordinator itself does
-//! not mark a whole device fleet as offline.
+//! A *round* is a check that runs every [`ROUND_INTERVAL`]. A node's silence is counted in rounds rather than in
+//! elapsed time, so that a stall of the coordinator itself does not mark a whole device fleet as offline.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,15 +16,16 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of silent rounds after which a node that seems down, or has restarted, loses its connections.
 const ROUNDS_IF_DOWN: u32 = 10;
-/// The number of silent rounds after which any other node loses its connections. Its heartbeats may be delayed on a
-/// slow link.
+/// The number of silent rounds after which a node that seems up loses its connections. It is higher, because a slow
+/// network may delay the node's heartbeats.
 const ROUNDS_IF_UP: u32 = 60;
 
 #[derive(Debug)]
 pub(super) struct Liveness {
     own: NodeRun,
     silent_rounds: SortedMap<NodeRun, u32>,
-    /// For each node, the boot that was most recently heard from, and when.
+    /// For each node, the [`NodeRun::boot`] in its latest request, and the time of that request. Another value than a
+    /// connection's shows that the node has restarted.
     boots: SortedMap<NodeId, (u64, Timestamp)>,
 }
 

@@ -14,7 +14,8 @@ use crate::{
     StoredSession, Tombstone, Will,
 };
 
-/// Precedes the client id in the record of a tombstone. Release 0.4.0 ignores a header for which it has no session.
+/// The prefix of the client id in a tombstone's `Header` record. No session has such an id, so release 0.4.0 ignores
+/// the record.
 const TOMBSTONE_PREFIX: char = '\0';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +31,8 @@ pub enum Input {
     Persisted(WriteId),
     /// A will message was stored, or was permanently refused.
     WillPublished(ClientId, ConnectionId),
-    /// Writes a session's header again, so that the host can store a new annotation with it.
+    /// Writes a session's header again unchanged, so that the host can attach a new
+    /// [`Annotation`](crate::presence::Annotation) to the record.
     Restate(ClientId),
     /// Ends a connection that its node is closing to force the client to reconnect. The will is published only if the
     /// client does not reconnect within [`RETURN_TIMEOUT`](super::RETURN_TIMEOUT).
@@ -45,7 +47,8 @@ pub enum Input {
     ForgetIncoming(ClientId, ConnectionId),
     /// Ends the session copies that a tombstone covers. This has the same effect as importing the tombstone.
     End(ClientId, Tombstone),
-    /// Forgets a tombstone that the cluster has stored, unless a later one has replaced it.
+    /// Reports that the cluster has stored a tombstone from this local log. The local log then forgets it, unless a
+    /// later tombstone has replaced it.
     TombstoneUploaded(ClientId, Tombstone),
     /// A liveness round, due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. It
     /// lists the nodes that seem to be down.
@@ -78,13 +81,13 @@ pub struct DueWill {
 pub enum Request {
     /// The reply is `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
     Connect(Box<ConnectRequest>),
-    /// Replied to with `Done`, `Refused` or `Fenced`.
+    /// The reply is `Done`, `Refused`, `Full` or `Fenced`.
     Save {
         client: ClientId,
         connection: ConnectionId,
         update: SessionUpdate,
     },
-    /// Replied to with `Done` or `Fenced`.
+    /// The reply is `Done` or `Fenced`.
     Disconnect {
         client: ClientId,
         connection: ConnectionId,
@@ -94,8 +97,8 @@ pub enum Request {
     /// Signals that a node is alive. The reply is a `Verdict`: whether the [`digest`](super::digest) of the node's
     /// connections matches the stored connections.
     Heartbeat { owner: NodeRun, digest: u64 },
-    /// Reports all open connections of a node whose numbers are less than `below`. Any other connection in that range
-    /// counts as lost. The reply is `Unknown`.
+    /// Lists the numbers of a node's `open` connections. Any other connection of that node with a number less than
+    /// `below` counts as lost. The reply is `Unknown`.
     Reconcile {
         owner: NodeRun,
         below: u64,
@@ -150,7 +153,8 @@ pub struct ConnectRequest {
     pub is_clean: bool,
     pub expiry: SessionExpiry,
     pub will: Option<Arc<Will>>,
-    /// A connection that was asked to close. If it still holds the session, it counts as lost.
+    /// The session's previous connection, if the sender has already asked it to close. If it still has the session, it
+    /// counts as lost.
     pub evicted: Option<ConnectionId>,
 }
 
@@ -166,7 +170,7 @@ impl Disconnection {
         discards_will: true,
         expiry: None,
     };
-    /// Also makes a delayed will due.
+    /// Ends the session together with its connection, which also makes a delayed will due at once.
     pub const ENDING_SESSION: Self = Self {
         discards_will: false,
         expiry: Some(SessionExpiry::AT_DISCONNECT),
@@ -177,7 +181,7 @@ impl Disconnection {
 pub enum Reply {
     Done,
     Session(Box<StoredSession>),
-    /// The connection that has or had the session.
+    /// The connection that has the session, or had it until this request. The caller must close that connection.
     Occupied(ConnectionId),
     /// The previous connection's will must be published first.
     WillPending,
@@ -187,7 +191,7 @@ pub enum Reply {
     /// The session has ended, or belongs to another connection.
     Fenced,
     Verdict(bool),
-    /// The numbers of the listed connections that have no session.
+    /// The connection numbers from a `Reconcile` request that the coordinator does not know as open.
     Unknown(Vec<u64>),
     Missing,
     /// The connection was considered lost, and its will has been published.
@@ -209,12 +213,14 @@ pub enum Reply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateRecord {
     Session(ClientId, Box<StoredSession>),
-    /// Also stores a [tombstone](Self::of_tombstone).
+    /// A new header for an existing session. A [tombstone](Self::of_tombstone) is stored in this form too.
     Header(ClientId, SessionHeader),
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
     /// The copies from which a session was merged. The session's next record invalidates them, unless that record is a
-    /// header for the same connection. Release 0.4.0 cannot decode this kind of record, so it is stored alongside a
+    /// header for the same connection.
+    ///
+    /// Release 0.4.0 cannot decode this variant, so the host stores it in a record header of a
     /// [placeholder](Self::placeholder).
     Parts(ClientId, Vec<StoredSession>),
 }

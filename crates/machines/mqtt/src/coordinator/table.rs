@@ -42,7 +42,7 @@ pub struct SessionTable {
     parts_bytes: usize,
     /// One timer per offline session: the time when its will is due, or, if it has no will, when the session expires.
     timers: SortedSet<(Timestamp, ClientId)>,
-    /// The open connections of each node, by number.
+    /// The client id of each open connection, by node and connection number.
     connections: SortedMap<NodeRun, SortedMap<u64, ClientId>>,
     /// The last connection of each session, open or not.
     last_connections: SortedSet<(ConnectionId, ClientId)>,
@@ -70,8 +70,8 @@ impl SessionTable {
         self
     }
 
-    /// Sets the order of each topic's links, so that a merge can compare positions from before and after a change of
-    /// the topic.
+    /// Sets the [`LinkOrder`], with which a merge compares cursors from before and after a topic's change of mode or
+    /// partition count.
     #[must_use]
     pub fn with_links(mut self, links: Arc<dyn LinkOrder>) -> Self {
         self.links = Some(links);
@@ -148,7 +148,7 @@ impl SessionTable {
         self.bytes + self.tombstones.bytes() + self.parts_bytes
     }
 
-    /// Returns records that replace all earlier ones.
+    /// Returns a snapshot of the table as records, with which the log can be rewritten.
     pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
         let sessions = self.sessions.iter();
         let parts = self.parts.iter();
@@ -159,7 +159,7 @@ impl SessionTable {
             .chain(tombstones.map(|(client, it)| StateRecord::of_tombstone(client, it)))
     }
 
-    /// Returns the nodes that have connections.
+    /// Returns the node processes that have open connections.
     pub fn owners(&self) -> impl Iterator<Item = NodeRun> {
         self.connections.keys().copied()
     }

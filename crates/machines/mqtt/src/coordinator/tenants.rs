@@ -15,9 +15,9 @@ const SMALL_SESSION_BYTES: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct SessionQuotaUsage {
     pub(super) tenants: Option<Arc<dyn TenantRegistry>>,
-    /// Lacks the sessions of the default tenant.
+    /// The quota that each session uses. Sessions of the default tenant have no entry.
     by_client: SortedMap<ClientId, QuotaHolding>,
-    /// The offline sessions that store nothing, by user.
+    /// The sessions for which [`is_empty`] holds, by user. They may be ended to make room.
     empty: SortedSet<(Option<Arc<str>>, ClientId)>,
 }
 

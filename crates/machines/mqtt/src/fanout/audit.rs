@@ -1,10 +1,12 @@
-//! Ensures that the last message a subscriber gets for a name is its retained value, even if several nodes write that name.
+//! Ensures that the last message a subscriber gets for a name is its retained value, even if several nodes write that
+//! name.
 //!
-//! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber receives for a
-//! name may be older than one that arrived earlier, and so not be the retained value. An *audit* compares the retained
-//! messages that each subscriber has taken with the retained index, and resends the winning message. Dropping the
-//! losing message instead would lose an acknowledged message. The audit also covers the messages that a node
-//! republishes after it has missed a change to leader mode.
+//! The origin logs of a gossip topic reach a node in any order. So a subscriber may receive a name's retained value
+//! first and an older message for that name last. An *audit* compares the last retained message that each subscriber
+//! has taken for a name with the [`RetainedIndex`], and resends the retained value (the *winner*) if they differ.
+//! Withholding the older message instead would lose an acknowledged message.
+//!
+//! The audit also covers the messages that a node republishes after it has missed a change to leader mode.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -38,7 +40,7 @@ pub(super) struct TakenValues(SortedMap<ByteString, TakenValue>);
 struct TakenValue {
     source: Source,
     payload_hash: i32,
-    /// True once an audit has seen it.
+    /// True once one audit has passed over this value. The next audit checks it.
     is_settled: bool,
 }
 
@@ -46,7 +48,8 @@ struct TakenValue {
 enum Source {
     OriginLog {
         origin: PartitionIndex,
-        /// `None` for a will, whose copy in the companion may have a much earlier timestamp.
+        /// The message's timestamp. `None` for a will, because a will's copy in the companion may have a much earlier
+        /// timestamp.
         timestamp: Option<Timestamp>,
     },
     /// A possibly republished message in a partition with a leader. Holds the timestamp of the message's copy in the
@@ -122,7 +125,7 @@ impl TakenValues {
 }
 
 impl Fanout {
-    /// Decides which deliveries are audited from now on.
+    /// Takes from the latest non-empty chunk which deliveries are audited: all, only the late ones, or none.
     pub(super) const fn choose_audit(&mut self, chunk: &ReadChunk<'_>) {
         if !chunk.records.is_empty() {
             self.is_audited = chunk.has_several_origins;
@@ -135,8 +138,10 @@ impl Fanout {
         all.any(|it| !it.values.0.is_empty())
     }
 
-    /// Runs an audit. Forgets the taken values that match the index, and returns the conflicts. Conflicts are reported
-    /// only for subscribers that have taken all their messages.
+    /// Runs an audit. Forgets the taken messages that no other value in the index can outrank, and returns the rest as
+    /// conflicts.
+    ///
+    /// Conflicts are reported only for subscribers that have taken all their messages.
     pub fn audit(&mut self, index: &RetainedIndex, time: Timestamp) -> Vec<Conflict> {
         let mut conflicts = Vec::new();
         for (id, subscriber) in self.subscribers.iter_mut().enumerate() {

@@ -14,7 +14,7 @@ use super::tree::FilterTree;
 use super::{DispatchOutcome, Fanout, ReadChunk, SubscriberId};
 use crate::{Delivery, DeliveryOptions, Position, Qos, SharedMessage, Subscription};
 
-/// The cost of inserting a filter into a tree, expressed as the equivalent number of matches.
+/// The cost of inserting one filter into a [`FilterTree`], in units of the cost of finding one matching subscription.
 const MATCHES_PER_INSERTION: usize = 32;
 
 impl Fanout {

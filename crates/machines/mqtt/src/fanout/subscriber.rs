@@ -12,11 +12,11 @@ use wire::Cursor;
 use super::audit::TakenValues;
 use crate::{ClientId, Delivery, Filter, MemoryMeter, Position, SharedMessage, Subscription};
 
-/// The maximum size of an inbox while the node has ample memory. An inbox always accepts at least one message.
+/// The size at which an inbox is full while the node has ample memory. The last message may exceed it.
 const INBOX_BYTES_MAX: usize = 1 << 20;
-/// The size of an inbox otherwise.
+/// The size at which an inbox is full once half of the node's memory for deliveries is used.
 const INBOX_BYTES_MIN: usize = 16 << 10;
-/// The maximum size of a message that a subscriber can receive even when the node's memory is exhausted.
+/// The maximum size of a message that an empty inbox accepts even when the node's memory is exhausted.
 const SMALL_ENTRY_BYTES: usize = 2 << 10;
 const TAKE_BYTES_MAX: usize = 64 << 10;
 /// The maximum lag, in records, at which a subscriber gets a catch-up read without waiting to share it with other
@@ -29,12 +29,12 @@ pub(super) struct Subscriber {
     pub(super) tenant: Tenant,
     pub(super) filters: SortedMap<Filter, Arc<Subscription>>,
     pub(super) online_since: Option<Arc<Cursor>>,
-    /// All matching records before it have been taken.
+    /// The position before which the session has taken all its messages from the inbox.
     taken: Cursor,
     inbox: VecDeque<Delivery>,
     inbox_bytes: usize,
-    /// The number of deliveries at the front of the inbox that come from the companion topic. They do not advance the
-    /// subscriber's position.
+    /// The number of deliveries at the front of the inbox that an audit has resent. They come from the companion topic,
+    /// so they do not advance the subscriber's position.
     corrections: usize,
     pub(super) values: TakenValues,
     /// The position after the last message in the inbox, while the subscriber lags. `None` while it follows the live
@@ -106,7 +106,7 @@ impl Subscriber {
         }
     }
 
-    /// Adds a delivery, and returns the waker of a session that waits.
+    /// Adds a delivery to the inbox. Returns the session's waker if the session is waiting for one.
     pub(super) fn push(&mut self, delivery: Delivery, meter: &MemoryMeter) -> Option<Waker> {
         meter.add(cost(&delivery));
         self.inbox_bytes += delivery.entry.size();
@@ -114,7 +114,8 @@ impl Subscriber {
         self.waker.take()
     }
 
-    /// Like [`Self::push`], for a subscriber that [is current](Self::is_current).
+    /// Like [`Self::push`], for a retained value that an audit resends. The subscriber must [be
+    /// current](Self::is_current).
     pub(super) fn push_correction(
         &mut self,
         delivery: Delivery,
@@ -136,7 +137,8 @@ impl Subscriber {
             if self.corrections > 0 {
                 self.corrections -= 1;
             } else if is_before(delivery.entry.position, &self.taken) {
-                // Do not move the position back: a subscriber that has rejoined may be ahead of the live read.
+                // Skip a message that was already taken. A catch-up read can take a subscriber past the live read,
+                // which then delivers the same records again.
                 continue;
             } else {
                 pass(&mut self.taken, delivery.entry.position);
@@ -167,8 +169,8 @@ impl Subscriber {
         self.lag = Some(self.taken.clone());
     }
 
-    /// Advances the taken position to `next` if the inbox is empty, so that a later [`Self::clear`] does not rewind
-    /// far.
+    /// Advances `taken` to `next` if the inbox is empty. After a later [`Self::clear`], the subscriber then need not
+    /// reread the records in between, none of which were for it.
     pub(super) fn skip_to(&mut self, next: &Cursor) {
         if self.inbox.is_empty() {
             advance(&mut self.taken, next);

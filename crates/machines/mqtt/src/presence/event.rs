@@ -80,7 +80,7 @@ impl Event {
 }
 
 impl RefusedPacket {
-    /// In the order of declaration.
+    /// All variants, in the order of declaration.
     pub const ALL: [Self; 4] = [
         Self::Connect,
         Self::Subscribe,

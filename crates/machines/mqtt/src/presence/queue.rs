@@ -8,7 +8,7 @@ use sorted::SortedMap;
 use super::Event;
 use crate::coordinator::WriteId;
 
-/// The memory of the events in one batch.
+/// The total size in memory at which a batch of events is complete.
 const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]

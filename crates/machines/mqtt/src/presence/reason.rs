@@ -22,7 +22,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// In the order of declaration.
+    /// All variants, in the order of declaration.
     pub const ALL: [Self; 14] = [
         Self::Normal,
         Self::ConnectionLost,

@@ -5,7 +5,7 @@ use model::Timestamp;
 use super::RetainedIndex;
 use crate::Position;
 
-/// The record of a companion that holds a name's value, or has deleted it.
+/// The companion topic's latest record for a name: either the name's retained value, or its deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LatestRecord {
     pub position: Position,

@@ -1,8 +1,8 @@
 //! Runners-up: the records of a name that are the last in their own logs, but have lost against a record in another
 //! log.
 //!
-//! Such a runner-up becomes the name's value if the winner is deleted, or is replaced by a record with an earlier timestamp. Each
-//! takes as much memory as a name, but does not count as a retained message.
+//! A runner-up becomes the name's value if the winning record is trimmed from its log, or is followed there by a record
+//! with an earlier timestamp. Each runner-up takes as much memory as a name, but does not count as a retained message.
 
 use alloc::vec::Vec;
 
@@ -39,8 +39,8 @@ impl RetainedIndex {
         });
     }
 
-    /// Promotes the highest-ranking runner-up to be the value of a name that has no value. All runners-up of a name
-    /// have the same generation.
+    /// Promotes the highest-ranking runner-up to be the value of a name that has no value. All runners-up of a name are
+    /// in the same link, so they are compared with the generation 0.
     pub(super) fn promote_runner_up(&mut self, name: &str) {
         let mut others = self.take_runners_up(name);
         let Some(mut value) = others.pop() else {

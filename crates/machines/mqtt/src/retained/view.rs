@@ -16,15 +16,19 @@ use crate::{Filter, Position};
 /// for long.
 const PAGE_NAMES_MAX: usize = 10_000;
 const PAGE_BYTES_MAX: usize = 256 << 10;
-/// The suffix that marks a branch. It sorts after all other characters, and occurs in no name. So if a page ends with a
-/// branch, the next page starts after all names below that branch.
+/// The suffix that marks a *branch*: a list entry that stands for all names below a prefix such as `plant/7/`.
+///
+/// It sorts after all other characters, and occurs in no name. So if a page ends with a branch, the next page starts
+/// after all names below that branch.
 const BRANCH_END: char = char::MAX;
 
 #[derive(Clone, Copy)]
 pub struct RetainedView<'a> {
     pub own: Option<&'a RetainedIndex>,
-    /// For a topic with a claim, the retained index of the default topic. A publish removes its name from that index,
-    /// so a value that is still there is newer than the claiming topic's value.
+    /// For a topic that claims names, the index of the default topic, which has the values from before the claim.
+    ///
+    /// A retained publish to the claiming topic deletes its name there. So a value that is still there is newer than
+    /// the one in `own`.
     pub inherited: Option<&'a RetainedIndex>,
     /// Selects the names that belong to the topic, and that the client may read.
     pub is_wanted: &'a dyn Fn(&str) -> bool,
@@ -54,7 +58,7 @@ impl RetainedSummary {
 }
 
 impl RetainedView<'_> {
-    /// Returns the positions and sizes of up to `max` messages, by name.
+    /// Returns the positions and sizes of up to `max` matching messages, sorted by name.
     pub fn positions(
         &self,
         filter: &Filter,
@@ -67,7 +71,7 @@ impl RetainedView<'_> {
         })
     }
 
-    /// Describes up to `max` messages, by name.
+    /// Returns the summaries of up to `max` matching messages, sorted by name.
     pub fn list(
         &self,
         filter: &Filter,
@@ -84,8 +88,8 @@ impl RetainedView<'_> {
         })
     }
 
-    /// Describes up to `max` messages and [branches](RetainedSummary::branch) in the level that follows `prefix`. It skips the
-    /// names below a branch, so its cost does not depend on their number.
+    /// Describes up to `max` messages and [branches](RetainedSummary::branch) in the level that follows `prefix`. It
+    /// skips the names below a branch, so its cost does not depend on their number.
     pub fn children(
         &self,
         prefix: &str,
@@ -125,7 +129,7 @@ impl RetainedView<'_> {
         RetainedPage { items, after }
     }
 
-    /// `item` returns an item of the page, and its size.
+    /// Builds a page of the messages that match `filter`. `item` converts a message to an item and its size in bytes.
     fn page<T>(
         &self,
         filter: &Filter,
@@ -161,7 +165,8 @@ impl RetainedView<'_> {
         self.names_from(prefix, prefix != filter.as_str(), after)
     }
 
-    /// Without a wildcard, only `prefix` itself is a candidate.
+    /// Returns the entries of both indexes whose names start with `prefix`, sorted by name. Without `has_wildcard`,
+    /// only the name `prefix` itself matches.
     fn names_from<'a>(
         &'a self,
         prefix: &'a str,

@@ -1,4 +1,8 @@
-//! Frees the QoS 2 packet ids that a failure may have left with a client, before the session uses one of them.
+//! Makes a client release the QoS 2 packet ids that it may still hold after a failure, before the session reuses one of
+//! them.
+//!
+//! A client *holds* an id from a QoS 2 PUBLISH until its PUBREL, and drops any other PUBLISH with that id as a
+//! duplicate.
 //!
 //! The session sends a PUBREL for each such id, and holds back its publishes until the PUBCOMPs arrive. Otherwise, if a
 //! PUBREL and the next PUBLISH with the same id were both lost, the client would mistake the resent PUBLISH for a
@@ -33,7 +37,7 @@ pub(super) enum HeldIds {
 pub(super) struct PendingIdRelease {
     unconfirmed: SortedSet<PacketId>,
     pub(super) deadline: Instant,
-    /// In the order of sending.
+    /// The publishes that are held back until the PUBCOMPs arrive, in the order of sending.
     pub(super) waiting: Vec<OutboundPublish>,
 }
 

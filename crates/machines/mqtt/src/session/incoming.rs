@@ -8,8 +8,8 @@
 //! PUBREL ──► save that the packet id is free ─► PUBCOMP
 //! ```
 //!
-//! If the client resends a PUBLISH whose intent is still open, the host first searches the topic for the intent's
-//! message id.
+//! The *intent* ([`PublishIntent`]) records the message's id and the topic's end before the message is stored. If the
+//! client resends a PUBLISH whose intent is still open, the host first searches the topic for that id.
 //!
 //! In gossip mode a PUBREL may go to another coordinator, and the client may then reuse the packet id for a new
 //! message. So the intent is kept until PUBREL, and the checksum in its message id distinguishes a new message from a
@@ -34,11 +34,11 @@ pub(super) struct Receiver {
     queue: VecDeque<InboundPacket>,
     /// The time until which the queued requests are held back. While this is set, the queue holds only QoS 0 publishes.
     pub(super) lingers_until: Option<Instant>,
-    /// The memory of the queue and of the current step.
+    /// The memory of the requests in `queue` and of those that `step` is handling.
     queued_bytes: usize,
     step_bytes: usize,
     step: Step,
-    /// The number of unanswered QoS 2 publishes with each id.
+    /// For each packet id, the number of QoS 2 publishes that have arrived and have no PUBREC yet.
     unanswered: SortedMap<PacketId, usize>,
     received: SortedSet<PacketId>,
     intents: SortedMap<PacketId, PublishIntent>,
@@ -105,7 +105,7 @@ impl Receiver {
     }
 
     /// Marks the stored packet ids as unverified. A publish with such an id then counts as a duplicate only if it has
-    /// the DUP flag and the same checksum.
+    /// the DUP flag, and matches the checksum in the id's intent, if there is one.
     pub(super) fn distrust_stored_ids(&mut self) {
         self.keeps_intents = true;
         self.unverified = self
@@ -314,7 +314,8 @@ impl Receiver {
         while let Some(InboundPacket::Publish(id, message)) = next {
             ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));
             round.push(self.plan(id, message));
-            // The reply to a duplicate publish depends on the outcome of the original.
+            // End the round before a publish that repeats a QoS 2 packet id of this round, because its reply depends on
+            // the outcome of the original.
             next = self.pop_if(|it| matches!(it, InboundPacket::Publish(id, _) if id.is_none_or(|id| !ids.contains(&id))));
         }
         if saver.is_persistent() {

@@ -34,8 +34,8 @@ pub(super) struct Window {
     size: usize,
     ids: PacketIds,
     held: HeldIds,
-    /// True once a PUBREL has been resent, or sent for an id with no open exchange. The PUBCOMP for it may arrive after
-    /// the id has been reused.
+    /// True once a PUBREL has been resent, or sent for an id with no open exchange. Its PUBCOMP may arrive after the id
+    /// has been reused, so an unexpected PUBCOMP is then no protocol error.
     has_extra_releases: bool,
 }
 
@@ -124,7 +124,8 @@ impl Window {
         self.unsent > 0
     }
 
-    /// Sends a message. Returns its lease if it needs no acknowledgement.
+    /// Sends a message. For a QoS 0 message of a shared subscription, returns its lease, which can be acknowledged at
+    /// once because no PUBACK will follow.
     pub(super) fn send(
         &mut self,
         delivery: Delivery,
@@ -177,7 +178,8 @@ impl Window {
             };
             match entry {
                 Some(entry) => self.send_again(id, Delivery { entry, grant }, saver),
-                // The client may hold the id, and only a PUBREL frees it.
+                // The message no longer exists, but the client may hold its id. Continue as after a PUBREC, because
+                // only a PUBREL frees the id.
                 None if grant.qos == Qos::ExactlyOnce && has_id => {
                     self.on_receipt(id, true, saver);
                 }
@@ -312,7 +314,8 @@ impl Window {
         }
     }
 
-    /// Releases the ids of stored QoS 2 messages, so that the messages are sent as new ones.
+    /// Sends a PUBREL for each stored QoS 2 message whose id `is_doubtful`. Those messages are then sent as new ones,
+    /// with new ids.
     fn give_up_ids(&mut self, is_doubtful: impl Fn(PacketId) -> bool, saver: &mut SaveScheduler) {
         let open = (self.slots.iter()).filter(|it| has_qos(&it.stage, Qos::ExactlyOnce));
         for old in Vec::from_iter(open.map(|it| it.id).filter(|id| is_doubtful(*id))) {

@@ -15,7 +15,7 @@ const CLUSTER_IDS: RangeInclusive<u16> = 1..=WINDOW_MAX;
 /// The packet ids for QoS 1, and for all publishes of sessions that cannot be resumed.
 const COMMON_IDS: RangeInclusive<u16> = WINDOW_MAX + 1..=FIRST_NODE_ID - 1;
 const FIRST_NODE_ID: u16 = 4096;
-/// The node slot whose range of ids is shared by all higher slots.
+/// The highest node [`Slot`] that fits into the packet ids. Nodes with higher slots share its range of QoS 2 ids.
 const LAST_SLOT: u16 = 4095;
 
 /// The coordinator that stores a session.
@@ -62,7 +62,8 @@ impl SessionHome {
 }
 
 impl PacketIds {
-    /// `home` is the coordinator that stores the session, or `None` for a session that ends with its connection.
+    /// Creates the id allocator of a connection. `home` is the coordinator that stores the session, or `None` for a
+    /// session that ends with its connection.
     pub(super) fn new(
         home: Option<SessionHome>,
         state: PacketIdState,
@@ -82,7 +83,7 @@ impl PacketIds {
         }
     }
 
-    /// Returns the state to store while the client's ids are known.
+    /// Returns the [`PacketIdState`] to save while the session knows exactly which ids its client holds.
     pub(super) fn known(&self) -> PacketIdState {
         PacketId::new(self.last_common).map_or(PacketIdState::Unsaved, PacketIdState::Known)
     }
@@ -97,8 +98,8 @@ impl PacketIds {
     }
 
     pub(super) fn next_exact(&mut self, is_free: impl Fn(PacketId) -> bool) -> PacketId {
-        // Fall back to a common id, because an earlier release may have used all the QoS 2 ids for QoS 1 publishes that
-        // are still in flight.
+        // Fall back to an id from the QoS 1 range. A session saved by an older Hark release may have in-flight QoS 1
+        // publishes that occupy all the QoS 2 ids.
         next_in(&self.exact, &mut self.last_exact, &is_free)
             .unwrap_or_else(|| self.next_common(is_free))
     }

@@ -19,7 +19,7 @@ pub struct LeaseId(pub u64);
 /// A valid packet from the client, in any version of the protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InboundPacket {
-    /// Has an id unless its QoS is 0.
+    /// A publish. It has a packet id unless its QoS is 0.
     Publish(Option<PacketId>, Message),
     /// A publish with the DUP flag.
     Resend(PacketId, Message),
@@ -66,7 +66,7 @@ pub enum OutboundPacket {
         is_known: bool,
     },
     SubAck(PacketId, Vec<Result<Qos, Refusal>>),
-    /// Says for each filter whether it was subscribed.
+    /// An UNSUBACK, which says for each filter whether the session had that subscription.
     UnsubAck(PacketId, Vec<bool>),
     /// A refusal that no acknowledgement can carry.
     Disconnect(Refusal),
@@ -103,7 +103,8 @@ pub enum Input {
     Saved,
     /// Answers [`Output::Save`]: the session was saved, but these new subscriptions were refused.
     SavedWithout(Vec<Filter>, Refusal),
-    /// At most [`wanted`](super::Session::wanted) messages. `Advanced` must follow before the next poll.
+    /// Messages for the client, at most [`wanted`](super::Session::wanted) of them. For a persistent session,
+    /// `Advanced` must follow before the next poll, so that a save has matching cursors.
     Deliver(Vec<Delivery>),
     DeliverShared(Delivery, LeaseId),
     /// All messages of a topic before this cursor were delivered. `None` means that the topic is no longer read.
@@ -132,7 +133,7 @@ pub enum Output {
     /// Deliver the messages of this subscription. It may replace one with the same filter.
     Attach(Arc<Subscription>),
     Detach(Arc<Subscription>),
-    /// The client has this shared message.
+    /// Acknowledge this lease in the queue of its shared subscription, because its message counts as delivered.
     Settle(LeaseId),
 }
 

@@ -10,12 +10,13 @@ use sorted::SortedSet;
 use super::OutboundPacket;
 use crate::{Filter, PacketId, Qos, Refusal, SharedSubscription, SubscriptionChange};
 
-/// Bounds the memory of a client that changes its subscriptions faster than they are saved.
+/// The number of unsaved subscription changes above which a non-persistent session is saved at once. This bounds the
+/// memory of a client that changes its subscriptions quickly.
 const DEFERRED_EDITS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SaveUrgency {
-    /// Something waits for the save.
+    /// A packet or a publish is held back until the save completes.
     Now,
     /// The save can wait briefly. A crash before it causes QoS 1 messages to be delivered again.
     Soon,
@@ -23,7 +24,7 @@ pub(super) enum SaveUrgency {
     Idle,
 }
 
-/// A save, by its number within the connection.
+/// The sequence number of a save within its connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Revision(u64);
 
@@ -83,8 +84,8 @@ impl SaveScheduler {
         self.now = now;
     }
 
-    /// Records a change, and returns the revision of the save that will include it. A non-persistent session needs no
-    /// save.
+    /// Schedules a save for a change, and returns the revision of that save. A non-persistent session needs no save,
+    /// and gets revision 0, which counts as saved.
     pub(super) fn note(&mut self, urgency: SaveUrgency) -> Revision {
         if self.is_persistent {
             self.schedule(urgency)
@@ -93,9 +94,11 @@ impl SaveScheduler {
         }
     }
 
-    /// Like [`Self::note`], for a change of a subscription. A change of a shared subscription always waits for its
-    /// save, because the subscription's queue exists only while it has members. The unshared subscriptions of a
-    /// non-persistent session are saved later, only so that operators can see them.
+    /// Like [`Self::note`], for a change of a subscription.
+    ///
+    /// A change of a shared subscription always waits for its save, because the subscription's queue is deleted unless
+    /// a stored session is a member. The unshared subscriptions of a non-persistent session are saved later, only so
+    /// that operators can see them.
     pub(super) fn note_edit(&mut self, edit: SubscriptionChange) -> Revision {
         let is_shared = match &edit {
             SubscriptionChange::Subscribe(subscription) => subscription.is_shared(),

@@ -6,8 +6,9 @@
 //! remembers the values that it has replayed, and skips those earlier messages. It also skips the value's own message
 //! if that was published before the subscription. A message that matches an older subscription is always delivered.
 //!
-//! A replay that was interrupted by a disconnect works the other way round: it resumes after the backlog, and skips the
-//! values that the backlog has already delivered.
+//! A replay that was interrupted by a disconnect works the other way round. The session first delivers its backlog (the
+//! messages published while it was offline). The replay then resumes, and skips the values that the backlog has already
+//! delivered.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -24,15 +25,15 @@ use crate::{
 /// The maximum time by which a message may be stored after its copy in the companion. It is the time that a publish
 /// waits for a new leader.
 const COPY_LEAD_MAX: Duration = Duration::from_secs(30);
-/// Old values are also remembered, as long as memory use is below this limit, because their messages can arrive late in
-/// a gossip topic.
+/// The memory up to which a session also remembers values older than [`COPY_LEAD_MAX`]. In a gossip topic, their
+/// messages can still arrive.
 const OLD_VALUES_BYTES_MAX: usize = 64 << 10;
 /// The memory of a [`SentValue`] and its key, including unused space in the map's nodes.
 const VALUE_BYTES: usize = 160;
 
 #[derive(Debug)]
 pub(super) struct SentValues {
-    /// The time of the connect on both clocks.
+    /// The time of the connect on the monotonic clock and on the wall clock, for converting between the two.
     connected_at: (Instant, Timestamp),
     /// The time at which each recent subscription began.
     subscribed_at: SortedMap<Filter, Instant>,
@@ -41,7 +42,7 @@ pub(super) struct SentValues {
     values: SortedMap<ByteString, SentValue>,
     bytes: usize,
     meter: Option<MemoryMeter>,
-    /// The time after which a message cannot be older than any remembered value.
+    /// The latest timestamp that a message can have and still be made obsolete by a remembered value.
     horizon: Timestamp,
     pub(super) expires: Option<Instant>,
 }
@@ -56,7 +57,7 @@ struct SentValue {
 enum Source {
     /// The value was sent by the replay for the subscription that began at this time.
     Replay(Instant),
-    /// The message at this position.
+    /// The value was sent as the backlog message at this position.
     Backlog(Position),
 }
 
@@ -180,9 +181,11 @@ impl SentValues {
             copy.timestamp
         };
 
-        // Comparing offsets is not enough, because the message's copy and the value may be in different companions.
+        // Compare the timestamps too. The message's copy and the replayed value may be in different companion topics,
+        // whose offsets are unrelated.
         let is_replaced = if copy == value {
-            // Clients that ignore retained values must still get what is published after their subscription.
+            // This is the value's own message. Skip it only if it predates the subscription, because a client that
+            // ignores retained messages must still get everything published after it subscribed.
             time < self.time_at(subscribed_at)
         } else if copy.partition == value.partition {
             copy.offset < value.offset && time <= value.timestamp

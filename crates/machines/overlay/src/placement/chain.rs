@@ -27,8 +27,8 @@ pub(super) struct Step {
 }
 
 impl Layout {
-    /// Moves one replica's worth of load from a node that matches `from` to one that matches `to`, by the cheapest
-    /// chain. Returns false if every chain would move more than `budget` existing replicas.
+    /// Takes one replica off a node that matches `from`, and adds one to a node that matches `to`, by the cheapest
+    /// chain of moves. Returns false if no chain moves at most `budget` existing replicas.
     pub(super) fn shift_load(
         &mut self,
         budget: usize,
@@ -114,7 +114,8 @@ impl Search {
         open.min_by_key(|(_, node)| node.at).map(|(at, _)| at)
     }
 
-    /// Relaxes the edges to all nodes that can accept a replica from `from`, free moves first.
+    /// Relaxes the edges to all nodes that can accept a replica from `from`, as in Dijkstra's algorithm. Tries the
+    /// moves of planned replicas first, because they cost nothing.
     fn expand(&mut self, layout: &Layout, from: usize, budget: usize) {
         self.reached[from].done = true;
         let (cost, steps) = self.reached[from].at;

@@ -20,8 +20,8 @@ impl Layout {
         Some(())
     }
 
-    /// Balances the load. Planned replicas move until every node has its exact share. Existing replicas move only to
-    /// bring a node within the slack.
+    /// Balances the load. Planned replicas, which have no data yet, move until every node has its exact share. Existing
+    /// replicas move only if a node is further from its share than [`NodeLoad::slack`].
     pub(super) fn even_out(&mut self) {
         while self.shift_load(0, |node| node.load > node.most, NodeLoad::fits_share) {}
         while self.shift_load(0, |node| node.load > node.least, NodeLoad::lacks) {}
@@ -83,11 +83,12 @@ struct ReplicaAssigner<'a> {
     layout: &'a mut Layout,
     /// The hash of each partition.
     keys: &'a [u64],
-    /// Each node's load at the start of the run.
+    /// Each node's load before this assigner placed any replica.
     began: Vec<usize>,
     done: usize,
     missing: usize,
-    /// True once a chain search has failed for lack of room. Further searches are skipped, because they would be slow.
+    /// True once a search for a chain of moves has failed despite an unlimited budget. `relieve` then skips further
+    /// searches, because they would be slow.
     is_out_of_room: bool,
 }
 
@@ -112,7 +113,9 @@ impl<'a> ReplicaAssigner<'a> {
     }
 
     /// Places one replica. Tries, in order: a node below its share, a zero-cost chain of moves to such a node, a node
-    /// within its slack, any chain to such a node, and finally any node with room.
+    /// within its slack, any chain to such a node, and any node with room.
+    ///
+    /// As a last resort, it gives up the rack spread.
     fn add(&mut self, partition: usize) -> Option<()> {
         let apart = |layout: &Layout, node| layout.may_add(partition, node);
         let anywhere = |layout: &Layout, node| !layout.replicas(partition).contains(&node);
@@ -155,8 +158,9 @@ impl<'a> ReplicaAssigner<'a> {
         best.map(|(at, _)| at)
     }
 
-    /// Returns the smallest Hamming distance from `leader` within which there are at least as many other nodes as
-    /// replicas. All nodes within that distance rank equally. Otherwise two nodes far from the rest would share all
+    /// Returns the smallest Hamming distance from `leader` within which there are at least `copies` other nodes.
+    ///
+    /// All nodes within that distance rank equally as followers. Otherwise two nodes far from the rest would share all
     /// their partitions, and neither could take over replicas from the other.
     fn near(&self, leader: NodeId) -> u32 {
         let others = self.layout.nodes.iter().filter(|node| node.id != leader);
@@ -165,7 +169,8 @@ impl<'a> ReplicaAssigner<'a> {
         last.map_or(0, |last| *distances.select_nth_unstable(last).1)
     }
 
-    /// Makes room on a full but eligible node by moving one of its other replicas away, and returns that node.
+    /// Makes room for a replica of `partition` on a node that is full but in a suitable rack, by moving another replica
+    /// off it. Returns that node.
     fn relieve(
         &mut self,
         partition: usize,
@@ -219,7 +224,8 @@ fn total_load_rank(node: &NodeLoad, mean: usize) -> usize {
     )
 }
 
-/// Returns 0 for a load below the target, 1 for a load within `slack` of it, and more for a load above it.
+/// Returns 0 for a load more than `slack` below `should_be`, 1 for a load within `slack` of it, and one more for each
+/// replica above that.
 const fn load_rank(load: usize, should_be: usize, slack: usize) -> usize {
     if load + slack < should_be {
         return 0;

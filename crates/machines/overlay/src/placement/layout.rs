@@ -1,4 +1,7 @@
 //! A replica assignment under construction. Nodes and partitions are identified by their index in the input lists.
+//!
+//! An *existing* replica is already stored on its node, so moving it copies data. A *planned* replica has only been
+//! assigned in this layout, and moves for free. A node's *share* is its target number of replicas.
 
 #![expect(
     clippy::indexing_slicing,
@@ -58,7 +61,7 @@ pub(super) struct NodeLoad {
 struct Rack {
     /// The number of nodes with room.
     nodes: usize,
-    /// The number of replicas on the node, including those of partitions outside this layout.
+    /// The number of replicas in the rack, including those of partitions outside this layout.
     held: usize,
 }
 

@@ -13,7 +13,7 @@ use crate::hash;
 #[derive(Debug)]
 pub(super) struct LeaderPicker {
     nodes: Vec<LeaderLoad>,
-    /// The shares of all leaderships in the cluster.
+    /// The even division of all leaderships in the cluster, including the existing ones.
     leads: EvenDivision,
     /// The even division of the leaderships that this picker assigns.
     given: EvenDivision,

@@ -28,7 +28,8 @@ pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
         for partitions in topics {
             let mut own = leads(layout, partitions);
             for partition in partitions {
-                // Swap only if the topic stays equally balanced and the totals improve.
+                // Change the leader only if the topic's own leaderships stay as balanced, and the totals across topics
+                // improve.
                 let pick = |leader: usize, node: usize| {
                     of(&own, leader) == of(&own, node) + 1 && of(&all, leader) > of(&all, node) + 1
                 };
@@ -95,7 +96,8 @@ fn transfer_leadership(leads: &mut Leads, from: usize, to: usize) {
     *leads.entry(to).or_default() += 1;
 }
 
-/// Returns a partition's leader, and the follower with the fewest leaderships among those that `may` accepts.
+/// Returns a partition's leader, and the follower with the fewest leaderships among those for which
+/// `may(leader, follower)` is true.
 fn follower(
     layout: &Layout,
     partition: usize,

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-/// The share of a node, rounded down and up.
+/// A node's share (its target number of replicas), rounded down and up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ShareRange {
     pub(super) least: usize,

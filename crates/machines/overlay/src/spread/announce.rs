@@ -19,7 +19,7 @@ pub(super) struct Announcer {
     refreshed: Instant,
     /// A counter that increases whenever any of the topic's logs grows.
     changes: u64,
-    /// The value of `changes` in the previous round.
+    /// The value of `changes` at the previous round of announcements.
     last: u64,
     /// The value of `changes` at the last announcement to each peer.
     announced: SortedMap<Peer, u64>,
@@ -105,7 +105,8 @@ impl Announcer {
 }
 
 impl Topic {
-    /// Returns the neighbours for this round, rotating through the levels.
+    /// Returns the peers to announce to in this round: the nearest unsuspected member of each of the next few subcubes.
+    /// Successive rounds rotate through the levels.
     fn next_neighbours(&mut self, me: Peer, is_up: impl Fn(Peer) -> bool) -> Vec<Peer> {
         let levels = self.members.levels(me);
         let mut chosen = Vec::new();
@@ -244,7 +245,7 @@ impl Disseminator {
         }
     }
 
-    /// Handles the end of a pull, and pulls again if it made progress.
+    /// Handles the end of a pull. Pulls again if it fetched records but the log is still behind the announced end.
     pub(super) fn pulled(&mut self, now: Instant, id: PartitionId) {
         let topic = self.topics.get_mut(&id.topic);
         let Some(log) = topic.and_then(|topic| topic.logs.get_mut(&id.index)) else {
@@ -263,7 +264,8 @@ impl Disseminator {
     }
 }
 
-/// Returns the number of tree hops from `from` to `to`. Nearer nodes pull first, and then forward to farther ones.
+/// Returns the number of hops from `from` to `to` in the broadcast tree. The delay before a pull grows with it, so that
+/// nearer nodes pull first, and then push to the farther ones.
 fn depth(members: &Members, from: Peer, to: Peer) -> u32 {
     members.place(from, to).map_or(1, |place| place.depth)
 }

@@ -19,7 +19,8 @@ const PARTS_MAX: usize = 1024;
 /// The progress of forwarding one log into one subcube.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct SubcubeProgress {
-    /// Records before this offset are acknowledged, or are another node's responsibility.
+    /// The offset before which all records are acknowledged by a member of the subcube, or are another node's to
+    /// forward.
     covered: Offset,
     /// This node must forward the records before this offset.
     owed: Offset,
@@ -30,7 +31,8 @@ pub(super) struct SubcubeProgress {
     /// The level of the target's subcube that contains a suspected peer, which this node skipped when it chose the
     /// target. 0 if there is none.
     suspect_level: u32,
-    /// True after a timeout in this subcube. The next target must then be known to be alive.
+    /// True after a timeout in this subcube, or after the sender of a push has reported a suspected peer in it. The
+    /// next target must then be known to be alive.
     must_probe: bool,
     /// True if `covered` is exact. After a push times out, it is only a lower bound until the next acknowledgement.
     is_covered_exact: bool,
@@ -44,7 +46,8 @@ enum PushTarget {
     /// No member is usable now, but one may still respond.
     Later,
     NoMembers,
-    /// No records are pushed to the subcube. It pulls them from another subcube through anti-entropy.
+    /// A push would send the records over a slow link a second time. The subcube pulls them from another node through
+    /// anti-entropy instead.
     LeftToPulls,
 }
 
@@ -195,8 +198,9 @@ impl Disseminator {
                 tasks.push(task);
             }
         } else if !is_behind {
-            // Reset the failure count only once the peer has caught up. A changed end offset alone does not prove
-            // progress, because the push may have started at the offset where another peer is stuck.
+            // Reset the failure count only once the peer has caught up. A reply that differs from the push's start
+            // offset does not prove progress, because that offset may have been learned from another member of the
+            // subcube.
             link.failed_pushes = 0;
         }
 

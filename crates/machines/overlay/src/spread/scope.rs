@@ -11,7 +11,8 @@ const SUSPECT_LEVEL_MAX: u32 = 7;
 pub(super) struct ForwardScope {
     /// The receiver forwards to its subcubes up to this level.
     pub(super) level: u32,
-    /// The level at which the sender had a timeout, so that the receiver should probe before it forwards. 0 for none.
+    /// The level of the receiver's subcube that contains a peer which the sender has skipped as suspect, or 0 for none.
+    /// The receiver probes that subcube before it forwards to it.
     pub(super) suspect_level: u32,
 }
 

@@ -51,8 +51,8 @@ impl Disseminator {
         neighbours.all(|it| self.is_slow(it)) && receivers.any(|it| it != peer)
     }
 
-    /// Returns whether `peer` is behind a slow link and this node got the log's latest records by a pull. Those records
-    /// may then still be on their way to `peer`.
+    /// Returns whether `peer` is behind a slow link and this node got the log's latest records by a pull. Another node
+    /// may then still be sending the same records to `peer`, so a push could duplicate them.
     pub(super) fn may_be_overtaking(&self, id: PartitionId, peer: Peer) -> bool {
         let topic = self.topics.get(&id.topic);
         let log = topic.and_then(|topic| topic.logs.get(&id.index));

@@ -33,7 +33,7 @@ enum EventKind {
 
 #[derive(Debug)]
 enum Message {
-    /// Each part, with the sender's end offset and hop count.
+    /// The pushed range of each log, with the sender's end offset and hop count.
     Push(Vec<(PushedRange, Offset, u32)>),
     Acknowledge(Vec<PushReply>),
     Announce(TopicId, OriginEnds, bool),
