@@ -301,7 +301,7 @@ pub enum StoreError {
     /// The configured encryption keys do not match the stored data.
     #[error("{0}")]
     Key(String),
-    /// Durable data is corrupt. Nothing was changed.
+    /// Durable data is corrupt.
     #[error("damaged: {0}")]
     Damaged(String),
     #[error("unsupported format: {0}")]

@@ -302,7 +302,7 @@ impl Log {
             if tail.dropped.contains(&entry.partition) {
                 return Ok(None);
             }
-            return Err(tail::damaged(
+            return Err(tail::damaged_at(
                 head.place,
                 "a change of an unknown partition",
             ));
@@ -315,7 +315,7 @@ impl Log {
                     return Ok(None);
                 }
                 if !header.follows(end) {
-                    return Err(tail::damaged(head.place, "a gap in the offsets"));
+                    return Err(tail::damaged_at(head.place, "a gap in the offsets"));
                 }
                 Change::Append(StoredBatch::read_back(header, frame))
             }

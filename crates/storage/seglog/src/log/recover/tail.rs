@@ -55,12 +55,15 @@ struct ValidGroup {
     entries: Vec<GroupEntry>,
 }
 
-pub(super) fn damaged(place: JournalPosition, what: &str) -> StoreError {
+pub(super) fn damaged_at(place: JournalPosition, what: &str) -> StoreError {
     let JournalPosition { file, position } = place;
-    StoreError::Damaged(format!(
-        "{} at byte {position}: {what}; nothing was changed",
-        journal::path(file)
-    ))
+    let path = journal::path(file);
+    StoreError::Damaged(format!("{path} at byte {position}: {what}"))
+}
+
+/// Reports damage that was found before the recovery wrote anything.
+fn damaged(place: JournalPosition, what: &str) -> StoreError {
+    damaged_at(place, &format!("{what}; nothing was changed"))
 }
 
 fn failed(error: io::Error) -> StoreError {
