@@ -33,6 +33,14 @@ def expect_by_name(device: Device, messages: list[tuple[str, str]]) -> None:
 
 
 @scenario(GROUP)
+def a_publish_with_an_id_over_http_is_no_will(scene: Scene) -> None:
+    server = scene.own_node()
+    request(server.address, "/mqtt/publish", {"name": scene.name(), "messages": ["on"], "retain": True, "id": 7})
+    (record,) = server.records("mqtt")
+    expect({"mqtt-retain", "mqtt-will"} & set(record["headers"]), {"mqtt-retain"}, "the flags of the record")
+
+
+@scenario(GROUP)
 def subscribers_follow_changes_of_mode_and_partitions(scene: Scene) -> None:
     server = scene.own_node()
     connected, offline, publisher = scene.subscriber(), scene.persistent().subscribe(scene.name("#")), scene.connect()

@@ -31,7 +31,7 @@ pub(crate) use self::resumption::ResumePositions;
 use self::sources::MessageSources;
 use self::system::SystemReader;
 use crate::registry::{ConnectionHandle, EVICTION_TIMEOUT, Eviction, Registration};
-use crate::retaining::RetainedWill;
+use crate::retaining::WillState;
 use crate::rights::Rights;
 use crate::store::Publisher;
 use crate::{Mqtt, MqttCaller, MqttTraffic};
@@ -108,7 +108,7 @@ impl MqttConnection {
         let restorable_will =
             (is_restorable && !handle.is_local()).then(|| Box::new(stored.header.clone()));
         let guard = WillGuard::of(&stored.header);
-        let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), guard));
+        let will = will.map(|it| WillState::Pending(it.message.name.clone(), guard));
 
         let mut this = Self {
             connected_at: service.node.time(),

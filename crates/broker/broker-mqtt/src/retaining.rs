@@ -25,11 +25,11 @@ const BATCH_OVERHEAD_BYTES: usize = 96;
 /// An upper bound on the size of the headers that are added later: the position of the message's copy, and its id.
 const LATE_HEADERS_BYTES: usize = 128;
 
-/// An MQTT will message that has the retain flag.
+/// The state of a publisher's MQTT will, as far as it affects the messages that the publisher stores.
 #[derive(Debug, Clone)]
-pub(crate) enum RetainedWill {
-    /// The will's connection is still open. Holds the will's name, and the guard that marks the values that the
-    /// connection publishes under that name.
+pub(crate) enum WillState {
+    /// The will has the retain flag, and its connection is still open. Holds the will's name, and the guard that marks
+    /// the values that the connection publishes under that name.
     Pending(ByteString, WillGuard),
     /// The will is being published. Its retained value gets this timestamp, unless the timestamp is `None`.
     Due(Option<Timestamp>),
@@ -57,7 +57,7 @@ impl Mqtt {
         let companion = companion.ok_or_else(|| self.missing_companion(topic))?;
         let freshness = match publisher.will {
             // The index is current, because `store_will` has just updated it.
-            Some(RetainedWill::Due(_)) => IndexFreshness::Known,
+            Some(WillState::Due(_)) => IndexFreshness::Known,
             _ => IndexFreshness::Current,
         };
         let state = self.lock_index(&companion, freshness).await?;
@@ -217,10 +217,10 @@ fn admit<'a>(
             let name = &message.name;
             let mut message = pending.clone();
             match &publisher.will {
-                Some(RetainedWill::Pending(own, guard)) if own == name => {
+                Some(WillState::Pending(own, guard)) if own == name => {
                     guard.mark(&mut message.record);
                 }
-                Some(RetainedWill::Due(date)) => message.record.timestamp = *date,
+                Some(WillState::Due(date)) => message.record.timestamp = *date,
                 _ => {}
             }
             message.record = with_tenant(message.record, tenant.name());

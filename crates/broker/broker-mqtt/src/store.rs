@@ -18,7 +18,7 @@ use quota::Tenant;
 use sorted::SortedMap;
 
 use crate::registry::ConnectionHandle;
-use crate::retaining::RetainedWill;
+use crate::retaining::WillState;
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
@@ -37,7 +37,7 @@ pub(crate) struct Publisher {
     pub(crate) tenant: Tenant,
     pub(crate) address: Option<SocketAddr>,
     pub(crate) stops_at_refusal: bool,
-    pub(crate) will: Option<RetainedWill>,
+    pub(crate) will: Option<WillState>,
     /// The publishing connection. `None` for a will, and for a client of another protocol.
     pub(crate) connection: Option<Arc<ConnectionHandle>>,
 }
@@ -127,7 +127,7 @@ impl Mqtt {
 
             if outcome.is_ok() {
                 let mut record = message.to_record(publisher.client.clone(), time);
-                if publication.id.is_some_and(|it| it.is_of_will()) {
+                if let Some(WillState::Due(_)) = publisher.will {
                     mark_as_will(&mut record);
                 }
                 if record.headers.len() + usize::from(publication.id.is_some()) > RECORD_HEADERS_MAX

@@ -20,7 +20,7 @@ use wire::Cursor;
 
 use crate::coordinator::Coordinator;
 use crate::mirror::CLUSTER_TIMEOUT;
-use crate::retaining::RetainedWill;
+use crate::retaining::WillState;
 use crate::rights::OWNER;
 use crate::route::{RETRY_INTERVAL, partition_of};
 use crate::store::Publisher;
@@ -313,7 +313,7 @@ impl Mqtt {
             address: None,
             connection: None,
             stops_at_refusal: false,
-            will: Some(RetainedWill::Due(date)),
+            will: Some(WillState::Due(date)),
         };
         let will = Publication {
             message: due.will.message.clone(),

@@ -214,11 +214,6 @@ impl MessageId {
         self.1 >> 32 == 0 || self.1 >> 32 == checksum(message)
     }
 
-    /// Returns true for the [id of a will](crate::ConnectionId::will_id).
-    pub const fn is_of_will(self) -> bool {
-        self.1.trailing_zeros() >= 32
-    }
-
     /// Returns the value of the id header, in the form of the ids that nodes generate.
     pub fn header_value(self) -> Bytes {
         format!("hark-{:016x}{:016x}", self.0, self.1).into()
